@@ -121,7 +121,7 @@ pub fn observe(node: &Node, wallets: &Wallets) {
     let NodeWalletStats {
         wallet,
         batches,
-        resends: copies,
+        resends,
         items,
         waits,
         refused,
@@ -131,7 +131,7 @@ pub fn observe(node: &Node, wallets: &Wallets) {
         journal_records,
     } = wallets.stats();
     counter!(SENT).absolute(batches);
-    counter!(RESENT).absolute(copies);
+    counter!(RESENT).absolute(resends);
     counter!(ITEMS).absolute(items);
     counter!(REJECTED).absolute(wallet.rejected);
     counter!(RECONNECTS).absolute(reconnects);

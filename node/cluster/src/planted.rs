@@ -1,6 +1,6 @@
 //! Deliberate node-level faults, used to prove that the multi-process tests can fail. A binary built with the
-//! `planted-faults` feature enables the fault named by `TOLLGATE_PLANTED_FAULT`, from this module or from the quota
-//! core. Without the feature, every check is the constant `false`.
+//! `planted-faults` feature enables the fault named by `TOLLGATE_PLANTED_FAULT`, from this module or from
+//! `tollgate_ratelimit::fault`. Without the feature, every check is the constant `false`.
 
 /// Whether this build contains the faults.
 pub const COMPILED_IN: bool = cfg!(feature = "planted-faults");
@@ -18,7 +18,7 @@ pub enum Planted {
 static NAMED: std::sync::LazyLock<String> =
     std::sync::LazyLock::new(|| std::env::var("TOLLGATE_PLANTED_FAULT").unwrap_or_default());
 
-/// Enables the fault named by the environment, if it belongs to the quota core.
+/// Enables the fault named by the environment, if it is defined in `tollgate_ratelimit::fault`.
 #[cfg(feature = "planted-faults")]
 pub(crate) fn plant() {
     use tollgate_ratelimit::fault;

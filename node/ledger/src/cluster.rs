@@ -73,7 +73,7 @@ impl Cluster {
     pub fn record(&self, record: Record) -> Result<(), String> {
         if !self.with_state(State::keeps_history) {
             return Err(
-                "the cluster uses data format 1: a node is down, is outdated, or runs with --keep-format"
+                "the cluster uses data format 1 and cannot upgrade: a node is down, is outdated, or runs with --keep-format"
                     .to_owned(),
             );
         }

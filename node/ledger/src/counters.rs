@@ -1,5 +1,5 @@
-//! A row's counters as a flat array. They are the numeric columns of a volume and one derived counter, which queries
-//! sum.
+//! A ledger row's counters as a flat array, which queries sum. The array has the numeric columns of a volume, followed
+//! by one derived counter.
 
 use tollgate_ratelimit::ledger::rows::Change;
 use tollgate_ratelimit::{Row, Usage};

@@ -56,17 +56,18 @@ impl Folder {
     }
 
     pub(crate) fn roll_up(&self, rollup: &Rollup) -> io::Result<()> {
-        let volumes: Vec<PathBuf> = rollup.volumes.iter().map(|one| self.volume(*one)).collect();
+        let volumes: Vec<PathBuf> = rollup.volumes.iter().map(|digest| self.volume(*digest)).collect();
         self.write_atomically("partial-rollup", &self.rollup(rollup.name), |file| {
             Ok(volume::rollup(&volumes, PART_ROWS, file)?)
         })
     }
 
-    /// Removes all rollups except `wanted`. A month's rollup is superseded when a week or a late volume is added.
+    /// Removes all rollups except `wanted`. A month's rollup is superseded when another week completes or a late volume
+    /// is added.
     pub(crate) fn retain_rollups(&self, wanted: &[Rollup]) {
         let files =
             fs::read_dir(self.0.join(ROLLUPS)).into_iter().flatten().flatten().map(|file| file.path());
-        for old in files.filter(|path| wanted.iter().all(|one| self.rollup(one.name) != *path)) {
+        for old in files.filter(|path| wanted.iter().all(|rollup| self.rollup(rollup.name) != *path)) {
             let _retried_later = fs::remove_file(old);
         }
     }

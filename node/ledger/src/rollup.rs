@@ -49,7 +49,8 @@ pub(crate) fn expected(volumes: &[Volume]) -> Vec<Rollup> {
         }
     }
     let large = months.into_iter().filter(|(_, (rows, _))| *rows >= PART_ROWS as u64);
-    let name = |volumes: &BTreeSet<Digest>| digest(&volumes.iter().flat_map(|one| one.0).collect::<Vec<_>>());
+    let name =
+        |volumes: &BTreeSet<Digest>| digest(&volumes.iter().flat_map(|volume| volume.0).collect::<Vec<_>>());
     large.map(|(hours, (_, volumes))| Rollup { name: name(&volumes), hours, volumes }).collect()
 }
 
@@ -74,6 +75,7 @@ pub(crate) fn start(archiver: Arc<Archiver>) -> Result<(), String> {
 
 impl Rollup {
     fn is_due(&self, folder: &Folder) -> bool {
-        !folder.rollup(self.name).exists() && self.volumes.iter().all(|one| folder.volume(*one).exists())
+        !folder.rollup(self.name).exists()
+            && self.volumes.iter().all(|digest| folder.volume(*digest).exists())
     }
 }

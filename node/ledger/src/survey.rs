@@ -15,7 +15,7 @@ use tollgate_ratelimit::window::Window;
 
 use crate::cluster::Cluster;
 
-/// The number of buckets read per hold of the state lock.
+/// The number of buckets read each time the state lock is taken.
 const CHUNK_BUCKETS: u32 = 2_000;
 /// The maximum number of buckets per budget that `most_used` returns.
 const MAX_PER_BUDGET: usize = 10;
@@ -72,7 +72,7 @@ impl BucketUsage {
             .unwrap_or_default()
     }
 
-    /// Forecasts spending from `burn`. Returns `None` for a rate limit.
+    /// Forecasts spending from the history that `burn` returned. Returns `None` for a rate limit.
     pub fn forecast(&self, burn: &SpendHistory) -> Option<Forecast> {
         burn.forecast(self.window, (clock::stamp(), self.spent), self.allowed)
             .filter(|_| !self.is_rate_limit())

@@ -24,7 +24,7 @@ use crate::threads;
 
 const TICK_INTERVAL: Duration = Duration::from_secs(1);
 const SAMPLE_INTERVAL: Duration = Duration::from_mins(1);
-/// After scanning all buckets, the thread sleeps for this multiple of the scan time.
+/// After scanning all buckets, the thread sleeps this many times as long as the scan took.
 const SLEEP_FACTOR: u32 = 20;
 /// The limit on crossings per proposal, and on tracked buckets that caused a refusal.
 const MAX_BATCH: usize = 1_000;

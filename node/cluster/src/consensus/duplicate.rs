@@ -32,8 +32,8 @@ pub(super) async fn find_running(
     let target = Target { node: local_id, address: previous.address.clone(), lane: Lane::Control };
     let response = peers.call(&target, Method::Inquire, Bytes::new(), PROBE_TIMEOUT).await;
     peers.forget(local_id);
-    // A node that refuses the call has presented this node's certificate, unless the refusal says that it is another
-    // node.
+    // A refusal also proves that the duplicate is running, because the peer presented this node's certificate. The
+    // exception is a refusal that says that the peer is a different node.
     let is_running = match response {
         Ok(_) => true,
         Err(CallError::Refused(refusal)) => {

@@ -28,7 +28,9 @@ struct DiskState {
     unsynced: Vec<Change>,
     /// The number of simulated power losses.
     crashes: u64,
+    /// Whether every sync fails.
     failing: bool,
+    /// Set by `acknowledge_before_durable`: the number of changes that are acknowledged but not durable yet.
     #[cfg(feature = "planted-faults")]
     late: Option<usize>,
 }

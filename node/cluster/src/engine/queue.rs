@@ -28,6 +28,7 @@ pub(super) struct Queue {
 pub(super) struct State {
     pub(super) jobs: Vec<Job>,
     pub(super) tail: Tail,
+    /// The first and last index in the log.
     pub(super) range: Option<(u64, u64)>,
     pub(super) slots: BTreeMap<Slot, Vec<u8>>,
     pub(super) closed: bool,
@@ -38,6 +39,7 @@ pub(super) struct Job {
     pub(super) operation: Operation,
     /// Called when the job is durable.
     pub(super) done: Option<SyncCallback>,
+    /// The queue capacity that the job uses.
     pub(super) units: u32,
 }
 

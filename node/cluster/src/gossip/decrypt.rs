@@ -17,7 +17,8 @@ use super::limit::NewSessionLimiter;
 pub const MAX_SKEW_MS: u64 = 30_000;
 /// Size of the replay window: how far below the highest counter a datagram may be.
 const REPLAY_WINDOW: u64 = 128;
-/// The maximum number of tracked sessions: node starts within `MAX_SKEW_MS`. Far more than the number of nodes.
+/// The maximum number of tracked sessions. Each node start creates one session, so this is far more than a cluster
+/// needs within `MAX_SKEW_MS`.
 const MAX_SESSIONS: usize = 4_096;
 /// Rate limit per session. A node normally sends each peer a few datagrams per second.
 const MAX_DATAGRAMS_PER_SECOND: u32 = 1_000;
@@ -182,8 +183,11 @@ struct PeerSession {
     highest: u64,
     /// Bitmap of recently received counters. Bit 0 is `highest`.
     received: u128,
+    /// The newest timestamp received.
     newest_ms: u64,
+    /// The Unix second that the rate limit currently counts.
     second: u64,
+    /// The datagrams received in that second.
     in_second: u32,
 }
 

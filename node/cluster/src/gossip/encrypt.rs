@@ -5,6 +5,8 @@
 //!  └───────────────── plaintext, but authenticated ─────────────────┘
 //! ```
 //!
+//! The numbers are field sizes in bytes.
+//!
 //! 1. A nonce is never reused with the same key. A node picks a random 128-bit session at each start. Each session has
 //!    its own key and counts its datagrams.
 //! 2. The key is derived from the cluster secret by HKDF, salted with the cluster ID, so it differs between clusters.
@@ -23,7 +25,7 @@ const VERSION: u8 = 1;
 pub(super) const HEADER_LEN: usize = 49;
 /// Length of the authentication tag that follows the message.
 pub(super) const TAG_LEN: usize = 16;
-/// A shorter secret could be guessed.
+/// The minimum length of the cluster secret. A shorter secret could be guessed.
 const MIN_SECRET_BYTES: usize = 16;
 
 /// A session ID. It is random at each start, so counters need not be persisted.
@@ -36,8 +38,8 @@ pub struct Key {
     root: Prk,
 }
 
-/// The keys in use. A rotation loses no datagrams if each of these steps completes on all nodes before the next:
-/// `{old, also new}`, `{new, also old}`, `{new}`.
+/// The keys in use. A rotation loses no datagrams if each of these steps completes on all nodes before the next: send
+/// with the old key and accept both, send with the new key and accept both, then use only the new key.
 #[derive(Clone, Debug)]
 pub struct Keyring {
     /// The key for sending. It is also accepted on receipt.

@@ -3,7 +3,7 @@
 use std::collections::HashMap;
 use std::net::IpAddr;
 
-/// Attempts per source address per second. A peer needs one, but several peers may share an address.
+/// Decryption attempts per source address per second. A peer needs one attempt, but several peers may share an address.
 const MAX_ATTEMPTS_PER_SOURCE: u32 = 64;
 /// Source addresses tracked per second. Further addresses are rejected for the rest of that second.
 const MAX_SOURCES: usize = 1_024;

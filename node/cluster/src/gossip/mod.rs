@@ -18,8 +18,8 @@
 //! - A node becomes visible after its third heartbeat, and the view changes at the end of a round. This takes about
 //!   three rounds.
 //! - It declares a node dead after a multiple of the mean heartbeat interval, which shrinks when many nodes relay
-//!   heartbeats. [`run`] sets the window and the multiple so that this takes 1 to 2 seconds. Large clusters take
-//!   longer: see `throttle`.
+//!   heartbeats. [`run`] sets the sampling window and the multiple so that detection takes 1 to 2 seconds. Large
+//!   clusters take longer: see `throttle`.
 //! - After a restart, both generations of a node are live until the old one is declared dead. [`view`] picks the newer
 //!   one. The generation is the wall-clock start time, so if the clock went backwards, the old generation hides the new
 //!   one for those seconds.

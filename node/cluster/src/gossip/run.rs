@@ -19,12 +19,13 @@ use super::socket::unix_ms;
 use super::throttle::{HeartbeatTracker, Throttle};
 use super::view::{NodeStatus, View, build_view, encode_state};
 
-/// A node is dead after this many mean heartbeat intervals. In chitchat, phi is a ratio, not a logarithm.
+/// A node counts as dead after this many mean heartbeat intervals without a heartbeat. In chitchat, the phi threshold
+/// is a ratio, not a logarithm.
 const PHI: f64 = 5.0;
-/// The number of intervals in the mean, in addition to chitchat's prior of five intervals of two rounds each. It is
-/// small so that the prior keeps its weight: relayed heartbeats arrive more than once per round, and a short pause on a
-/// busy machine would otherwise look like a failure. At four rounds per second, a failure is detected in 1.1 to 2.1
-/// seconds at any heartbeat rate.
+/// The number of measured heartbeat intervals in the mean. chitchat adds a prior of five intervals of two rounds each.
+/// The window is small so that the prior keeps its weight: relayed heartbeats arrive more than once per round, and a
+/// short pause on a busy machine would otherwise look like a failure. At four rounds per second, a failure is detected
+/// in 1.1 to 2.1 seconds at any heartbeat rate.
 const SAMPLING_WINDOW: usize = 8;
 /// The failure detector ignores longer intervals.
 const MAX_INTERVAL: Duration = Duration::from_secs(10);

@@ -18,6 +18,7 @@ const SILENT_ROUNDS: u32 = 8;
 #[derive(Debug, Default)]
 pub(super) struct Throttle {
     slowdown: AtomicU32,
+    /// The number of upcoming exchanges that are exempt from throttling.
     urgent: AtomicU32,
 }
 

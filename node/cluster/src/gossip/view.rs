@@ -16,9 +16,9 @@ pub type View = BTreeMap<NodeId, Peer>;
 
 /// The maximum total size of one node's keys and values. A chitchat datagram may carry those of every node.
 pub const MAX_STATE_BYTES: usize = 1_024;
-/// The share for backend health.
+/// The part of `MAX_STATE_BYTES` that is for backend health.
 const MAX_HEALTH_BYTES: usize = 448;
-/// The share for the serving state, the applied index and groups.
+/// The part that is for the serving state, the applied index and groups.
 const MAX_STATUS_BYTES: usize = 64;
 /// The rest is for static information.
 const MAX_INFO_BYTES: usize = MAX_STATE_BYTES - MAX_HEALTH_BYTES - MAX_STATUS_BYTES;

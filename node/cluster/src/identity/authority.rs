@@ -18,7 +18,7 @@ use super::{ClusterId, NodeName};
 const DAY_HOURS: u64 = 24;
 /// A node certificate is valid for one year.
 pub const LEAF_LIFETIME: Duration = Duration::from_hours(365 * DAY_HOURS);
-/// It is renewed after three fifths of its lifetime, which leaves over four months to notice a problem.
+/// A node certificate is renewed after three fifths of its lifetime, which leaves over four months to notice a problem.
 pub const RENEW_AFTER: Duration = Duration::from_hours(219 * DAY_HOURS);
 const AUTHORITY_LIFETIME: Duration = Duration::from_hours(20 * 365 * DAY_HOURS);
 /// Certificates are backdated, because the verifier's clock may be behind.

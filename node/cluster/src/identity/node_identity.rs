@@ -40,14 +40,18 @@ pub struct NodeIdentity {
 struct StoredIdentity {
     cluster: ClusterId,
     node: u64,
+    /// The run number. It increases at each start, and when the ledger session is lost.
     incarnation: u64,
+    /// The machine's boot ID at the latest start.
     boot: String,
     secret: ClusterSecret,
+    /// The CA certificate, in DER.
     authority: Vec<u8>,
     /// The encrypted CA key, on the bootstrap node only. It is needed until the cluster's first entry is committed.
     encrypted_authority_key: Option<Vec<u8>>,
     certificate: Vec<u8>,
     key: Vec<u8>,
+    /// When `certificate` was issued, in Unix seconds.
     issued_s: u64,
 }
 

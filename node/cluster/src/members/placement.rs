@@ -4,8 +4,8 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use super::{Location, MemberStatus, NodeId};
 
-/// The number of excess voters in the fullest region and in the fullest zone. At 0, a quorum survives the loss of any
-/// one region or zone. Lower is better, and regions are compared first.
+/// How many more voters the fullest region and the fullest zone have than a quorum can lose. At 0, a quorum survives
+/// the loss of any one region or zone. Lower is better, and regions are compared first.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) struct Concentration {
     regions: usize,

@@ -16,7 +16,8 @@ use crate::engine::log::Log;
 use crate::snapshots::SnapshotStore;
 
 const POLL_INTERVAL: Duration = Duration::from_secs(2);
-/// The overhead of an entry in addition to its body. Entries written before this process started count only this much.
+/// The estimated size of an entry without its body. For entries written before this process started, only this overhead
+/// is counted.
 const ENTRY_OVERHEAD_BYTES: u64 = 128;
 /// The minimum log growth that triggers a snapshot on a busy node.
 const BUSY_THRESHOLD_BYTES: u64 = 4 << 20;

@@ -26,8 +26,8 @@ use crate::transport::{CallError, Handlers, Lane, Method, Peers, Refusal, Target
 
 /// Delay between two attempts to find the leader. Shorter than an election.
 const RETRY_DELAY: Duration = Duration::from_millis(20);
-/// After this many failed attempts, one goes to another member. That member knows the leader even if this node has a
-/// new address and therefore receives no heartbeats.
+/// After every this many failed attempts, the next attempt goes to another member. That member knows the leader even if
+/// this node has a new address and therefore receives no heartbeats.
 const OTHER_MEMBER_EVERY: usize = 8;
 /// Base timeout of one attempt of an idempotent request. A healthy cluster responds much faster.
 const ATTEMPT_TIMEOUT: Duration = Duration::from_secs(2);
@@ -93,7 +93,8 @@ impl Forward {
     }
 
     /// Submits a proposal and waits until the leader has applied it. Retries until the timeout, but only after errors
-    /// that guarantee that it was not applied. Other errors are returned; see `CallError::is_definite_failure`.
+    /// that guarantee that the proposal was not applied. Other errors are returned; see
+    /// `CallError::is_definite_failure`.
     pub async fn write(&self, proposal: Proposal, within: Duration) -> Result<Written, CallError> {
         self.write_with_retry(proposal, RetryMode::IfNotApplied, within).await
     }
@@ -239,6 +240,7 @@ enum RetryMode {
     Always,
 }
 
+/// The retry state of one call to the leader.
 struct LeaderSearch {
     leader: LeaderLocation,
     retry: RetryMode,

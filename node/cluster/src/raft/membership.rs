@@ -36,7 +36,7 @@ pub enum ChangeError {
 pub fn leader_status<M: RaftStateMachine<Types>>(raft: &Raft<Types, M>) -> Option<(Membership, Replication)> {
     // Clone immediately: Raft's core blocks while the metrics are borrowed (openraft#1238).
     let metrics = raft.metrics().borrow_watched().clone();
-    let (matched, answered) = (metrics.replication.as_ref()?, metrics.heartbeat.as_ref()?);
+    let (matched, acked_at) = (metrics.replication.as_ref()?, metrics.heartbeat.as_ref()?);
     let last = &metrics.membership_config;
     let committed = last.log_id() == metrics.committed_membership_config.log_id();
     let location = |member: &Member| Location { region: member.region.clone(), zone: member.zone.clone() };
@@ -47,7 +47,7 @@ pub fn leader_status<M: RaftStateMachine<Types>>(raft: &Raft<Types, M>) -> Optio
         nodes: last.nodes().map(|(node, member)| (*node, location(member))).collect(),
     };
     let followers = matched.iter().map(|(node, matched)| {
-        let last_response = answered.get(node).and_then(Option::as_ref).map(|at| at.elapsed());
+        let last_response = acked_at.get(node).and_then(Option::as_ref).map(|at| at.elapsed());
         (*node, Follower { matched: matched.as_ref().map_or(0, |position| position.index), last_response })
     });
     let last = metrics.last_log_index.unwrap_or(0);

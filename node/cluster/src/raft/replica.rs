@@ -60,8 +60,8 @@ impl Replica {
         Ok(effect)
     }
 
-    /// Copies the state, so that a snapshot can be written while further entries are applied. Takes about 250 ms for a
-    /// million buckets, half as long as writing them.
+    /// Copies the state, so that a snapshot can be written while further entries are applied. Copying a million buckets
+    /// takes about 250 ms, half as long as writing them to a snapshot.
     pub(super) fn copy(&self) -> AppliedState {
         self.read().clone()
     }

@@ -5,9 +5,9 @@
 
 use openraft::{Config, ConfigError, SnapshotPolicy};
 
-/// The leader lease. After a message from the leader, a follower votes for no other node for this long. A leader
-/// without a response from a quorum for this long accepts no writes. Covers one heartbeat interval and two round trips
-/// of up to 600 ms.
+/// The leader lease, which is unrelated to budget leases. After a message from the leader, a follower votes for no
+/// other node for this long. A leader without a response from a quorum for this long accepts no writes. The value
+/// covers one heartbeat interval (100 ms) and two network round trips of up to 600 ms each.
 pub const LEASE_MS: u64 = 1_300;
 
 /// Returns the validated openraft configuration.

@@ -1,8 +1,9 @@
 //! Schedules heartbeats and elections based on the measured round-trip times.
 //!
-//! A follower has at most one heartbeat in flight, so a distant follower receives fewer. When the leader goes silent,
-//! the voters start elections one after another, each in a slot that is long enough to win. Purely random timeouts
-//! would split the vote on high-latency links.
+//! A follower has at most one heartbeat in flight, so a distant follower receives fewer heartbeats. When the leader
+//! goes silent, the voters wait for the leader lease to expire and then start elections one after another. Each voter
+//! has a time slot that is long enough to win an election. Purely random timeouts would split the vote on high-latency
+//! links.
 //!
 //! ```text
 //!  last heartbeat ── lease ──┬─ first voter ── slot ──┬─ second ── slot ──┬─ … then the first again
@@ -97,7 +98,7 @@ impl Role {
 
 impl Voter {
     /// Returns the delay until this node starts an election. `since_election` is the time since its last attempt.
-    /// `jitter`, below 100, separates voters that computed the same rank.
+    /// `jitter` is a random number from 0 to 99. It separates voters that computed the same rank.
     fn election_delay(self, since_election: Option<Duration>, round_trip: Duration, jitter: u32) -> Duration {
         if self.voters == 1 && since_election.is_none() {
             return Duration::ZERO;

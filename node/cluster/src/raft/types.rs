@@ -9,8 +9,8 @@ pub use crate::state::nodes::Member;
 use crate::state::{Applied, Proposal};
 
 openraft::declare_raft_types!(
-    /// The production type configuration. It allows one leader per term, as in the Raft paper, which checkers and
-    /// readers expect.
+    /// The production type configuration. It allows one leader per term, as in the Raft paper, because that is what
+    /// correctness checkers and people who know Raft expect.
     pub Types:
         D = Proposal,
         R = Applied,

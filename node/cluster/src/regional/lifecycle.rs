@@ -1,4 +1,5 @@
-//! Decides which regions have a group. Runs on the global leader, based on the registered nodes and the gossip view.
+//! Decides which regions have a regional group. Runs on the global leader, based on the registered nodes and the gossip
+//! view.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -19,7 +20,7 @@ use crate::state::{Proposal, State};
 const POLL_INTERVAL: Duration = Duration::from_millis(500);
 const WRITE_TIMEOUT: Duration = Duration::from_secs(5);
 /// A single-region cluster gets a group at this many nodes, so that not every node has to apply every lease. The group
-/// closes below half this number.
+/// closes when the cluster has fewer than half this many nodes.
 const SINGLE_REGION_MIN_NODES: usize = 32;
 
 /// Runs for as long as the node does, and acts only while it is the global leader.
@@ -45,6 +46,7 @@ struct RegionNodes {
     eligible: usize,
     /// Nodes that can vote now, oldest first.
     ready: Vec<u64>,
+    /// Whether any node of the region disables the regional group.
     wants_no_group: bool,
 }
 

@@ -1,5 +1,6 @@
-//! Runs regional groups on a node. Their quota logic is in [`tollgate_ratelimit::ledger::regions`]. This module
-//! provides the Raft log, the voters and the link to the global ledger.
+//! Runs regional groups on a node. A regional group is a second Raft group of three nodes, which leases quota from the
+//! global ledger and grants leases within its region. Its quota logic is in [`tollgate_ratelimit::ledger::regions`].
+//! This module provides the Raft log, the voters and the link to the global ledger.
 //!
 //! ```text
 //!  global leader   lifecycle: decides which regions have a group
@@ -46,6 +47,7 @@ const ROWS_CONFIRM_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// The parts of the node that regional groups use.
 pub(crate) struct Setup {
+    /// The node's data folder.
     pub(crate) data: PathBuf,
     pub(crate) identity: Arc<Mutex<NodeIdentity>>,
     pub(crate) member: Member,

@@ -1,6 +1,7 @@
-//! Relays between the global log and a group's log, on the group's leader. Reads notices from the local replica of the
-//! global state and proposes them to the group, and proposes the group's reports to the global log. Both are committed
-//! state with sequence numbers, so two concurrent leaders are harmless.
+//! Relays messages between the global log and a regional group's log. Runs on the group's leader. *Notices* go from the
+//! global ledger to the group: they are read from the local replica of the global state and proposed to the group.
+//! *Reports* go from the group to the global log. Both are committed state with sequence numbers, so two concurrent
+//! leaders are harmless.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -62,8 +63,8 @@ async fn relay_reports(local_group: &LocalGroup) {
         let Some(report) = report.flatten() else { continue };
         let voters: Vec<NodeId> = consensus.replica.position().1.voter_ids().map(NodeId).collect();
         let sequence = report.sequence;
-        // The first report earns the group its advances. Delay it until all voters exist, so that advances are never
-        // stored on only one node.
+        // The global ledger grants the group its advances when it receives the first report. Delay that report until
+        // the group has all its voters, so that advances are never stored on only one node.
         let is_due = sequence > 1 || voters.len() >= VOTERS;
         let command = RegionCommand::Report { group: *id, voters, report };
         if is_due && write(&setup.global_forward, command.into()).await {

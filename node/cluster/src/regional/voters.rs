@@ -74,8 +74,8 @@ pub(super) async fn run(local_group: Arc<LocalGroup>) {
     }
 }
 
-/// Returns the oldest node of the zone with the fewest members, if the group needs more members, or if two members
-/// share a zone and that zone has none.
+/// Selects the node to add as a learner: the oldest node in the zone with the fewest members. Returns it if the group
+/// needs more members, or if two members share a zone and the selected node's zone has no member.
 fn next_learner(membership: &Membership, eligible: &BTreeSet<u64>, view: &View) -> Option<u64> {
     let (members, others): (Vec<u64>, Vec<u64>) =
         eligible.iter().partition(|node| membership.nodes.contains_key(node));

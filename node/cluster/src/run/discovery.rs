@@ -11,8 +11,8 @@ use tokio::time::{sleep, timeout};
 use crate::gossip::Gossip;
 use crate::raft::replica::Replica;
 
-/// A node that sees at most half of the cluster searches at this interval. Otherwise the cluster as a whole searches
-/// about once per interval.
+/// A node that sees at most half of the cluster searches for missing nodes at this interval. Other nodes search at
+/// random, so that the cluster as a whole searches about once per interval.
 const SEARCH_INTERVAL: Duration = Duration::from_secs(1);
 const DNS_TIMEOUT: Duration = Duration::from_secs(2);
 /// Maximum number of addresses to contact per name.

@@ -1,5 +1,5 @@
-//! Upgrades the cluster's data format. The leader does this once every registered node has confirmed that it accepts the new
-//! format: a node that is unreachable may come back with an older version.
+//! Upgrades the cluster's data format. The leader upgrades only after every registered node has confirmed that it
+//! accepts the new format, because an unreachable node may come back with an older version.
 
 use std::collections::BTreeSet;
 use std::time::Duration;

@@ -54,11 +54,11 @@ impl Controller {
             if self.sync_members().await {
                 continue; // The membership has changed.
             }
-            let (gone, wanted, preferred) = self.replica.with_state(|state| {
-                let gone: BTreeSet<u64> = state.nodes().forgotten().map(|(node, _)| node).collect();
+            let (forgotten, wanted, preferred) = self.replica.with_state(|state| {
+                let forgotten: BTreeSet<u64> = state.nodes().forgotten().map(|(node, _)| node).collect();
                 let cluster = state.cluster();
                 let wanted = cluster.map_or(1, |cluster| cluster.voters);
-                (gone, wanted, cluster.map_or_else(Vec::new, |cluster| cluster.preferred.clone()))
+                (forgotten, wanted, cluster.map_or_else(Vec::new, |cluster| cluster.preferred.clone()))
             });
             let leader = replication.leader;
             let history = history.get_or_insert_with(|| History::new(Thresholds::default()));
@@ -68,7 +68,7 @@ impl Controller {
                     view: &view,
                     membership: &membership,
                     replication: &replication,
-                    leaving: &gone,
+                    leaving: &forgotten,
                 };
                 history.observe(observation, started.elapsed())
             };

@@ -35,7 +35,9 @@ impl Node {
         if let Some(ahead) = view.values().filter(|peer| peer.applied > last).max_by_key(|peer| peer.applied)
         {
             let (name, more) = (&ahead.info.member.name, ahead.applied - last);
-            return Err(format!("node {name} is {more} log entries ahead of this node: recover there"));
+            return Err(format!(
+                "node {name} is {more} log entries ahead of this node: run the recovery on node {name}"
+            ));
         }
         let members = metrics.membership_config.nodes();
         let unseen = members.filter(|(node, _)| **node != self.id() && !view.contains_key(node));

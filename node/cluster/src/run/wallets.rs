@@ -20,8 +20,9 @@ use crate::sync::lock;
 use crate::wallet::{NodeWallet, NodeWalletStats};
 
 const POLL_INTERVAL: Duration = Duration::from_millis(50);
-/// How long a group may be unresponsive before the global wallet prepares (first value) and takes over (second value).
-/// An election takes less time.
+/// How long a regional group may be unresponsive before the global wallet starts its heartbeats to prepare for a
+/// failover (first value), and before the global wallet takes over (second value). An election in the group takes less
+/// time.
 const FAILOVER_DELAYS: (Duration, Duration) = (Duration::from_millis(500), Duration::from_secs(2));
 /// A wallet that is no longer needed is drained after it has been unused for this long.
 const DRAIN_AFTER_IDLE: Duration = Duration::from_secs(1);
@@ -31,6 +32,7 @@ pub struct Wallets {
     global: NodeWallet,
     groups: Arc<Groups>,
     current: Mutex<NodeWallet>,
+    /// How many times `current` has changed.
     changes: AtomicU64,
 }
 
@@ -54,7 +56,7 @@ impl Wallets {
         lock(&self.current).clone()
     }
 
-    /// Returns how often the current wallet has changed. Costs one atomic load.
+    /// Returns how many times the current wallet has changed. Costs one atomic load.
     pub fn changes(&self) -> u64 {
         self.changes.load(Ordering::Acquire)
     }

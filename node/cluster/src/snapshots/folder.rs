@@ -1,5 +1,6 @@
-//! The minimal file system interface that snapshots need. One implementation uses the disk. The simulator's loses
-//! unsynced data in a crash, and tracks file contents and names separately, as real file systems do.
+//! The minimal file system interface that snapshots need. One implementation uses the disk. The simulator's
+//! implementation loses unsynced data in a crash, and tracks file contents and names separately, as real file systems
+//! do.
 
 use std::fs;
 use std::io::{self, Read, Write};

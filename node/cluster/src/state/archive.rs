@@ -1,4 +1,5 @@
-//! Tracks the archiving of ledger rows into volumes. Each row is in exactly one of three locations:
+//! Tracks the archiving of ledger rows into volumes (immutable Parquet files). Each row is in exactly one of three
+//! locations:
 //!
 //! ```text
 //!  the ledger's table ── Seal ─▶ closing ── Offer: nodes fetch the file ── Commit ─▶ a volume

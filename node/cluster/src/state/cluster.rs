@@ -126,7 +126,7 @@ impl Cluster {
             Setting::GossipKeys(keys) => secrets.gossip_keys.clone_from(keys),
             Setting::Authority(authority) => secrets.authority.clone_from(authority),
             Setting::Format(format) if *format < self.format => {
-                return Err(Refused::invalid("format", "one that is not older", format));
+                return Err(Refused::invalid("format", "the current data format or a newer one", format));
             }
             Setting::Format(format) => self.format = *format,
             Setting::Preferred(nodes) if nodes.len() > MAX_PREFERRED => {
@@ -144,14 +144,14 @@ impl Cluster {
 impl Secrets {
     fn check(&self) -> Result<(), Refused> {
         if self.gossip_keys.len() > MAX_GOSSIP_KEYS {
-            return Err(Refused::full("keys of gossip", MAX_GOSSIP_KEYS));
+            return Err(Refused::full("gossip keys", MAX_GOSSIP_KEYS));
         }
         let keys = self.gossip_keys.iter().chain(self.authority.iter().map(|authority| &authority.key));
         for key in keys {
-            check_size("a sealed key", key.0.len(), MAX_SECRET_BYTES)?;
+            check_size("an encrypted key", key.0.len(), MAX_SECRET_BYTES)?;
         }
         let certificate = self.authority.as_ref().map_or(0, |authority| authority.certificate.len());
-        check_size("the authority's certificate", certificate, MAX_SECRET_BYTES)
+        check_size("the CA certificate", certificate, MAX_SECRET_BYTES)
     }
 }
 

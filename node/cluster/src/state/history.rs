@@ -1,5 +1,5 @@
-//! Historical state, since format 2: volumes, the audit log and budget warnings. An empty history writes no snapshot
-//! sections, so older versions can still read snapshots of format 1.
+//! The historical part of the replicated state: volumes, the audit log and budget warnings. It exists since data format
+//! 2. An empty history writes no snapshot sections, so older versions can still read snapshots of format 1.
 
 use std::collections::VecDeque;
 use std::io::Write;
@@ -28,7 +28,7 @@ const AUDIT: u8 = 108;
 const SPENDING: u8 = 109;
 const CROSSED: u8 = 110;
 const PENDING_WARNINGS: u8 = 111;
-/// The rows of the closing volume use sections 120 to 123.
+/// Added to the ledger's section numbers for the rows of the closing volume, which therefore use sections 120 to 123.
 const ROWS_SHIFT: u8 = 100;
 
 /// An update to the history. Add new variants at the end.

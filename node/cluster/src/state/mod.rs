@@ -113,7 +113,7 @@ impl State {
                 if !self.supports_regions()
                     && commands.iter().any(|command| matches!(command, Command::Region(_))) =>
             {
-                return Err(Refused::invalid("format", "one that knows regions", "an older one"));
+                return Err(Refused::invalid("format", "a data format with regional groups", "an older one"));
             }
             Proposal::Quota { at, commands } => {
                 let (outcomes, notifications) = quota::apply(&mut self.quota, &self.nodes, *at, commands)?;
@@ -129,7 +129,7 @@ impl State {
             Proposal::RecordStart(start) => (self.nodes.record_start(start)?, Part::Nodes),
             Proposal::Edit(edits) => (self.resources.edit(index, edits)?, Part::Resources),
             Proposal::AuditedEdit(..) | Proposal::Record(_) if !self.keeps_history() => {
-                return Err(Refused::invalid("format", "one that keeps a history", "an older one"));
+                return Err(Refused::invalid("format", "a data format with a history", "an older one"));
             }
             Proposal::AuditedEdit(edits, audit_entries) => {
                 let applied = self.resources.edit(index, edits)?;

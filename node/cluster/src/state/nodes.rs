@@ -13,7 +13,8 @@ use super::refused::{Refused, check_size};
 pub const FIRST_NODE: u64 = 1;
 /// The maximum number of registered nodes.
 pub const MAX_NODES: usize = 1_000;
-/// The number of forgotten nodes that are remembered by name. Older ones are still rejected, as unknown.
+/// The number of forgotten (permanently removed) nodes that are remembered by name. Older ones are still rejected, as
+/// unknown nodes.
 pub const MAX_FORGOTTEN: usize = 10_000;
 /// The maximum length of a name, address, region or zone: enough for a host name and a port.
 pub const MAX_TEXT_BYTES: usize = 260;
@@ -25,7 +26,8 @@ pub struct Member {
     pub name: String,
     /// The address for peer connections (mutual TLS), as `host:port`.
     pub address: String,
-    /// The region, used to hide the latency to the leader with leases and to spread the voters.
+    /// The region. It is used to spread the voters, and to grant leases nearby so that requests do not wait for a
+    /// distant leader.
     pub region: String,
     /// The failure domain within the region.
     pub zone: String,
@@ -182,7 +184,7 @@ fn check(member: &Member) -> Result<(), Refused> {
     }
     for (field, text) in [("name", name), ("address", address)] {
         if text.is_empty() {
-            return Err(Refused::invalid(field, "not to be empty", "nothing"));
+            return Err(Refused::invalid(field, "a value", "an empty string"));
         }
     }
     Ok(())

@@ -15,7 +15,7 @@ pub const MAX_COMMANDS: usize = 10_000;
 /// The first data format with regional groups and reserves.
 pub const REGIONS_FORMAT: u32 = 3;
 
-/// Applies commands in order. Returns their outcomes, and notifications for the sessions that this node serves.
+/// Applies commands in order. Returns their outcomes, and the lease notifications for sessions on any node.
 pub(super) fn apply(
     ledger: &mut Ledger,
     nodes: &Nodes,
@@ -51,7 +51,7 @@ fn check_against_registry(command: &Command, nodes: &Nodes) -> Option<Rejected> 
         Command::OpenSession { node, .. } if nodes.node(node.0).is_none() => Some(Rejected::UnknownNode),
         Command::ForgetNode { .. } => Some(Rejected::Invalid {
             field: "command".to_owned(),
-            expected: "the proposal that forgets a node as a whole".to_owned(),
+            expected: "a `Forget` proposal, which also unregisters the node".to_owned(),
         }),
         Command::OpenSession { .. }
         | Command::SetBudget(_)

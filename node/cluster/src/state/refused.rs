@@ -40,9 +40,10 @@ pub enum Refused {
         /// The node's name.
         name: String,
     },
-    /// A later incarnation is known, or the same one with another address. Two processes share one identity.
+    /// The node announced an incarnation (run number) that is older than the known one, or the same incarnation with
+    /// another address. Two processes share one identity.
     #[error(
-        "node {node} started as run {got}, but run {newest} is already known: do two processes use its data?"
+        "node {node} started as run {got}, but run {newest} is already known: two processes may be using its data folder or a copy of it"
     )]
     OldIncarnation {
         /// The node ID.

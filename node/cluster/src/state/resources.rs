@@ -127,7 +127,7 @@ impl Resources {
         for Edit { key, expects, manifest } in edits {
             key.check()?;
             if !seen.insert(key) {
-                return Err(Refused::invalid("edits", "one edit of each resource", format!("two of {key}")));
+                return Err(Refused::invalid("edits", "one edit per resource", format!("two for {key}")));
             }
             let existing = self.all.get(key);
             expects.check(key, existing.map_or(0, |resource| resource.revision))?;
@@ -187,7 +187,7 @@ impl ResourceKey {
         }
         for (field, text) in [("kind", kind), ("name", name)] {
             if text.is_empty() {
-                return Err(Refused::invalid(field, "not to be empty", "nothing"));
+                return Err(Refused::invalid(field, "a value", "an empty string"));
             }
         }
         Ok(())

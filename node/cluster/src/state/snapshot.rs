@@ -2,8 +2,7 @@
 //! same bytes. A restored state is returned only after all of it was read and verified.
 //!
 //! ```text
-//! tollsnap header (cluster ID) · metadata (format, log position) · cluster · nodes · resources · history · ledger ·
-//! end
+//! header (cluster ID) · metadata (format, log position) · cluster · nodes · resources · history · ledger · end
 //! ```
 
 use std::io::{Read, Write};

@@ -109,14 +109,14 @@ fn cluster_is_bootstrapped_once_and_first() {
     let nameless = bootstrap_with(|founding| founding.first.name.clear());
     let large = Authority { certificate: vec![0; MAX_SECRET_BYTES + 1], key: Ciphertext(vec![]) };
     let (bytes, max) = (MAX_SECRET_BYTES as u64 + 1, MAX_SECRET_BYTES as u64);
-    let too_long = refused(Refused::TooLong { what: "the authority's certificate".to_owned(), bytes, max });
+    let too_long = refused(Refused::TooLong { what: "the CA certificate".to_owned(), bytes, max });
     let changed = |revision| Applied::ClusterChanged { revision };
     #[rustfmt::skip]
     let steps = [
         (register(2, "n2"),                      refused(Refused::NotBootstrapped), "nothing comes before the founding"),
         (open(1),                                refused(Refused::NotBootstrapped), "not even what the ledger would refuse"),
         (even,                                   voters("4"),                  "an even number is no better than one less"),
-        (nameless,          refused(Refused::invalid("name", "not to be empty", "nothing")), "the first node is a node"),
+        (nameless,          refused(Refused::invalid("name", "a value", "an empty string")), "the first node is a node"),
         (bootstrap_with(|_| ()),                          Applied::Bootstrapped,             "a cluster"),
         (bootstrap_with(|_| ()),                          Applied::Bootstrapped,             "a retry after a lost response"),
         (other,             refused(Refused::AlreadyBootstrapped { cluster: CLUSTER }), "another cluster's founding"),
@@ -126,9 +126,9 @@ fn cluster_is_bootstrapped_once_and_first() {
         (change(10, Setting::Voters(2)),         voters("2"),                  "an even number"),
         (change(10, Setting::Authority(Some(large))), too_long,                "limits also apply to changes"),
         (change(10, Setting::GossipKeys(vec![Ciphertext(vec![]); 3])),
-                            refused(Refused::full("keys of gossip", 2)),       "one old key at most"),
+                            refused(Refused::full("gossip keys", 2)),          "one old key at most"),
         (change(10, Setting::Format(0)),
-                            refused(Refused::invalid("format", "one that is not older", 0)), "never back"),
+                            refused(Refused::invalid("format", "the current data format or a newer one", 0)), "never back"),
         (change(10, Setting::JoinToken(Some([7; 32]))), changed(16),           "a token"),
         (change(16, Setting::Preferred(vec![1; 6])), refused(Refused::full("preferred voters", 5)), "more than may vote"),
         (change(16, Setting::Preferred(vec![9, 1])), changed(18),              "preferred voters"),
@@ -222,7 +222,7 @@ fn resource_edits_are_atomic() {
     let budget = |name: &str| key(name).to_string();
     let long = "x".repeat(MAX_MANIFEST_BYTES + 1);
     let (bytes, max) = (long.len() as u64, MAX_MANIFEST_BYTES as u64);
-    let twice = Refused::invalid("edits", "one edit of each resource", format!("two of {}", key("a")));
+    let twice = Refused::invalid("edits", "one edit per resource", format!("two for {}", key("a")));
     #[rustfmt::skip]
     let steps = [
         (vec![edit("a", Absent, Some("1")), edit("b", Absent, Some("1"))], edited(3), "two at once"),
@@ -234,7 +234,7 @@ fn resource_edits_are_atomic() {
         (vec![edit("b", Any, None)],                      edited(8),  "taking away what is not there"),
         (vec![edit("b", Revision(3), None)],              conflict(&budget("b"), 3, 0), "unless it was expected"),
         (vec![edit("a", Any, Some("4")), edit("a", Any, None)], refused(twice), "ambiguous edits"),
-        (vec![edit("", Any, Some("1"))], refused(Refused::invalid("name", "not to be empty", "nothing")), "no name"),
+        (vec![edit("", Any, Some("1"))], refused(Refused::invalid("name", "a value", "an empty string")), "no name"),
         (vec![edit("d", Any, Some("1")), edit("e", Any, Some(&long))],
                       refused(Refused::TooLong { what: budget("e"), bytes, max }), "one is too long: none is written"),
         (vec![edit("d", Any, Some(&long[1..]))],          edited(14), "the longest"),

@@ -46,8 +46,10 @@ pub struct Peers {
 
 #[derive(Default)]
 struct Channels {
+    /// By node and lane: the channel, and the address that it connects to.
     open: BTreeMap<(u64, Lane), (String, Channel)>,
     addresses: BTreeMap<u64, String>,
+    /// See `Peers::set_nearby`.
     nearby: Vec<u64>,
 }
 
@@ -86,8 +88,8 @@ impl Peers {
         lock(&self.channels).nearby = nodes;
     }
 
-    /// Returns the nodes set by `set_nearby`. Empty for a regional group: all its nodes are nearby, and few have its
-    /// state.
+    /// Returns the nodes set by `set_nearby`. Empty for a regional group: all nodes of its region are nearby, but few
+    /// of them have the group's state.
     pub fn nearby(&self) -> Vec<u64> {
         if self.group.is_some() { Vec::new() } else { lock(&self.channels).nearby.clone() }
     }

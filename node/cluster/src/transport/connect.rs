@@ -27,12 +27,12 @@ use super::verify::describe_handshake_error;
 use crate::identity::NodeName;
 use crate::sync::lock;
 
-/// How long a direct connection is tried alone, in addition to two round trips. After that, a detour is tried in
-/// parallel.
+/// How long only a direct connection is tried. Two round-trip times are added to this. After that, a detour through
+/// another member is tried in parallel.
 const HEAD_START: Duration = Duration::from_millis(300);
 
-/// Backoff for a node that gossip does not see: after failing for the first duration, it is dialed once per second
-/// duration.
+/// Backoff for a node that gossip does not see, as (threshold, interval). After connections have failed for the
+/// threshold, the node is dialed only once per interval.
 const MISSING_BACKOFF: (Duration, Duration) = (Duration::from_mins(1), Duration::from_secs(30));
 
 /// The nodes that gossip does not see.
@@ -161,7 +161,7 @@ impl Connector {
         let previous = std::mem::replace(&mut *lock(&self.last_error), current.clone());
         let node = self.node;
         match (previous, current) {
-            (Some(_), None) => tracing::info!(node, address = self.address, "reconnected"),
+            (Some(_), None) => tracing::info!(node, address = self.address, "reconnected to a peer"),
             (previous, Some(reason)) if previous.as_ref() != Some(&reason) => {
                 tracing::warn!(node, address = self.address, "no connection: {reason}");
             }

@@ -79,7 +79,7 @@ pub(crate) fn unpack<T: DeserializeOwned>(bytes: &[u8]) -> Result<T, Refusal> {
             Err(error) => Err(Refusal::malformed(format!("cannot decode {} bytes: {error}", bytes.len()))),
         },
         Some((&got, _)) => Err(Refusal::Version { known: BODY_VERSION, got }),
-        None => Err(Refusal::malformed("no content")),
+        None => Err(Refusal::malformed("the message is empty")),
     }
 }
 

@@ -75,7 +75,7 @@ pub(super) async fn accept(
             accepted = listener.accept() => match accepted {
                 Ok((stream, address)) => {
                     let Ok(permit) = Arc::clone(&acceptor.peers).try_acquire_owned() else {
-                        tracing::warn!(%address, "connection refused: the limit of {MAX_PEER_CONNECTIONS} is reached");
+                        tracing::warn!(%address, "connection refused: the cluster port has reached its limit of {MAX_PEER_CONNECTIONS} connections");
                         continue;
                     };
                     let acceptor = Arc::clone(&acceptor);

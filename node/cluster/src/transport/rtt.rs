@@ -15,7 +15,8 @@ use crate::sync::lock;
 
 /// A node that takes longer to respond counts as unreachable.
 const PING_TIMEOUT: Duration = Duration::from_secs(2);
-/// The minimum of this many samples is used, because higher samples include delays other than network latency.
+/// The number of recent samples kept per node. The lowest one is used, because higher samples include delays other than
+/// network latency.
 const SAMPLES: usize = 3;
 /// The highest round-trip time that Raft supports. Timeouts are never scaled beyond it.
 const MAX_RTT: Duration = Duration::from_millis(600);

@@ -26,7 +26,7 @@ pub(super) const PING_INTERVAL: Duration = Duration::from_secs(2);
 pub(super) const PING_TIMEOUT: Duration = Duration::from_secs(3);
 /// Maximum lifetime of a joining node's connection.
 const MAX_JOIN_CONNECTION_AGE: Duration = Duration::from_secs(40);
-/// The HTTP/2 flow-control window. Allows 20 MB/s at a round-trip time of 400 ms.
+/// The HTTP/2 flow-control window of one stream. Allows 20 MB/s at a round-trip time of 400 ms.
 pub(super) const STREAM_WINDOW: u32 = 8 << 20;
 pub(super) const CONNECTION_WINDOW: u32 = 16 << 20;
 
@@ -107,6 +107,7 @@ fn connection_stream(mut queue: mpsc::Receiver<Connection>) -> impl Stream<Item 
     stream::poll_fn(move |cx| queue.poll_recv(cx)).map(Ok)
 }
 
+/// Logs the end of a gRPC service. `whose` names its clients: `peers`, or `newcomers` for joining nodes.
 fn log_exit(whose: &'static str, result: &Result<(), tonic::transport::Error>) {
     match result {
         Ok(()) => tracing::debug!(whose, "the gRPC service stopped"),

@@ -42,7 +42,9 @@ pub struct Keys(Arc<watch::Sender<Arc<Tls>>>);
 /// The server and client configurations built from one set of credentials.
 pub(crate) struct Tls {
     pub(crate) name: NodeName,
+    /// The server configuration for cluster members, which requires a client certificate.
     pub(crate) peers: Arc<ServerConfig>,
+    /// The server configuration for joining nodes, which have no certificate.
     pub(crate) joiners: Arc<ServerConfig>,
     pub(crate) client: Arc<ClientConfig>,
 }

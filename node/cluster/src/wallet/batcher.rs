@@ -1,4 +1,5 @@
-//! The leader's side of the wallet protocol: combines all queued batches into one log entry.
+//! The leader's side of the wallet protocol. Each wallet sends batches of lease requests and usage, and the batcher
+//! combines all queued batches into one Raft log entry.
 //!
 //! The next entry fills while the previous one commits. A node that is not the leader refuses wallets, which then look
 //! for the leader.
@@ -184,8 +185,9 @@ impl Batcher {
         }
     }
 
-    /// Returns `false` if this is a regional group whose mandate has expired. A group may learn of a new budget
-    /// slightly later than its nodes, so this first waits for any budget in the batch that the group does not know yet.
+    /// Returns `false` if this is a regional group whose mandate has expired. The mandate is a deadline that the group
+    /// renews by reporting to the global ledger. A group may learn of a new budget slightly later than its nodes, so
+    /// this first waits for any budget in the batch that the group does not know yet.
     async fn may_serve(&self, batch: &Batch) -> bool {
         let started = Instant::now();
         loop {

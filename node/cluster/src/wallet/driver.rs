@@ -1,5 +1,5 @@
-//! The task that exchanges a wallet's batches with the leader. It runs at a fixed interval, and immediately when a
-//! request waits for a lease.
+//! The task that exchanges a wallet's batches (lease requests and usage) with the leader. It runs at a fixed interval,
+//! and immediately when a request waits for a lease.
 
 use std::borrow::Cow;
 use std::path::Path;
@@ -52,8 +52,9 @@ pub(super) struct Driver {
     pub(super) shared: Arc<Shared>,
     cluster: ClusterHandles,
     session: SessionId,
-    /// The batch that awaits a response. `send_count` is how often it was sent.
+    /// The batch that awaits a response.
     in_flight: Option<Batch>,
+    /// How many times `in_flight` was sent.
     send_count: u64,
     /// The sequence number of the last batch that was written to the journal.
     journaled_sequence: u64,
@@ -183,8 +184,9 @@ impl Driver {
         self.send().await;
     }
 
-    /// Closes the session, so that all its leases count as spent. Otherwise a later run could return quota that a lost
-    /// record had spent. If the disk recovers while this process runs, the usage rows are reported under a new session.
+    /// Closes the session, so that all its leases count as spent. Otherwise a later run could return quota that was
+    /// spent, because the record of that spending was lost. If the disk recovers while this process runs, the usage
+    /// rows are reported under a new session.
     fn forfeit(&mut self) {
         if self.forfeited.replace(self.session) != Some(self.session) {
             tracing::error!("the journal may have lost records: this node's leases count as spent");

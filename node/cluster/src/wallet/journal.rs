@@ -1,8 +1,8 @@
 //! Stores the records of `tollgate_ratelimit::journal` in files in this node's data folder.
 //!
 //! ```text
-//!  <data>/journal/<number>        a session's records: written immediately, flushed in groups and before a batch is
-//! sent
+//!  <data>/journal/<number>        a session's records: written immediately, flushed in groups and before a batch
+//!                                is sent
 //!  <data>/journal/<number>.new    a checkpoint that is not active yet
 //! ```
 //!
@@ -53,6 +53,7 @@ pub(super) struct JournalFile {
     state: JournalState,
     buffer: Vec<u8>,
     bytes: u64,
+    /// How many of the `bytes` in the file are durable.
     flushed: u64,
     initial_bytes: u64,
 }

@@ -75,8 +75,11 @@ type ReserveResult = Result<WalletReservation, Refused>;
 pub(super) struct Shared {
     wallet: Arc<Wallet>,
     journal: Journal,
+    /// The requests that wait for a lease.
     waiting: Mutex<HashMap<Ticket, oneshot::Sender<ReserveResult>>>,
+    /// Settlements that could not be written to the journal, and are retried.
     unsettled: Mutex<Vec<Unsettled>>,
+    /// Wakes the driver, so that it sends a batch immediately.
     wake: Notify,
     counters: WalletCounters,
 }
@@ -136,7 +139,8 @@ impl NodeWallet {
     }
 
     /// Reserves an amount from each allotment, all or nothing. An empty list succeeds. If the current leases are
-    /// insufficient, waits up to `max_wait` for more. On success, the intent is in the journal.
+    /// insufficient, waits up to `max_wait` for more. On success, `intent` (the request's row key and maximum usage) is
+    /// in the journal.
     pub async fn reserve(
         &self,
         (allotments, amounts): (&Arc<[Arc<Allotment>]>, &[Amount]),
@@ -163,14 +167,14 @@ impl NodeWallet {
                         histogram!(metric_names::WAIT).record(started.elapsed());
                         result
                     }
-                    Err(known) => *known,
+                    Err(result) => *result,
                 }
             }
-            known @ (Ok(_) | Err(_)) => known,
+            result @ (Ok(_) | Err(_)) => result,
         };
         shared.wake_if_urgent();
         match reserved {
-            Ok(hold) => Reservation::new(shared, allotments, hold, intent),
+            Ok(granted) => Reservation::new(shared, allotments, granted, intent),
             Err(refused) => {
                 shared.counters.refused.fetch_add(1, Ordering::Relaxed);
                 Err(refused)
@@ -283,7 +287,7 @@ impl Shared {
         for WaitResult { ticket, result } in woken {
             let sender = lock(&self.waiting).remove(&ticket);
             if let Some(sender) = sender {
-                let _receiver_dropped: Result<(), _> = sender.send(result); // Dropping a hold releases it.
+                let _receiver_dropped: Result<(), _> = sender.send(result); // A dropped reservation is released.
             }
         }
     }

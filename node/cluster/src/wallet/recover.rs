@@ -1,5 +1,5 @@
 //! Recovery after a restart: reports the usage of this node's earlier sessions and closes them, while the new session
-//! serves requests.
+//! serves requests. A session is one run of the node's process, and every lease belongs to a session.
 
 use std::time::Duration;
 

@@ -30,6 +30,7 @@ const EXTEND_TIMEOUT_MS: u64 = 250;
 pub struct Reservation {
     shared: Arc<Shared>,
     allotments: Arc<[Arc<Allotment>]>,
+    /// `None` once the reservation is settled or released.
     hold: Option<WalletReservation>,
     pending: Option<PendingExtension>,
 }
@@ -75,7 +76,7 @@ impl Reservation {
         clock::now()
     }
 
-    /// Returns the amount reserved for one part.
+    /// Returns the amount reserved for one part. A reservation has one part per allotment.
     pub fn amount(&self, part: usize) -> Amount {
         self.hold.as_ref().map_or(0, |hold| hold.amount(part))
     }
@@ -99,14 +100,14 @@ impl Reservation {
         if self.pending.is_none() {
             match self.extend(more, usage, cost_nano_usd) {
                 Err(refused) if refused.reason.needs_lease() => {}
-                known @ (Ok(()) | Err(_)) => return Poll::Ready(known),
+                result @ (Ok(()) | Err(_)) => return Poll::Ready(result),
             }
             let amounts = self.allotments.iter().zip(more);
             let parts: Vec<_> =
                 amounts.map(|(allotment, amount)| Part { allotment, amount: *amount }).collect();
             match self.shared.request_quota(&parts, EXTEND_TIMEOUT_MS) {
                 Ok((ticket, receiver)) => self.pending = Some(PendingExtension { ticket, receiver }),
-                Err(known) => return Poll::Ready(self.absorb(*known, usage, cost_nano_usd)),
+                Err(result) => return Poll::Ready(self.absorb(*result, usage, cost_nano_usd)),
             }
         }
         let Some(pending) = &mut self.pending else { return Poll::Pending };
@@ -116,6 +117,7 @@ impl Reservation {
         Poll::Ready(self.absorb(result, usage, cost_nano_usd))
     }
 
+    /// Adds the quota that was granted for an extension to this reservation.
     fn absorb(&mut self, result: ReserveResult, usage: Usage, cost_nano_usd: Amount) -> Result<(), Refused> {
         let more = result?;
         let Some(hold) = &mut self.hold else { return Ok(()) };
@@ -205,10 +207,10 @@ impl Shared {
     }
 }
 
-fn to_journal_part(held: &ReservedPart, allotments: &[Arc<Allotment>]) -> JournalPart {
+fn to_journal_part(reserved: &ReservedPart, allotments: &[Arc<Allotment>]) -> JournalPart {
     JournalPart {
-        source: funding_source(held.lease, held.part, allotments),
-        spent: JournalSpent { leased: held.leased, overrun: held.allowance },
+        source: funding_source(reserved.lease, reserved.part, allotments),
+        spent: JournalSpent { leased: reserved.leased, overrun: reserved.allowance },
     }
 }
 

@@ -17,11 +17,13 @@ const MAX_TICK_DURATION: Duration = Duration::from_secs(3);
 const CHECK_INTERVAL: Duration = Duration::from_secs(30);
 
 pub(super) struct Fetcher {
+    /// Whether fetching is paused until this node first needs a volume.
     is_lazy: bool,
     /// The number of volumes already checked for presence.
     scanned: usize,
     /// Indexes of the missing volumes. The newest are fetched first, because most queries read them.
     missing: BTreeSet<usize>,
+    /// The index of the volume that was verified last, and the time of that check.
     last_check: (usize, Instant),
 }
 

@@ -14,7 +14,7 @@ const RETENTION_HOURS: u64 = 30 * 24;
 const MAX_TOTAL_BYTES: u64 = 1 << 30;
 /// The size limit for one file, so that one bad hour does not evict the whole month.
 const MAX_HOUR_BYTES: u64 = 64 << 20;
-/// Shorter than the timeout of a peer that waits for the result.
+/// The time limit of a search. It is shorter than the timeout of a peer that waits for the result.
 const SEARCH_TIMEOUT: Duration = Duration::from_secs(3);
 
 pub(super) struct IncidentFiles(pub(super) PathBuf);
@@ -55,7 +55,7 @@ impl IncidentFiles {
             Some((u64::from(hour), file.metadata().ok()?.len()))
         });
         let mut hours: Vec<_> = files.collect();
-        hours.sort_unstable_by(|incident, other| other.cmp(incident));
+        hours.sort_unstable_by(|left, right| right.cmp(left));
         hours
     }
 

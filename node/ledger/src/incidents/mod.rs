@@ -18,7 +18,7 @@ use self::files::IncidentFiles;
 use crate::query::matches_name;
 use crate::threads;
 
-/// The maximum number of search results. They fit into one response between nodes.
+/// The maximum number of search results. This many fit into one response between nodes.
 pub const MAX_RESULTS: usize = 100;
 /// The number of incidents per minute with the same consumer, reason and budget that are stored individually. The rest
 /// are counted in one record.
@@ -34,7 +34,7 @@ const WRITE_INTERVAL: Duration = Duration::from_secs(1);
 pub struct Incident {
     /// When the request ended, in milliseconds since the Unix epoch.
     pub time_ms: u64,
-    /// `refused`, `cut` or `failed_over`.
+    /// `refused`, `cut` (the response was truncated) or `failed_over`.
     pub kind: String,
     /// The reason code, as in the access log.
     pub reason: String,

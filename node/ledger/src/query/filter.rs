@@ -91,7 +91,7 @@ impl Filter {
         }
     }
 
-    /// The matching text, if the filter matches exactly one.
+    /// Returns the pattern if it can match only one column value.
     pub(crate) fn exact(&self) -> Option<&str> {
         let column = self.field.column();
         (column != Column::Tags && !column.has_namespace() && !self.pattern.contains('*'))

@@ -1,4 +1,5 @@
-//! Usage and cost queries over the live table, the rows being closed and the volumes. Each row is counted once.
+//! Usage and cost queries. They read the live table in the replicated state, the rows that are being written to a
+//! volume, and the volumes. Each row is counted once.
 
 mod filter;
 pub(crate) mod sums;
@@ -23,9 +24,9 @@ use crate::rollup::{self, Rollup};
 use crate::threads::run_low_priority;
 use crate::volume::{self, Consumers};
 
-/// The number of rows copied per hold of the state lock. This takes less than a millisecond.
+/// The number of rows copied each time the state lock is taken. Copying them takes less than a millisecond.
 const CHUNK_ROWS: usize = 2_000;
-/// A query with more result lines is aborted. This many lines use about 600 MB.
+/// A query with more result lines is aborted. This many lines use about 600 MB of memory.
 pub(crate) const MAX_LINES: usize = 2_010_000;
 /// A query that runs longer is aborted.
 pub const MAX_QUERY_DURATION: Duration = Duration::from_mins(5);
@@ -192,8 +193,8 @@ impl Query {
         Ok(())
     }
 
-    /// Sums the live table and returns the matching archive state. Returns `None` if rows were sealed or folded during
-    /// the read.
+    /// Sums the live table and returns the matching archive state. Returns `None` if the table was sealed for a volume,
+    /// or its old rows were rolled up, during the read.
     fn sum_live_table(&self, cluster: &Cluster, consumers: &Consumers) -> Option<(Sums<'_>, Archive)> {
         let version = |state: &State| (state.history().archive.sealed(), state.quota().rows().rolled_up_on());
         let (first, archive) = cluster.with_state(|state| (version(state), state.history().archive.clone()));
@@ -223,13 +224,14 @@ impl Query {
         })
     }
 
+    /// Whether the query uses a column that identifies callers. Summaries do not have those values.
     fn is_personal(&self) -> bool {
         let mut fields = self.group_by.iter().chain(self.filters.iter().map(|filter| &filter.field));
         fields.any(|field| field.column().is_personal())
     }
 
-    /// Whether the query can use a rollup: it needs personal columns, covers the rollup's whole range and does not
-    /// split it into periods.
+    /// Whether the query can use a rollup. It can if it uses columns that identify callers, covers the rollup's whole
+    /// range and does not split that range into periods.
     fn can_use_rollup(&self, Rollup { hours: (first, end), .. }: &Rollup) -> bool {
         let fits_one_period = self.period.is_none_or(|period| *end <= period.bounds(*first, &self.zone).1);
         self.is_personal() && self.hours.0 <= *first && *end <= self.hours.1 && fits_one_period

@@ -27,6 +27,7 @@ pub struct Line {
     pub counters: Counters,
 }
 
+/// The running sums of one query: one line per combination of group values and period.
 pub(crate) struct Sums<'q> {
     query: &'q Query,
     headers: Vec<LineHeader>,

@@ -1,8 +1,8 @@
 //! A volume stores ledger rows in one Parquet file.
 //!
 //! Rows are sorted by consumer and stored in small row groups, so that a query for one caller reads one group per file.
-//! A volume's *summary* has the same columns with the caller columns empty, and serves all queries that do not use
-//! those columns.
+//! A volume's *summary* has the same columns, but those that identify callers (consumer, key, user and end user) are
+//! empty. The summary serves all queries that do not use those columns.
 
 mod read;
 mod write;
@@ -41,7 +41,7 @@ pub(crate) struct FlatRow<'a> {
 impl Consumers {
     /// Indexes the consumers of a configuration.
     pub fn new(all: &[Arc<Consumer>]) -> Self {
-        Self(all.iter().map(|one| (one.full_name.clone(), Arc::clone(one))).collect())
+        Self(all.iter().map(|consumer| (consumer.full_name.clone(), Arc::clone(consumer))).collect())
     }
 
     pub(crate) fn flatten<'a>(&'a self, entry: &'a Entry) -> FlatRow<'a> {

@@ -7,9 +7,9 @@
 //! **Updates.** The marker only detects data loss and adds no durability, so it is not written on every commit. It is
 //! written after the data it describes is durable, and it is lowered before a truncation, so it is never ahead of the
 //! log. It is updated on every vote (votes are rare, and a lost vote allows a second one), about once per second under
-//! load, when the log becomes idle, and on a clean shutdown. It can therefore only miss the loss of the last second of
-//! synced entries before a crash. A killed process or a power loss cannot cause that, only damage to the file's last
-//! blocks. The tip file detects that case.
+//! load, when the log becomes idle, and on a clean shutdown. The only loss that the marker can miss is therefore that
+//! of the entries synced in the last second before a crash. A killed process or a power loss cannot lose synced
+//! entries, but damage to the file's last blocks can. The tip file (see `tip`) detects such a loss.
 //!
 //! The format is human-readable:
 //!

@@ -19,8 +19,9 @@
 //! | 16 | 9–16, 24–35, 29–42 | 0.5–3.0, 0.5–3.7 |
 //! | 128 | 3, 10–14, 11–20 | 2–8, 2–14 |
 //!
-//! Throughput was 0.7 to 8 times that of the plain file, which grows with every batch and so waits for the file
-//! system's journal each time. Leases keep the load at a few hundred entries per second, or a few percent of a core.
+//! Throughput was 0.7 to 8 times that of the plain file. The plain file grows with every batch, so each of its syncs
+//! waits for the file system's journal. Leases keep the load at a few hundred entries per second, or a few percent of a
+//! core.
 //!
 //! Errors are permanent: the state of the disk is unknown after an error, so all later operations fail.
 

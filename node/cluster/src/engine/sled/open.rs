@@ -117,7 +117,7 @@ fn open_engine(folder: &Path, owner: Owner) -> Result<SledEngine, OpenError> {
         Ok((db, summary, file))
     }));
     let opened =
-        opened.unwrap_or_else(|_| Err(corruption_error("sled panicked while opening it".to_owned())));
+        opened.unwrap_or_else(|_| Err(corruption_error("sled panicked while opening the file".to_owned())));
     let (db, summary, file) = opened.map_err(|source| open_error(store.join(STORE_FILE), source))?;
     let marker = folder.join(MARKER);
     let tip =
@@ -143,8 +143,8 @@ fn open_error(path: PathBuf, source: io::Error) -> OpenError {
     }
 }
 
-/// Removes sled's unfinished internal snapshots. sled would mistake one for its newest snapshot, and can read the whole
-/// store without it.
+/// Removes sled's unfinished internal snapshots, which sled would mistake for its newest snapshot. sled can read the
+/// whole store without them.
 fn remove_unfinished(store: &Path) -> io::Result<()> {
     let files = match fs::read_dir(store) {
         Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(()),

@@ -16,12 +16,14 @@ use crate::raft::types::Types;
 use crate::transport::envelope::{pack, unpack};
 use crate::transport::{CallError, Method};
 
-/// The response timeout, in heartbeat intervals. openraft allows one, which suits a heartbeat. Entries also wait for
-/// the disk, and resending them does not make it faster. A longer timeout delays only this follower.
+/// The response timeout, in heartbeat intervals. openraft's own timeout is one interval, which is enough for a
+/// heartbeat. Entries must also wait for the follower's disk, and resending them does not make the disk faster. A
+/// longer timeout delays only this follower.
 const TIMEOUT_HEARTBEATS: u32 = 3;
 
 /// Opens the stream lazily, on the first request, and reports a connection failure as a stream item. After a failure,
-/// openraft applies its backoff only to the first request; an error returned directly would be retried immediately.
+/// openraft applies its backoff by delaying the first request. If this function connected earlier and returned the
+/// error directly, openraft would retry immediately.
 pub(super) fn stream<S>(
     client: &RaftClient,
     mut input: S,

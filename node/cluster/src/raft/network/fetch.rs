@@ -124,7 +124,7 @@ async fn snapshot_at_least(
     wanted: &SnapshotMetadata,
 ) -> Result<SnapshotMetadata, Refusal> {
     if raft.metrics().borrow_watched().last_applied < wanted.last_log_id {
-        return Err(Refusal::failed("this node has not applied the requested entries either"));
+        return Err(Refusal::failed("this node has not applied the requested entries yet"));
     }
     let newest = raft.with_raft_state(|state| state.snapshot_meta.clone()).await.map_err(Refusal::failed)?;
     if newest.last_log_id >= wanted.last_log_id {
