@@ -41,7 +41,7 @@ impl AsRef<Node> for Member {
 
 impl History {
     pub(crate) fn start(settings: &Run, member: &Arc<Member>, config: Config) -> Result<Self, String> {
-        let HistoryArgs { ledger_export, budget_webhook, keep_format: _ } = &settings.keeping;
+        let HistoryArgs { ledger_export, budget_webhook, keep_format: _ } = &settings.history;
         let export = ledger_export.as_deref().filter(|destination| !destination.is_empty()).map(Export::open);
         let export = export.transpose().map_err(|error| format!("--ledger-export: {error}"))?;
         let webhook = budget_webhook

@@ -1,4 +1,5 @@
-//! This node as a member of its cluster. It has its own runtime, so that requests do not delay consensus.
+//! This node's membership in the cluster: health checks, leaving and shutdown. Cluster tasks have their own runtime, so
+//! that client requests do not delay consensus.
 
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
@@ -106,14 +107,16 @@ impl Member {
         self.node.gossip().announce_serving_state(duty);
     }
 
-    /// Reports outstanding usage, transfers leadership and stops the node. Remaining references to the member are no
-    /// longer served.
+    /// Reports outstanding usage, transfers leadership and stops the node. Other references to this `Member` remain
+    /// valid, but their cluster calls are no longer served.
     pub(crate) fn stop(&self, timeout: Duration) {
         self.runtime.block_on(async {
             if self.node.failure().is_some() {
                 self.wallet.abandon().await; // A failed node reports its usage at the next start.
             } else if !self.wallet.drain(timeout).await {
-                tracing::warn!("some usage was not reported to the cluster; it will be at the next start");
+                tracing::warn!(
+                    "some usage was not reported to the cluster; it will be reported when this node restarts"
+                );
             }
             if *self.leave_requested.borrow() {
                 self.leave().await;
@@ -132,7 +135,7 @@ impl Member {
         }
         if self.node.is_voter() {
             tracing::error!(
-                "this node is still a voter and remains a member; run `tollgate node forget` once it can be replaced"
+                "this node is still a voter, so it has not left the cluster; run `tollgate node forget` when another node can replace it"
             );
             return;
         }
@@ -153,9 +156,10 @@ fn has_disk_space(folder: &Path) -> bool {
     std::fs::remove_file(&file).is_ok() && is_written
 }
 
-/// More disk space than a start needs.
+/// The size of the test file. It is more disk space than a node needs to start.
 const DISK_PROBE_BYTES: usize = 8 * 1024 * 1024;
-/// A fixed time plus a number of round trips. The sum is longer than a leader election.
+/// How long the leader may be silent before this node reports a partition: a fixed time plus a number of round trips.
+/// The sum is longer than a leader election.
 const LEADER_TIMEOUT: (Duration, u32) = (Duration::from_secs(3), 5);
 const FAILURE_POLL_INTERVAL: Duration = Duration::from_secs(2);
 

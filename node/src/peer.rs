@@ -1,6 +1,7 @@
 //! The requests that nodes send each other through [`tollgate_cluster::run::Node::inquiry`].
 //!
-//! The encodings are released and must not change. The cluster crate handles the data format query on this channel itself.
+//! Released versions use these encodings, so they must not change. The query for a node's data format uses the same
+//! channel, but the cluster crate handles it.
 
 use bytes::Bytes;
 use serde::{Deserialize, Serialize};
@@ -13,7 +14,8 @@ pub(crate) enum PeerRequest {
     /// A query for volumes or incidents. Encoded as [`PREFIX`] followed by JSON.
     #[serde(skip)]
     Ledger(LedgerRequest),
-    /// An MCP client's response, for the node on which the call waits. The reply is `true` if that is this node.
+    /// An MCP client's response to a server's request, sent to the node that waits for it. The receiving node replies
+    /// `true` if it was waiting.
     #[serde(rename = "mcp_answer")]
     McpResponse(Box<RawValue>),
     /// A query for the refusals of one consumer or of all. Only version 0.1.0 sends it.

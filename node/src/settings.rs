@@ -130,8 +130,9 @@ pub(crate) struct Run {
 
     /// Address to listen on for client requests [default: 127.0.0.1:1975].
     ///
-    /// It serves the Gateway with the same port. If there is none, it serves the Gateway that matches the request's
-    /// host, or else the oldest. If this leaves a listener unreachable, all Gateway ports are opened too.
+    /// This address serves the Gateway that has the same port. If no Gateway has that port, it serves the Gateway that
+    /// matches the request's host, or else the oldest Gateway. If any listener is then unreachable, all Gateway ports
+    /// are opened too.
     #[arg(long, value_name = "ADDR")]
     listen: Option<SocketAddr>,
 
@@ -241,8 +242,8 @@ pub(crate) struct Run {
 
     /// Maximum time that a request waits for budget before it is refused. A bare number is in milliseconds.
     ///
-    /// By default, a request waits 250ms plus ten round trips for a lease from the cluster, and 5s for budget that
-    /// in-flight requests have reserved.
+    /// By default, there are two limits. A request waits up to 250ms plus ten network round trips for a lease from the
+    /// cluster, and up to 5s for budget that in-flight requests have reserved.
     #[arg(long, value_name = "DURATION", value_parser = clock::milliseconds)]
     pub(crate) admission_wait: Option<Duration>,
 
@@ -251,7 +252,7 @@ pub(crate) struct Run {
     pub(crate) drain_timeout: Duration,
 
     #[command(flatten)]
-    pub(crate) keeping: HistoryArgs,
+    pub(crate) history: HistoryArgs,
 }
 
 /// The value of an on/off flag.
@@ -295,7 +296,7 @@ pub(crate) struct Apply {
     #[arg(long)]
     pub(crate) take_over: bool,
     #[command(flatten)]
-    pub(crate) ask: AdminArgs,
+    pub(crate) target: AdminArgs,
 }
 
 /// Arguments of `tollgate get`.
@@ -309,7 +310,7 @@ pub(crate) struct Get {
     #[arg(short = 'o', long, value_name = "FORMAT")]
     pub(crate) output: Option<Output>,
     #[command(flatten)]
-    pub(crate) ask: AdminArgs,
+    pub(crate) target: AdminArgs,
 }
 
 /// The output format of `tollgate get`.
@@ -335,14 +336,14 @@ pub(crate) struct Delete {
     #[arg(long)]
     pub(crate) take_over: bool,
     #[command(flatten)]
-    pub(crate) ask: AdminArgs,
+    pub(crate) target: AdminArgs,
 }
 
 /// Arguments shared by commands that print an admin API response.
 #[derive(Debug, Args)]
 pub(crate) struct QueryArgs {
     #[command(flatten)]
-    pub(crate) ask: AdminArgs,
+    pub(crate) target: AdminArgs,
     /// Print the admin API's JSON response.
     #[arg(long)]
     pub(crate) json: bool,
@@ -352,7 +353,7 @@ pub(crate) struct QueryArgs {
 #[derive(Debug, Args)]
 pub(crate) struct Top {
     #[command(flatten)]
-    pub(crate) ask: AdminArgs,
+    pub(crate) target: AdminArgs,
     /// Refresh interval. A bare number is in seconds.
     #[arg(long, value_name = "DURATION", default_value = "1s", value_parser = clock::seconds)]
     pub(crate) interval: Duration,
@@ -372,7 +373,7 @@ pub(crate) enum BudgetCommand {
         /// Budget name, as shown by `budget list`.
         name: String,
         #[command(flatten)]
-        look: QueryArgs,
+        query_args: QueryArgs,
     },
     /// Top up a budget for its current window only.
     Give {
@@ -405,7 +406,7 @@ pub(crate) struct AdjustmentArgs {
     #[arg(long)]
     pub(crate) id: Option<String>,
     #[command(flatten)]
-    pub(crate) look: QueryArgs,
+    pub(crate) query_args: QueryArgs,
 }
 
 #[derive(Debug, Subcommand)]
@@ -415,19 +416,19 @@ pub(crate) enum NodeCommand {
     /// Permanently remove the node at --admin. It finishes its requests, returns its leases, gives up its vote and
     /// exits.
     Leave(AdminArgs),
-    /// Make a node a permanent voter. If there are already enough voters, it replaces one that was not promoted.
+    /// Make a node a permanent voter. If there are already enough voters, it replaces a voter that was not promoted.
     Promote {
         /// Node name or ID.
         node: String,
         #[command(flatten)]
-        ask: AdminArgs,
+        target: AdminArgs,
     },
     /// Remove a node that is permanently lost. Its leases count as spent.
     Forget {
         /// Node name or ID.
         node: String,
         #[command(flatten)]
-        ask: AdminArgs,
+        target: AdminArgs,
     },
     /// Recover from permanent quorum loss: report what is lost, and form a new quorum from the surviving nodes.
     Recover {
@@ -435,7 +436,7 @@ pub(crate) enum NodeCommand {
         #[arg(long)]
         confirm: bool,
         #[command(flatten)]
-        look: QueryArgs,
+        query_args: QueryArgs,
     },
 }
 
@@ -443,12 +444,13 @@ pub(crate) enum NodeCommand {
 pub(crate) enum RegionCommand {
     /// List regions with their nodes, round-trip time, leases, and how long each could serve alone.
     List(QueryArgs),
-    /// Release the budget withheld for a region whose quota was lost. Its unreported usage can then be spent again.
+    /// Release the budget withheld for a region that lost its regional group. Any amount that the region spent but did
+    /// not report can then be spent a second time.
     Release {
         /// Region name.
         region: String,
         #[command(flatten)]
-        ask: AdminArgs,
+        target: AdminArgs,
     },
 }
 
@@ -460,7 +462,7 @@ pub(crate) enum RotateCommand {
         #[arg(long, value_name = "HOURS", value_parser = clap::value_parser!(u32).range(1..))]
         valid_hours: Option<u32>,
         #[command(flatten)]
-        ask: AdminArgs,
+        target: AdminArgs,
     },
     /// Replace the gossip encryption key without interrupting communication between nodes.
     GossipKey(AdminArgs),
@@ -470,7 +472,7 @@ pub(crate) enum RotateCommand {
 #[derive(Debug, Args)]
 pub(crate) struct RefusalsArgs {
     #[command(flatten)]
-    pub(crate) look: QueryArgs,
+    pub(crate) query_args: QueryArgs,
     /// Show only this consumer, given as NAME or NAMESPACE/NAME.
     #[arg(long, value_name = "NAME")]
     pub(crate) consumer: Option<String>,

@@ -53,7 +53,7 @@ pub(crate) fn start(run: &Run, starting: &StartupServer) -> Result<(Member, Opti
         voters: run.voters(),
         stays_learner: run.learner,
         wants_no_group: run.no_region_quota,
-        keep_format: run.keeping.keep_format,
+        keep_format: run.history.keep_format,
         name: run.node(),
         region: run.region.clone(),
         zone: run.zone.clone(),

@@ -107,7 +107,8 @@ const ENOSPC: i32 = 28;
 const SIGXFSZ: i32 = 25;
 /// Time allowed for reporting usage to the cluster after draining.
 const STOP_TIMEOUT: Duration = Duration::from_secs(10);
-/// One in this many request slots may wait longer for budget that other requests have reserved.
+/// `--max-running` divided by this is the number of requests that may wait a long time for budget that other requests
+/// have reserved.
 const LONG_WAIT_DIVISOR: u64 = 4;
 
 /// The client and admin listeners. They are bound first, so that a wrong address fails immediately.
@@ -262,7 +263,7 @@ fn serve_clients(settings: &Run, listener: TcpListener, context: ListenerContext
     let (_never, closed) = watch::channel(false);
     let spawner = context.spawner.clone();
     let node_address = Address { port: address.port(), is_node_address: true };
-    spawner.spawn("door", listen::serve(listener, node_address, context.clone(), closed));
+    spawner.spawn("listener", listen::serve(listener, node_address, context.clone(), closed));
     let ports =
         if settings.opens_all_ports() { listen::PortPolicy::All } else { listen::PortPolicy::AsNeeded };
     spawner.spawn("gateways", listen::reconcile_gateways(address, ports, context));

@@ -1,4 +1,4 @@
-//! The open-file limit and free disk space. Connections and the log both need file descriptors.
+//! Reads the free disk space and raises the open-file limit. Connections and the Raft log both need file descriptors.
 
 use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
 

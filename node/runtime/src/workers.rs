@@ -52,7 +52,7 @@ impl Workers {
         })
     }
 
-    /// Stops all workers and joins their threads. Running requests are dropped, which settles them.
+    /// Stops all workers and joins their threads. In-flight requests are dropped, which settles their reservations.
     pub fn stop(&self) {
         let _sent = self.stop.send(true);
         for thread in self.threads.lock().unwrap_or_else(PoisonError::into_inner).drain(..) {

@@ -39,7 +39,9 @@ pub(super) struct AdjustmentRequest {
     #[schemars(extend("type" = ["string", "number", "null"]))]
     amount: Option<Value>,
     reason: String,
+    /// The operator's name, for the log.
     by: Option<String>,
+    /// An idempotency key: repeating a request with the same ID has no further effect. The default is random.
     id: Option<String>,
 }
 
@@ -61,9 +63,11 @@ pub(super) struct AdjustmentRecord {
 #[derive(Serialize, JsonSchema)]
 struct BucketChange {
     budget: Option<String>,
+    /// The name of the budget's unit.
     counts: Option<String>,
     key: String,
     r#for: Option<String>,
+    /// The start of the adjusted window, in Unix milliseconds.
     from_ms: Option<u64>,
     amount: i64,
 }

@@ -1,4 +1,5 @@
-//! The audit log. All operators share one token, so names are self-reported and are recorded with the client's address.
+//! The audit log endpoint. All operators share one admin token, so the node cannot verify an operator's name. It
+//! records the name that the client sends, together with the client's IP address.
 
 use std::net::SocketAddr;
 use std::sync::Arc;
@@ -36,7 +37,7 @@ pub(super) const PARAMETERS: [Parameter; 6] = [
 #[derive(Serialize, JsonSchema)]
 pub(super) struct AuditLog {
     changes: Vec<AuditRecord>,
-    /// Whether the limit excluded older changes.
+    /// Whether older changes were left out because of `limit`.
     more: bool,
 }
 

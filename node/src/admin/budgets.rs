@@ -1,4 +1,4 @@
-//! Budget status: the amounts spent, leased and remaining, and the reset time. Any node can respond.
+//! Budget status: the amounts spent, leased and remaining, and the reset time. Any node can serve this endpoint.
 
 use std::collections::BTreeMap;
 
@@ -18,7 +18,8 @@ use super::schemas;
 /// The maximum number of buckets listed per budget.
 const MAX_BUCKETS: usize = 1_000;
 
-/// Buckets visited per read of the state. A read blocks writes, and this keeps it under a millisecond.
+/// Buckets visited per read of the replicated state. A read blocks writes, and this limit keeps each read under a
+/// millisecond.
 const BUCKETS_PER_READ: u32 = 2_000;
 
 #[derive(Serialize, JsonSchema)]
@@ -39,6 +40,7 @@ struct BudgetStatus {
     on_exhausted: OnExhausted,
     /// The unit's name.
     counts: String,
+    /// The budget's `per` attributes. Each combination of their values has its own bucket.
     divided_by: Vec<String>,
     spent: u64,
     /// Leased to nodes and not yet spent.
@@ -47,9 +49,9 @@ struct BudgetStatus {
     left: i64,
     /// The sum of manual adjustments.
     adjusted: i64,
-    /// The bucket with the lowest balance, if the budget is divided.
+    /// The bucket with the lowest balance, if the budget has `per`.
     left_for: Option<String>,
-    /// When that bucket is full again, or null if never.
+    /// When that bucket is full again, in Unix milliseconds, or null if never.
     whole_ms: Option<u64>,
     /// The amount reserved for each region.
     reserved: BTreeMap<String, u64>,
@@ -57,17 +59,23 @@ struct BudgetStatus {
     buckets: Vec<BucketStatus>,
 }
 
+/// One bucket of a budget. Times are in Unix milliseconds.
 #[derive(Serialize, JsonSchema)]
 struct BucketStatus {
     key: String,
+    /// The bucket's `per` values in readable form.
     r#for: String,
     from_ms: u64,
     until_ms: u64,
+    /// When the bucket is full again, or null if never.
     whole_ms: Option<u64>,
+    /// The limit plus adjustments. For a rolling window, the total refilled so far replaces the limit.
     allowed: i64,
     spent: u64,
     leased: u64,
+    /// The amount that can still be leased. Negative if the bucket is in debt.
     left: i64,
+    /// The part of `spent` that was leased to lost nodes and is assumed to be spent.
     forfeited: u64,
     adjusted: i64,
 }

@@ -18,7 +18,7 @@ const DASHBOARD: &str = concat!(
 const CONTENT_SECURITY_POLICY: &str = "default-src 'none'; script-src 'unsafe-inline'; style-src 'unsafe-inline'; connect-src 'self'; \
                              frame-ancestors 'none'; base-uri 'none'; form-action 'none'";
 
-/// Returns the static page. It contains no data, and fetches that with the token that the user enters.
+/// Returns the static page. The page contains no data: its script fetches the data with the token that the user enters.
 pub(super) fn page() -> Response {
     let mut page = response(StatusCode::OK, "text/html; charset=utf-8", DASHBOARD);
     let headers = page.headers_mut();

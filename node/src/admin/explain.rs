@@ -75,7 +75,7 @@ struct BackendVerdict {
     priced: bool,
     context_window_fallback: bool,
     budgets: Vec<BucketForecast>,
-    /// Why a budget would not pay for this backend.
+    /// Why a budget would refuse a request to this backend. Null if the budgets would admit it.
     unpaid: Option<String>,
     /// The `onExhausted` action of that budget.
     #[schemars(with = "Option<super::schemas::OnExhausted>")]
@@ -182,6 +182,7 @@ fn rule<'s>(snapshot: &'s Snapshot, request: &ExplainRequest, headers: &HeaderMa
     })
 }
 
+/// Finds the request's API key by its value or by its name.
 fn holder<'t>(table: &'t ConsumerTable, request: &ExplainRequest) -> Result<Option<&'t KeyRecord>, String> {
     let Some(key) = request.key.as_ref().filter(|_| !table.allows_anonymous()) else { return Ok(None) };
     let now_s = clock::stamp().0 / 1_000;
@@ -248,7 +249,11 @@ fn backend(cluster: &Cluster, snapshot: &Snapshot, facts: &BudgetRequest<'_>) ->
         .filter(|(group, _)| !another_pays(*group))
         .find_map(|(_, reason)| reason.clone())
         .unzip();
-    let unpaid = quota.budgets.find_invalid(facts).map(|budget| format!("{budget} is rejected")).or(unpaid);
+    let unpaid = quota
+        .budgets
+        .find_invalid(facts)
+        .map(|budget| format!("{budget} is rejected because its configuration is invalid"))
+        .or(unpaid);
     BackendVerdict {
         backend: candidate.backend.name.to_string(),
         served_model: facts.upstream_model().into_owned(),

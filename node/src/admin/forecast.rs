@@ -26,11 +26,13 @@ pub(super) struct Forecast {
 pub(super) struct BucketForecast {
     budget: String,
     r#for: String,
+    /// The name of the budget's unit.
     counts: String,
     #[serde(with = "schemas::Enforcement")]
     enforcement: Enforcement,
     /// Whether the window is rolling or shorter than an hour. Rate limits have no forecast.
     is_rate: bool,
+    /// The refill rate, if the window is rolling.
     refill: Option<Refill>,
     from_ms: u64,
     until_ms: Option<u64>,
@@ -41,6 +43,7 @@ pub(super) struct BucketForecast {
     points: Vec<[u64; 2]>,
     /// The projected spending at the end of the window.
     forecast: Option<u64>,
+    /// When the bucket is projected to be exhausted, in Unix milliseconds.
     runs_out_ms: Option<u64>,
 }
 

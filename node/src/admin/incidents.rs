@@ -40,6 +40,7 @@ pub(super) struct UnansweredNode {
 pub(super) struct SearchResult {
     /// Newest first.
     pub(super) incidents: Vec<NodeIncident>,
+    /// The nodes whose incidents are partly or completely missing.
     pub(super) unanswered: Vec<UnansweredNode>,
 }
 

@@ -16,7 +16,7 @@ use super::resources::{ChangeOptions, ChangeRequest, ChangeResult, change};
 use super::route::Call;
 use crate::config::entry::ResourceMap;
 
-/// The number of most recent volume rows searched for each key's last use.
+/// The search for each key's last use goes back through the newest volumes until it has covered this many rows.
 const SEARCHED_ROWS: u64 = 1_000_000;
 const DEFAULT_NAMESPACE: &str = "default";
 

@@ -146,7 +146,7 @@ async fn upkeep(prometheus: PrometheusHandle) {
     }
 }
 
-/// Checks the token. Without one, rejects cross-site requests from browsers.
+/// Checks the admin token. If the node has no admin token, rejects cross-site requests from browsers instead.
 fn authenticate<B>(token: Option<&str>, request: &Request<B>) -> Result<(), ApiError> {
     if token.is_none() && is_cross_site(request.uri(), request.headers()) {
         let message = "without TOLLGATE_ADMIN_TOKEN, the host must be an IP address or localhost, and cross-origin requests are forbidden";

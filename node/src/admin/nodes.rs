@@ -1,4 +1,4 @@
-//! Node status and membership operations. Any node can respond.
+//! Node status and membership operations. Any node can serve these endpoints.
 
 use std::time::Duration;
 
@@ -37,10 +37,14 @@ pub(super) struct NodeStatus {
     leader: bool,
     /// Whether the node is visible in gossip. If not, its self-reported fields are null.
     seen: bool,
+    /// Whether the node was started with `--learner`, and so never votes.
     stays_learner: Option<bool>,
+    /// `serving`, `draining` or `leaving`.
     duty: Option<&'static str>,
+    /// The address of the node's admin API.
     admin: Option<String>,
     version: Option<String>,
+    /// The index of the last Raft log entry that the node has applied.
     applied: Option<u64>,
 }
 
@@ -52,28 +56,37 @@ pub(super) struct ClusterStatus {
     name: String,
     address: String,
     leader: Option<u64>,
+    /// Why this node has failed or cannot reach a quorum. Null if it is healthy.
     failure: Option<String>,
     term: u64,
     last_entry: u64,
     applied: u64,
+    /// The number of log entries that this node has received but not applied yet.
     lag: u64,
     nodes: Vec<NodeStatus>,
     wallet: WalletStatus,
     journal: JournalStatus,
+    /// Counters of the batcher, which combines the nodes' lease and usage batches into Raft log entries.
     desk: BatcherStatus,
 }
 
+/// The leases of this node.
 #[derive(Serialize, JsonSchema)]
 struct WalletStatus {
     /// Where leases come from: `region` or `cluster`.
     from: &'static str,
     leases: usize,
     buckets: usize,
+    /// The total that in-flight requests have reserved.
     held: u64,
+    /// Requests that are waiting for a lease now.
     waiting: usize,
+    /// Requests that have had to wait for a lease.
     waited: u64,
     refused: u64,
+    /// Batches of lease requests and usage reports that this node has sent.
     batches: u64,
+    /// The total number of items in those batches.
     items: u64,
     round_trip_ms: u64,
 }
@@ -104,7 +117,9 @@ pub(super) struct Promoted {
 /// The node will become a voter later.
 #[derive(Serialize, JsonSchema)]
 pub(super) struct PromotionPending {
+    /// The ID of the node to promote.
     preferred: u64,
+    /// What the promotion is waiting for.
     waits: &'static str,
 }
 

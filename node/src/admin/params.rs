@@ -62,7 +62,7 @@ pub(super) fn valid_hours(query: Option<&str>) -> Result<Option<u32>, String> {
     })
 }
 
-/// Parses a query that has no parameter other than `expected`. If that is repeated, the last value counts.
+/// Parses a query whose only allowed parameter is `expected`. If the parameter is repeated, the last value is used.
 pub(super) fn only<T>(
     query: Option<&str>,
     expected: &str,

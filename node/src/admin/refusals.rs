@@ -1,4 +1,4 @@
-//! Refusals: a view of the incidents. It lists the requests that were refused, or whose response a budget truncated.
+//! Lists refusals: the incidents in which a request was refused, or a budget truncated the response.
 
 use std::cmp::Reverse;
 
@@ -79,6 +79,7 @@ pub(crate) fn for_older_peer(incidents: &Incidents, consumer: Option<&str>) -> V
 
 /// Returns two searches, because the filters within a search are combined with AND.
 fn searches(consumer: Option<&str>) -> [Search; 2] {
+    // `landed` is the recorded reason of a response that a budget truncated.
     [("kind", "refused"), ("reason", "landed")].map(|filter| {
         let filters = std::iter::once(filter).chain(consumer.map(|name| ("consumer", name)));
         let filters = filters.map(|(field, pattern)| (field.to_owned(), pattern.to_owned())).collect();

@@ -26,19 +26,27 @@ pub(super) const RECOVER_PARAMETERS: [Parameter; 1] =
 pub(super) const RELEASE_PARAMETERS: [Parameter; 1] =
     [Parameter { is_required: true, ..Parameter::new("region", Values::Text, "The region's name.") }];
 
+/// One region of the cluster, as this node sees it.
 #[derive(Serialize, JsonSchema)]
 pub(super) struct RegionStatus {
     name: String,
     nodes: usize,
+    /// The number of the region's nodes that are visible in gossip.
     seen: usize,
     voters: usize,
+    /// Whether the cluster's leader is in this region.
     leads: bool,
+    /// The round-trip time from this node to the region's nearest node.
     round_trip_ms: Option<f64>,
+    /// The amounts leased to the region's nodes and to its regional group.
     holds: Vec<BudgetAmount>,
-    /// The state of the region's quota group: `forming`, `open`, `silent`, `closing` or `lost`.
+    /// The state of the regional group: `forming`, `open`, `silent` (unresponsive), `closing` or `lost`.
     quota: Option<&'static str>,
+    /// The IDs of the nodes that vote in the regional group.
     quota_voters: Option<Vec<u64>>,
+    /// The amount of each bucket that the regional group may spend without asking the leader.
     advances: Vec<BudgetAmount>,
+    /// The advances of lost regional groups. They may have been spent, so they are unavailable until released.
     withheld: Vec<BudgetAmount>,
     /// How long the region can serve during a partition. Null if it has a majority of the voters.
     alone_s: Option<u64>,
@@ -50,6 +58,7 @@ pub(super) struct RegionStatus {
 struct BudgetAmount {
     budget: String,
     amount: u64,
+    /// The amount in readable form.
     text: String,
 }
 
@@ -59,7 +68,9 @@ pub(super) struct Recovery {
     /// False for a preview.
     recovered: bool,
     lost_nodes: Vec<LostNode>,
+    /// The amounts leased to the lost nodes.
     counted_as_spent: Vec<BudgetAmount>,
+    /// The advances of the regional groups that lose their quorum.
     withheld: Vec<BudgetAmount>,
     last_entry: Option<u64>,
     last_entry_age_s: u64,
@@ -108,7 +119,8 @@ pub(super) async fn list(Call { admin, .. }: Call) -> Json<Vec<RegionStatus>> {
             quota_voters: group.map(|group| group.voters.clone()),
             advances: advances(node, group.into_iter().filter(|group| group.phase != Phase::Lost)),
             withheld: advances(node, own_groups().filter(|group| group.phase == Phase::Lost)),
-            // Without its own quorum, a region can serve until its mandate or its nodes' leases expire.
+            // Without a majority of the voters, a region can serve until its group's mandate (the time-limited right to
+            // grant leases) expires. Without a group, it can serve until its nodes' leases expire.
             alone_s: (2 * voting <= voters.len())
                 .then(|| mandate_ms.unwrap_or(Settings::default().validity_ms) / 1_000),
             may_be_lost: 2 * voting < voters.len(),

@@ -22,7 +22,8 @@ pub(super) struct Route {
     pub(super) path: &'static str,
     pub(super) summary: &'static str,
     pub(super) kind: Kind,
-    /// Whether the router writes an audit record on success. Other changes write their own, as part of the change.
+    /// Whether the router writes an audit record on success. Other routes that change state write their own record as
+    /// part of the change.
     pub(super) is_audited: bool,
     pub(super) query: Vec<Parameter>,
     pub(super) body: Vec<Content>,

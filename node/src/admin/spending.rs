@@ -1,4 +1,4 @@
-//! Usage and cost reports from the ledger. Any node can respond.
+//! Usage and cost reports from the ledger. Any node can serve this endpoint.
 
 mod lines;
 mod request;
@@ -34,6 +34,7 @@ struct LedgerReport {
     rows: Vec<lines::LedgerRow>,
 }
 
+/// How up to date a report is: current, or read from this node's replica, which may lag.
 #[derive(Serialize, JsonSchema)]
 #[serde(untagged)]
 enum Freshness {

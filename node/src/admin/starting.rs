@@ -1,5 +1,5 @@
-//! Serves both ports while startup waits for disk space or a quorum. Reports liveness and the reason for the delay, and
-//! lets an operator recover the cluster.
+//! A temporary server for the admin and client ports while startup waits for disk space or a quorum. It reports
+//! liveness and the reason for the delay, and lets an operator recover the cluster.
 
 use std::convert::Infallible;
 use std::pin::pin;

@@ -28,9 +28,10 @@ pub(super) struct Status {
     uptime_s: u64,
     draining: bool,
     running_requests: u64,
+    /// The limit on concurrent requests (`--max-running`).
     most_running_requests: u64,
     config: ConfigStatus,
-    /// Keys and certificates that expire soon. Each has the fields `what` and `ends`.
+    /// Keys and certificates that expire soon. In each, `what` is the name and `ends` is the expiry time.
     #[schemars(with = "Vec<BTreeMap<String, String>>")]
     ending: Vec<Value>,
     backends: Vec<BackendStatus>,
@@ -46,8 +47,14 @@ struct ConfigStatus {
 #[derive(Serialize, JsonSchema)]
 struct BackendStatus {
     name: String,
+    /// Whether the health is `ready` or `doubted`.
     usable: bool,
-    /// `ready`, `doubted`, `resting` or `broken`.
+    /// One of:
+    ///
+    /// - `ready`: healthy, or due for a probe.
+    /// - `doubted`: healthy on this node, but other nodes report failures.
+    /// - `resting`: the provider asked for a pause.
+    /// - `broken`: the circuit breaker is open, or the backend's configuration is unusable.
     health: &'static str,
     keys: Vec<BackendKeyStatus>,
 }
@@ -56,11 +63,12 @@ struct BackendStatus {
 struct BackendKeyStatus {
     /// The key's position in the backend's list, never the key itself.
     key: u32,
+    /// In-flight requests that use this key.
     running: u32,
     requests: u64,
     /// Requests that the provider rejected because of this key.
     turned_away: u64,
-    /// The remaining backoff.
+    /// The remaining time for which this key is paused.
     rests_ms: u64,
 }
 

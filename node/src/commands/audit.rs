@@ -7,7 +7,7 @@ use serde_json::json;
 use super::inspect::{align, items, show};
 use crate::settings::AuditArgs;
 
-pub(crate) fn run(AuditArgs { resource, look: query_args, times, by, limit }: &AuditArgs) -> ExitCode {
+pub(crate) fn run(AuditArgs { resource, query_args, times, by, limit }: &AuditArgs) -> ExitCode {
     let query = times.query(&[("resource", &Some(resource.join(" "))), ("by", by), ("limit", limit)]);
     show(query_args, &format!("/v1/audit?{query}"), |response| {
         let rows = items(&response["changes"]).map(|row| {

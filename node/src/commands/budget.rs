@@ -18,8 +18,8 @@ pub(crate) fn run(command: &BudgetCommand) -> ExitCode {
         BudgetCommand::Forecast(query_args) => {
             show(query_args, "/v1/budgets/forecast", |response| format_forecasts(&response["buckets"]))
         }
-        BudgetCommand::Show { name, look: query_args } => {
-            let response = call_admin(&query_args.ask, Method::GET, "/v1/budgets");
+        BudgetCommand::Show { name, query_args } => {
+            let response = call_admin(&query_args.target, Method::GET, "/v1/budgets");
             let format = |budget: Value| {
                 if query_args.json { format!("{budget:#}\n") } else { format_budget(&budget) }
             };
@@ -35,7 +35,7 @@ pub(crate) fn run(command: &BudgetCommand) -> ExitCode {
 
 /// Submits an adjustment. The client generates the ID, so that a retry after a lost response is idempotent.
 fn submit_adjustment(entry: &AdjustmentArgs, path: &str, amount: Option<&str>) -> ExitCode {
-    let AdjustmentArgs { name, whom, reason, by, id, look: query_args } = entry;
+    let AdjustmentArgs { name, whom, reason, by, id, query_args } = entry;
     let id = id.clone().unwrap_or_else(|| format!("{:016x}", rand::random::<u64>()));
     let mut body = json!({"budget": name, "reason": reason, "by": by, "id": id});
     if let Some(whom) = whom {
@@ -45,9 +45,9 @@ fn submit_adjustment(entry: &AdjustmentArgs, path: &str, amount: Option<&str>) -
         body["amount"] = json!(amount);
     }
     let message = RequestBody { content_type: "application/json", body: Bytes::from(body.to_string()) };
-    let response = send_request(&query_args.ask, Method::POST, path, Some(message))
-        .map_err(|message| format!("{message}\nIt may have been applied. Retry with --id {id}"))
-        .and_then(|response| response.into_text(&query_args.ask));
+    let response = send_request(&query_args.target, Method::POST, path, Some(message))
+        .map_err(|message| format!("{message}\nThe adjustment may have been applied. Retry with --id {id}"))
+        .and_then(|response| response.into_text(&query_args.target));
     print_result(response.and_then(|text| render(query_args, text, |entry| format_log(&json!([entry])))))
 }
 
@@ -66,6 +66,7 @@ fn format_budgets(response: &Value) -> String {
         let (spent, held, full_at) = (shown("spent"), shown("held"), format_time(&budget["whole_ms"]));
         json!([budget["name"], budget["counts"], limit, spent, held, left, full_at, enforcement(budget)])
     });
+    // HELD is the amount leased to nodes and not yet spent. WHOLE AGAIN is when the budget is full again.
     align(&["NAME", "UNIT", "LIMIT", "SPENT", "HELD", "LEFT", "WHOLE AGAIN", "ENFORCEMENT"], rows)
 }
 

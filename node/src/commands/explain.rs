@@ -16,18 +16,17 @@ pub(crate) fn run(args: &Explain) -> ExitCode {
 }
 
 fn explain(args: &Explain) -> Result<ExitCode, String> {
-    let Explain { look: query_args, times, consumer, team, at, request, kind, model, key, host, header } =
-        args;
+    let Explain { query_args, times, consumer, team, at, request, kind, model, key, host, header } = args;
     let text = if model.is_some() {
         let headers: Value = header.iter().cloned().collect();
         let body =
             json!({"model": model, "key": key, "consumer": consumer, "host": host, "headers": headers});
         let body = RequestBody { content_type: "application/json", body: body.to_string().into() };
-        call_admin_with_body(&query_args.ask, Method::POST, "/v1/explain", Some(body))?
+        call_admin_with_body(&query_args.target, Method::POST, "/v1/explain", Some(body))?
     } else {
         let filters =
             [("consumer", consumer), ("team", team), ("at", at), ("request_id", request), ("kind", kind)];
-        call_admin(&query_args.ask, Method::GET, &format!("/v1/incidents?{}", times.query(&filters)))?
+        call_admin(&query_args.target, Method::GET, &format!("/v1/incidents?{}", times.query(&filters)))?
     };
     let response: Value =
         serde_json::from_str(&text).map_err(|error| format!("invalid admin API response: {error}"))?;
@@ -78,7 +77,7 @@ fn format_dry_run(response: &Value) -> Vec<String> {
         let [backend, model, priority] = format_fields(item, ["backend", "served_model", "priority"]);
         lines.extend([String::new(), format!("priority {priority}: {model} at {backend}")]);
         if item["budgets"][0].is_null() {
-            lines.push("  no budget covers it".to_owned());
+            lines.push("  no budget applies to this backend".to_owned());
         } else {
             lines.extend(format_forecasts(&item["budgets"]).lines().map(|line| format!("  {line}")));
         }

@@ -27,7 +27,7 @@ pub(crate) fn run(path: &Path) -> ExitCode {
     }
     let file_name = path.display();
     println!(
-        "Wrote {file_name}. Start it with: tollgate run -f {file_name}\nClients must send this API key, which is not shown again: {key}"
+        "Wrote {file_name}. Start a node with: tollgate run -f {file_name}\nClients must send this API key, which is not shown again: {key}"
     );
     if !PROVIDERS.iter().any(|(_, variable, ..)| is_set(variable)) {
         println!("Set OPENAI_API_KEY first: the file sends all requests to OpenAI.");

@@ -26,7 +26,7 @@ pub(crate) fn status(query_args: &QueryArgs) -> ExitCode {
             let _infallible = writeln!(text, "{failure}\n");
         }
         text += &table(&cluster["nodes"], NODE_COLUMNS);
-        text += &regions::status_table(&query_args.ask);
+        text += &regions::status_table(&query_args.target);
         let [leases, waiting] = format_fields(&cluster["wallet"], ["leases", "waiting"]);
         let running = format_value(&status["running_requests"]);
         let _infallible =
@@ -44,9 +44,9 @@ pub(crate) fn nodes(command: &NodeCommand) -> ExitCode {
     match command {
         NodeCommand::List(query_args) => show(query_args, "/v1/nodes", |nodes| table(nodes, NODE_COLUMNS)),
         NodeCommand::Leave(target) => print_result(call_admin(target, Method::POST, "/v1/nodes/leave")),
-        NodeCommand::Promote { node, ask: target } => print_result(node_action(target, node, "promote")),
-        NodeCommand::Forget { node, ask: target } => print_result(node_action(target, node, "forget")),
-        NodeCommand::Recover { confirm, look: query_args } => {
+        NodeCommand::Promote { node, target } => print_result(node_action(target, node, "promote")),
+        NodeCommand::Forget { node, target } => print_result(node_action(target, node, "forget")),
+        NodeCommand::Recover { confirm, query_args } => {
             regions::recover(query_args, &format!("/v1/cluster/recover?confirm={confirm}"))
         }
     }
@@ -71,7 +71,7 @@ fn node_action(target: &AdminArgs, node: &str, action: &str) -> Result<String, S
 
 pub(crate) fn rotate(command: &RotateCommand) -> ExitCode {
     match command {
-        RotateCommand::JoinToken { valid_hours, ask: target } => {
+        RotateCommand::JoinToken { valid_hours, target } => {
             let query = valid_hours.map(|hours| format!("?valid_hours={hours}")).unwrap_or_default();
             print_result(call_admin(target, Method::POST, &format!("/v1/cluster/join-token{query}")))
         }
@@ -93,7 +93,7 @@ pub(super) const NODE_COLUMNS: &[(&str, &str)] = &[
     ("ZONE", "zone"),
     ("ROLE", "role"),
     ("LEADER", "leader"),
-    ("DUTY", "duty"),
+    ("DUTY", "duty"), // Serving, draining or leaving.
     ("APPLIED", "applied"),
 ];
 
@@ -103,7 +103,7 @@ pub(super) fn print_result(result: Result<String, String>) -> ExitCode {
 
 /// Fetches `path` and prints the response: see [`render`].
 pub(super) fn show(query_args: &QueryArgs, path: &str, format: impl FnOnce(&Value) -> String) -> ExitCode {
-    let response = call_admin(&query_args.ask, Method::GET, path);
+    let response = call_admin(&query_args.target, Method::GET, path);
     print_result(response.and_then(|text| render(query_args, text, format)))
 }
 
@@ -113,7 +113,7 @@ pub(super) fn render(
     text: String,
     format: impl FnOnce(&Value) -> String,
 ) -> Result<String, String> {
-    if query_args.json { Ok(text) } else { Ok(format(&parse_response_of(&query_args.ask, &text)?)) }
+    if query_args.json { Ok(text) } else { Ok(format(&parse_response_of(&query_args.target, &text)?)) }
 }
 
 pub(super) fn parse_response(text: &str) -> Result<Value, String> {

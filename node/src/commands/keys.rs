@@ -24,21 +24,23 @@ pub(crate) fn run(command: &KeyCommand) -> ExitCode {
     match command {
         KeyCommand::List(query_args) => show(query_args, PATH, format_keys),
         KeyCommand::Create(new) => print_result(create(new).map(|key| key + "\n")),
-        KeyCommand::Replace { key, until, ask } => {
-            print_result(replace(ask, key, *until).map(|key| key + "\n"))
+        KeyCommand::Replace { key, until, target } => {
+            print_result(replace(target, key, *until).map(|key| key + "\n"))
         }
-        KeyCommand::Delete { key, ask } => print_result(split_key_name(key).and_then(|(consumer, name)| {
-            update_keys(ask, &json!({"consumer": consumer, "remove": name}))?;
-            eprintln!("{key} is revoked");
-            Ok(String::new())
-        })),
+        KeyCommand::Delete { key, target } => {
+            print_result(split_key_name(key).and_then(|(consumer, name)| {
+                update_keys(target, &json!({"consumer": consumer, "remove": name}))?;
+                eprintln!("{key} is revoked");
+                Ok(String::new())
+            }))
+        }
     }
 }
 
 fn create(
-    CreateKeyArgs { consumer, name, until, models, at_once, ask }: &CreateKeyArgs,
+    CreateKeyArgs { consumer, name, until, models, at_once, target }: &CreateKeyArgs,
 ) -> Result<String, String> {
-    let name = name.clone().map_or_else(|| unused_name(ask, consumer, "key"), Ok)?;
+    let name = name.clone().map_or_else(|| unused_name(target, consumer, "key"), Ok)?;
     let (key, hash) = generate_key()?;
     let mut spec = json!({"name": name, "hash": hash});
     if let Some(until) = until {
@@ -50,19 +52,19 @@ fn create(
     if let Some(max) = at_once {
         spec["limitedTo"]["requestsAtOnce"] = json!(max);
     }
-    update_keys(ask, &json!({"consumer": consumer, "add": spec}))?;
+    update_keys(target, &json!({"consumer": consumer, "add": spec}))?;
     eprintln!("{consumer}/{name} is now valid on all nodes. The key is not shown again:");
     Ok(key)
 }
 
-fn replace(ask: &AdminArgs, old: &str, until: Timestamp) -> Result<String, String> {
+fn replace(target: &AdminArgs, old: &str, until: Timestamp) -> Result<String, String> {
     let (consumer, name) = split_key_name(old)?;
     let stem = name.trim_end_matches(|c: char| c.is_ascii_digit()).trim_end_matches('-');
-    let next = unused_name(ask, consumer, if stem.is_empty() { name } else { stem })?;
+    let next = unused_name(target, consumer, if stem.is_empty() { name } else { stem })?;
     let (key, hash) = generate_key()?;
     let end = json!({"name": name, "notAfter": until.to_string()});
     let add = json!({"name": next, "hash": hash, "like": name});
-    update_keys(ask, &json!({"consumer": consumer, "add": add, "end": end}))?;
+    update_keys(target, &json!({"consumer": consumer, "add": add, "end": end}))?;
     eprintln!("{old} is valid until {until}; {consumer}/{next} replaces it. The key is not shown again:");
     Ok(key)
 }

@@ -27,20 +27,20 @@ pub(crate) fn run(args: &LedgerArgs) -> ExitCode {
 }
 
 fn report(args: &LedgerArgs) -> Result<ExitCode, String> {
-    let get = |more: &str| call_admin(&args.look.ask, Method::GET, &(path(args) + more));
+    let get = |more: &str| call_admin(&args.query_args.target, Method::GET, &(path(args) + more));
     let read = |text: &str| {
         serde_json::from_str::<LedgerResponse>(text)
             .map_err(|error| format!("invalid admin API response: {error}"))
     };
     let text = get(if args.csv { "&format=csv" } else { "" })?;
-    // CSV cannot carry notes. If there may be any, a second query for the total fetches them.
+    // CSV cannot carry the report's notes. If the report may have notes, a second, ungrouped query fetches them.
     let response =
         match (args.csv, text.lines().nth(1).is_none() || args.partial || args.times.time_zone.is_some()) {
             (false, _) => read(&text)?,
             (true, true) => read(&get("&group_by=")?)?,
             (true, false) => LedgerResponse::default(),
         };
-    let printed = print(&if args.csv || args.look.json { text } else { format_report(&response) });
+    let printed = print(&if args.csv || args.query_args.json { text } else { format_report(&response) });
     for note in &response.notes {
         eprintln!("tollgate: note: {note}");
     }
@@ -98,7 +98,7 @@ fn format_report(response: &LedgerResponse) -> String {
 pub(crate) fn volumes(command: &VolumeCommand) -> ExitCode {
     let (VolumeCommand::List(args) | VolumeCommand::Close(args)) = command;
     if matches!(command, VolumeCommand::Close(_))
-        && let Err(message) = call_admin(&args.ask, Method::POST, "/v1/volumes/close")
+        && let Err(message) = call_admin(&args.target, Method::POST, "/v1/volumes/close")
     {
         return fail(&message);
     }

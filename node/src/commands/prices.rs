@@ -1,5 +1,5 @@
-//! `tollgate prices`: imports model prices and sets the fallback price. Both commands apply PriceLists through the admin
-//! API, so neither a node's files nor Kubernetes remove them.
+//! `tollgate prices`: imports model prices and sets the fallback price. Both commands create PriceLists through the
+//! admin API, so syncing a node's files or Kubernetes does not delete these lists.
 
 use std::fs::File;
 use std::io::Read as _;
@@ -21,14 +21,14 @@ use crate::settings::{AdminArgs, FallbackArgs, ImportArgs, PricesCommand};
 
 const MAX_SOURCE_BYTES: usize = 64 << 20;
 const DOWNLOAD_TIMEOUT: Duration = Duration::from_mins(2);
-/// The limit of the PriceList schema.
+/// The maximum number of entries that the PriceList schema allows.
 const MAX_LIST_ENTRIES: usize = 1_024;
 /// The store escapes a list's text, which can double its size.
 const MAX_LIST_BYTES: usize = MAX_ENTRY_BYTES / 3;
 const IMPORTED_PREFIX: &str = "imported-";
 const FALLBACK_NAME: &str = "fallback";
-/// Repeats a built-in fact. It replaces the entries of a list that is no longer needed, because a list cannot be empty
-/// and an apply cannot delete.
+/// An entry that has no effect, because it repeats the built-in catalog. It replaces the entries of a list that is no
+/// longer needed, because a list cannot be empty and an apply request cannot delete a resource.
 const NEUTRAL_ENTRY: &str = r#"{"models":["tollgate-demo"],"hiddenReasoning":false}"#;
 
 pub(crate) fn run(command: &PricesCommand) -> ExitCode {
@@ -39,7 +39,7 @@ pub(crate) fn run(command: &PricesCommand) -> ExitCode {
 }
 
 /// Returns the report to print.
-fn import(ImportArgs { source, dry_run, ask: target }: &ImportArgs) -> Result<String, String> {
+fn import(ImportArgs { source, dry_run, target }: &ImportArgs) -> Result<String, String> {
     let today = clock::now().strftime("%Y-%m-%d").to_string();
     let new = read(source).and_then(|bytes| parse(&bytes, &today));
     let new = new.map_err(|reason| format!("{source}: {reason}"))?;
@@ -73,7 +73,7 @@ fn import(ImportArgs { source, dry_run, ask: target }: &ImportArgs) -> Result<St
 }
 
 /// Returns the admin API's response.
-fn fallback(FallbackArgs { input, output, ask: target }: &FallbackArgs) -> Result<String, String> {
+fn fallback(FallbackArgs { input, output, target }: &FallbackArgs) -> Result<String, String> {
     let is_other = |list: &Value| local_name(list) == Some(FALLBACK_NAME) && !has_layer(list, "Fallback");
     if price_lists(target)?.iter().any(is_other) {
         return Err(format!(

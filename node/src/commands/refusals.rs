@@ -11,7 +11,7 @@ use crate::settings::RefusalsArgs;
 
 pub(crate) fn run(args: &RefusalsArgs) -> ExitCode {
     let query = args.consumer.as_ref().map(|name| format!("?consumer={}", escape_query(name)));
-    show(&args.look, &format!("/v1/refusals{}", query.unwrap_or_default()), format_refusals)
+    show(&args.query_args, &format!("/v1/refusals{}", query.unwrap_or_default()), format_refusals)
 }
 
 fn format_refusals(response: &Value) -> String {

@@ -16,7 +16,7 @@ const MAX_LISTED_BUDGETS: usize = 3;
 pub(crate) fn run(command: &RegionCommand) -> ExitCode {
     match command {
         RegionCommand::List(query_args) => show(query_args, "/v1/regions", format_regions),
-        RegionCommand::Release { region, ask: target } => {
+        RegionCommand::Release { region, target } => {
             let path = format!("/v1/regions/release?region={}", escape_query(region));
             print_result(call_admin(target, Method::POST, &path).map(|text| {
                 let response: Value = serde_json::from_str(&text).unwrap_or_default();
@@ -58,6 +58,8 @@ fn format_regions(regions: &Value) -> String {
             if region["may_be_lost"] == true { "the rest goes on" } else { "no majority" }.into();
         region["holds"] = format_amounts(&region["holds"], MAX_LISTED_BUDGETS).into();
     }
+    // GOES ON ALONE: how long the region can serve during a partition. WITHOUT IT: whether the other regions keep a
+    // quorum. OWN QUOTA: the state of its regional group. HOLDS: the amounts leased to it.
     let columns = [
         ("REGION", "name"),
         ("NODES", "nodes"),
@@ -76,7 +78,7 @@ fn format_regions(regions: &Value) -> String {
 
 /// Runs `tollgate node recover` and prints what is lost. Fails unless the cluster was recovered.
 pub(super) fn recover(query_args: &QueryArgs, path: &str) -> ExitCode {
-    let text = match call_admin(&query_args.ask, Method::POST, path) {
+    let text = match call_admin(&query_args.target, Method::POST, path) {
         Ok(text) => text,
         Err(message) => return fail(&message),
     };

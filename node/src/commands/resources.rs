@@ -17,7 +17,7 @@ use crate::settings::{AdminArgs, Apply, Delete, Get, Output};
 
 pub(crate) fn apply(settings: &Apply) -> ExitCode {
     let query = query(&[("dry-run", settings.dry_run), ("take-over", settings.take_over)]);
-    print_changes(send(&settings.ask, Method::PUT, &query, &settings.files))
+    print_changes(send(&settings.target, Method::PUT, &query, &settings.files))
 }
 
 /// Builds a query string from only the flags that are set, because older nodes do not know all of them.
@@ -30,16 +30,20 @@ fn query(flags: &[(&str, bool)]) -> String {
 pub(crate) fn delete(settings: &Delete) -> ExitCode {
     let query = query(&[("take-over", settings.take_over)]);
     if !settings.files.is_empty() {
-        return print_changes(send(&settings.ask, Method::DELETE, &query, &settings.files));
+        return print_changes(send(&settings.target, Method::DELETE, &query, &settings.files));
     }
     let (Some(kind), Some(name)) = (&settings.kind, &settings.name) else {
         return fail("expected KIND NAME, or files after -f");
     };
-    print_changes(call_admin(&settings.ask, Method::DELETE, &(path(&settings.ask, kind, name) + &query)))
+    print_changes(call_admin(
+        &settings.target,
+        Method::DELETE,
+        &(path(&settings.target, kind, name) + &query),
+    ))
 }
 
 pub(crate) fn get(settings: &Get) -> ExitCode {
-    let Get { ask: target, kind, name, output } = settings;
+    let Get { target, kind, name, output } = settings;
     if let Some(kind) = kind.as_ref().filter(|kind| !kinds().iter().any(|one| is_kind(kind, one.kind))) {
         let names: Vec<&str> = kinds().iter().map(|one| one.kind).collect();
         return fail(&format!("unknown kind `{kind}`; expected one of {}", names.join(", ")));

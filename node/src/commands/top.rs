@@ -38,7 +38,7 @@ pub(crate) fn top(settings: &Top) -> ExitCode {
     let interval = settings.interval.max(Duration::from_millis(100));
     let mut before: Option<Sample> = None;
     loop {
-        let now = match poll(&settings.ask) {
+        let now = match poll(&settings.target) {
             Ok(now) => now,
             Err(message) if before.is_none() => return fail(&message),
             // The node may recover, so keep the last screen and retry.

@@ -1,8 +1,8 @@
 //! Default resources, which manifests can reference without defining them: a Gateway on all of the node's addresses,
 //! and the providers whose API keys are in its environment. A defined resource overrides the default of the same name.
 //!
-//! A node that stores a route to such a provider also stores a copy of the provider, for nodes that lack the API key.
-//! Nodes that have a key use their own.
+//! When a node stores a route to such a provider, it also stores a copy of the provider's resources (a "provider
+//! copy"), for nodes that lack the API key. A node that has its own API key for the provider ignores the copy.
 
 use std::collections::BTreeSet;
 

@@ -39,8 +39,8 @@ impl EditScope {
         }
     }
 
-    /// Returns the hint to append to the error for a resource that is out of scope. It names the commands, because
-    /// `tollgate key` gets the same error and has no such flag.
+    /// Returns the hint to append to the error for a resource that is out of scope. The hint names the commands,
+    /// because `tollgate key` gets the same error and has no `--take-over` flag.
     fn hint(stored: &StoredResource) -> &'static str {
         if stored.entry.source == Source::Files {
             "; if no node has the file any more, pass --take-over to `tollgate apply` or `tollgate delete`"
@@ -162,7 +162,7 @@ pub(crate) fn delete(
             None => problems.push(problem("a resource that exists".to_owned())),
             Some(stored) if !scope.covers(stored) => {
                 let Entry { source, written, .. } = &stored.entry;
-                let message = "a resource created through the admin API: delete this one at its source";
+                let message = "a resource created through the admin API: delete this resource at its source";
                 let location = format!("{source} ({}:{})", written.file, written.line);
                 problems.push(problem(format!("{message}, {location}{}", EditScope::hint(stored))));
             }

@@ -50,6 +50,7 @@ pub(crate) struct Entry {
     pub(crate) source: Source,
     /// In Unix seconds.
     pub(crate) written_at_s: u64,
+    /// The latest version, which may be invalid.
     pub(crate) written: ResourceSource,
     /// The last valid version, which stays active while `written` is invalid.
     pub(crate) good: Option<ResourceSource>,
@@ -68,7 +69,9 @@ pub(crate) struct StoredResource {
     /// The entry's revision in the store, or 0 if it is not stored.
     pub(crate) revision: u64,
     pub(crate) entry: Entry,
+    /// `entry.written`, parsed. `None` if it cannot be parsed.
     pub(crate) written: Option<Arc<Loaded>>,
+    /// `entry.good`, parsed.
     pub(crate) good: Option<Arc<Loaded>>,
     /// Problems of this resource alone, independent of other resources.
     pub(crate) problems: Vec<Problem>,

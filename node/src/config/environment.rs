@@ -54,7 +54,7 @@ pub(crate) fn manifests(variable: EnvLookup<'_>, demo: SocketAddr) -> Result<Gen
     text.push_str(&service("demo", "OpenAI", None, &base, &[]));
 
     // Claude and Gemini models go to their vendors, if configured. Other models go to OpenAI, with failover to Azure.
-    // Without those two, they go to the first configured vendor.
+    // If neither OpenAI nor Azure is configured, the other models go to the first configured vendor.
     let rest: Vec<&str> = [&openai, &azure].into_iter().flatten().map(|provider| provider.name).collect();
     let vendors = [(&anthropic, "claude-.*"), (&gemini, "gemini-.*")];
     for (vendor, models) in vendors {

@@ -1,4 +1,4 @@
-//! Computes the store changes that make it match the configuration files. This module does no I/O.
+//! Computes the changes that make the store match the configuration files. This module does no I/O.
 //!
 //! A resource that came from a file is deleted when no file defines it any more, unless its file is unreadable.
 
@@ -28,6 +28,7 @@ pub(crate) struct FileText {
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct Change {
     pub(crate) key: ResourceKey,
+    /// The state that the stored resource must be in. Otherwise the write fails with a conflict.
     pub(crate) expects: Expected,
     /// `None` deletes the resource.
     pub(crate) entry: Option<Entry>,
@@ -154,8 +155,8 @@ impl DesiredState {
         if file.text.is_err() && !resources.values().any(|stored| is_from(stored, file)) {
             loaded.push(keyless_consumer(&file.name, UNREADABLE_PLACEHOLDER));
         }
-        // A Budget without a readable name refuses all requests. After a bad edit, keep the file's last valid version
-        // instead.
+        // A Budget without a readable name would refuse all requests. If the file has loaded before, skip that Budget,
+        // so that the file's last valid version stays active.
         if resources.values().any(is_from_file) {
             loaded.retain(|resource| resource.kind != "Budget" || !resource.name.name.is_empty());
         }
@@ -245,8 +246,8 @@ impl DesiredState {
     }
 }
 
-/// A rejected route with the models of `duplicate`. The store cannot hold two routes of one name, and without this one, a
-/// broader rule would serve these models.
+/// Returns a rejected placeholder route that claims the models of `duplicate`. The store cannot hold two routes with
+/// the same name, and without the placeholder, a broader rule would serve these models.
 fn blocker_for(duplicate: &Loaded) -> Option<Loaded> {
     let models: Vec<&str> = duplicate.model_names().collect();
     let route = serde_json::json!({
@@ -266,8 +267,10 @@ fn is_from(stored: &StoredResource, file: &FileText) -> bool {
 /// Returns the problem for a name that another source already uses. The existing resource is kept.
 pub(crate) fn name_conflict(resource: &Loaded, other: &StoredResource) -> Problem {
     let Entry { source, written, .. } = &other.entry;
-    let expected =
-        format!("an unused name: the existing one from {source} ({}:{}) is kept", written.file, written.line);
+    let expected = format!(
+        "an unused name: the existing resource from {source} ({}:{}) is kept",
+        written.file, written.line
+    );
     resource.problem("metadata.name", resource.name.to_string(), expected)
 }
 

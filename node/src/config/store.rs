@@ -132,6 +132,7 @@ impl Store {
         author: &str,
         timeout: Duration,
     ) -> Result<u64, StoreWriteError> {
+        // A deliberate bug that only test builds can enable, to prove that the tests detect it.
         if planted(Planted::AcknowledgedEarly) {
             let (forward, proposal) = (self.member.node.forward().clone(), self.proposal(changes, author));
             self.member.runtime().spawn(async move { forward.write(proposal, timeout).await });

@@ -32,8 +32,8 @@ impl Consumer {
     }
 }
 
-/// Returns an API key's name without its `<consumer>/` prefix. Returns `None` for a client that a policy defines,
-/// because its key name is the consumer name.
+/// Returns an API key's name without its `<consumer>/` prefix. Returns `None` for a client that a SecurityPolicy
+/// defines, because such a key has the same name as its consumer.
 pub(crate) fn key_name<'k>(consumer: &str, key: Option<&'k str>) -> Option<&'k str> {
     key?.strip_prefix(consumer)?.strip_prefix('/')
 }

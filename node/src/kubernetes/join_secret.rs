@@ -56,9 +56,13 @@ impl JoinSecret {
                 Ok(Some(token)) => return Ok(StartAction::Join(token)),
                 Ok(None) if is_bootstrap_node => match reachable_peer(run).await {
                     None => return Ok(StartAction::Bootstrap),
-                    Some(address) => format!("no token, but {address} is up and may be in a cluster"),
+                    Some(address) => format!(
+                        "the Secret has no token, but a node at {address} is running and may be in a cluster"
+                    ),
                 },
-                Ok(None) => "no token yet; the bootstrap node (--founder) writes it".to_owned(),
+                Ok(None) => {
+                    "the Secret has no token yet; the bootstrap node (--founder) writes it".to_owned()
+                }
                 Err(reason) => reason,
             };
             if Instant::now() > deadline {

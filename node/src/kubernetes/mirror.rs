@@ -79,7 +79,7 @@ struct WatchedKind {
 pub(crate) struct Mirror {
     controller: String,
     kinds: BTreeMap<&'static str, WatchedKind>,
-    /// The objects under rule 4 that the last plan referred to, whether or not they existed.
+    /// The dependencies (rule 4 above) that the last plan referred to, whether or not they existed.
     referred: Option<ReferenceSet>,
 }
 
@@ -135,7 +135,8 @@ impl Mirror {
 
     /// Whether the object may affect the store. Most Secrets and ConfigMaps belong to other applications.
     fn is_relevant(&self, object: &Object) -> bool {
-        let refers_to = |all: &ReferenceSet| object.held.as_ref().is_none_or(|held| is_referred(all, held));
+        let refers_to =
+            |all: &ReferenceSet| object.resource.as_ref().is_none_or(|stored| is_referred(all, stored));
         !is_dependency_kind(&object.key.kind) || self.referred.as_ref().is_none_or(refers_to)
     }
 
@@ -151,13 +152,14 @@ impl Mirror {
     }
 
     /// Whether the mirror is authoritative for a kind, so that an object absent from it does not exist.
-    pub(super) fn is_authoritative(&self, kind: &str, holdings: &ResourceMap) -> bool {
+    pub(super) fn is_authoritative(&self, kind: &str, resources: &ResourceMap) -> bool {
         match self.kinds.get(kind).map(|watched| watched.state) {
             Some(SyncState::Synced) => true,
             Some(SyncState::Missing(misses)) => {
-                let is_stored =
-                    |(key, held): (&ResourceKey, &Arc<StoredResource>)| key.kind == kind && is_mirrored(held);
-                misses >= MISSES_UNTIL_ABSENT || !holdings.iter().any(is_stored)
+                let is_stored = |(key, stored): (&ResourceKey, &Arc<StoredResource>)| {
+                    key.kind == kind && is_mirrored(stored)
+                };
+                misses >= MISSES_UNTIL_ABSENT || !resources.iter().any(is_stored)
             }
             Some(SyncState::Unknown | SyncState::Stalled | SyncState::Forbidden) | None => false,
         }
@@ -169,57 +171,63 @@ impl Mirror {
     }
 
     /// Plans the changes to the store. Returns `None` while the state of any kind is unknown.
-    pub(crate) fn plan(&mut self, holdings: &ResourceMap, known: CompileContext<'_>) -> Option<Plan> {
+    pub(crate) fn plan(&mut self, resources: &ResourceMap, known: CompileContext<'_>) -> Option<Plan> {
         if self.kinds.values().any(|watched| watched.state == SyncState::Unknown) {
             return None;
         }
-        // References rarely change, so first plan with only the objects referred to last time. If those are not enough,
-        // plan with all.
+        // References rarely change, so first plan with only the objects that the previous plan referred to. If the new
+        // plan refers to other objects, plan again with all objects.
         let previous = self.referred.take();
-        let narrow = previous.map(|previous| (self.plan_with(holdings, known, Some(&previous)), previous));
+        let narrow = previous.map(|previous| (self.plan_with(resources, known, Some(&previous)), previous));
         let (plan, referred) = match narrow {
             Some(((plan, referred), previous)) if previous.covers(&referred) => (plan, referred),
-            Some(_) | None => self.plan_with(holdings, known, None),
+            Some(_) | None => self.plan_with(resources, known, None),
         };
         self.referred = Some(referred);
         Some(plan)
     }
 
-    /// Plans with the objects under rule 4 that `filter` includes, or with all of them if it is `None`.
+    /// Plans with the dependencies (rule 4) that `filter` includes, or with all of them if `filter` is `None`.
     fn plan_with(
         &self,
-        holdings: &ResourceMap,
+        resources: &ResourceMap,
         known: CompileContext<'_>,
         filter: Option<&ReferenceSet>,
     ) -> (Plan, ReferenceSet) {
-        let desired = self.desired_objects(holdings, filter);
+        let desired = self.desired_objects(resources, filter);
         // Lazy, because it is needed only if a stored object has changed.
-        let bad = LazyCell::new(|| revise(holdings, known).invalid);
+        let bad = LazyCell::new(|| revise(resources, known).invalid);
         let mut plan = Plan::default();
-        let mut after = holdings.clone();
-        let is_synced = self.may_delete(holdings);
+        let mut after = resources.clone();
+        let is_synced = self.may_delete(resources);
         if is_synced {
-            after.retain(|key, held| {
-                !is_mirrored(held) || desired.contains_key(key) || !self.is_authoritative(&key.kind, holdings)
+            after.retain(|key, stored| {
+                !is_mirrored(stored)
+                    || desired.contains_key(key)
+                    || !self.is_authoritative(&key.kind, resources)
             });
         }
         for (key, object) in &desired {
             let is_bad = || bad.contains(&name_of(key));
-            if let Some(next) = plan.next_entry(object, (holdings.get(key), is_bad)) {
+            if let Some(next) = plan.next_entry(object, (resources.get(key), is_bad)) {
                 after.insert(key.clone(), next);
             }
         }
         let compiled = revise(&after, known);
-        after.retain(|key, held| {
-            let stays = !is_dependency_kind(&key.kind) || is_referred(&compiled.references, held);
-            stays || !is_mirrored(held) || (!is_synced && holdings.contains_key(key))
+        after.retain(|key, stored| {
+            let stays = !is_dependency_kind(&key.kind) || is_referred(&compiled.references, stored);
+            stays || !is_mirrored(stored) || (!is_synced && resources.contains_key(key))
         });
         plan.problems.retain(|problem| !compiled.problems.contains(problem));
-        let removed = holdings.iter().filter(|(key, _)| !after.contains_key(key));
-        plan.changes.extend(changes(holdings, &after, (&compiled.invalid, is_from_kubernetes)));
+        let removed = resources.iter().filter(|(key, _)| !after.contains_key(key));
+        plan.changes.extend(changes(resources, &after, (&compiled.invalid, is_from_kubernetes)));
         plan.changes.sort_by_key(|change| layer_of(&change.key.kind));
         let mut deleted: Vec<Change> = removed
-            .map(|(key, held)| Change { key: key.clone(), expects: precondition(Some(held)), entry: None })
+            .map(|(key, stored)| Change {
+                key: key.clone(),
+                expects: precondition(Some(stored)),
+                entry: None,
+            })
             .collect();
         deleted.sort_by_key(|change| std::cmp::Reverse(layer_of(&change.key.kind)));
         plan.changes.extend(deleted);
@@ -227,22 +235,22 @@ impl Mirror {
     }
 
     /// Whether every kind is synced or forbidden, so that deleting is safe (rule 1).
-    fn may_delete(&self, holdings: &ResourceMap) -> bool {
+    fn may_delete(&self, resources: &ResourceMap) -> bool {
         let is_synced = |(kind, watched): (&&'static str, &WatchedKind)| {
-            watched.state == SyncState::Forbidden || self.is_authoritative(kind, holdings)
+            watched.state == SyncState::Forbidden || self.is_authoritative(kind, resources)
         };
         self.kinds.iter().all(is_synced)
     }
 
-    /// The objects that this controller owns. Objects under rule 4 are restricted to `filter`, if given.
+    /// The objects that this controller owns. Dependencies (rule 4) are restricted to `filter`, if given.
     fn desired_objects(
         &self,
-        holdings: &ResourceMap,
+        resources: &ResourceMap,
         filter: Option<&ReferenceSet>,
     ) -> BTreeMap<ResourceKey, Arc<Object>> {
-        let ours = Ownership::compute(self, holdings);
+        let ours = Ownership::compute(self, resources);
         let is_included = |object: &Object| {
-            let refers = |all| object.held.as_ref().is_some_and(|held| is_referred(all, held));
+            let refers = |all| object.resource.as_ref().is_some_and(|stored| is_referred(all, stored));
             !is_dependency_kind(&object.key.kind) || filter.is_none_or(refers)
         };
         let all = self.kinds.values().flat_map(|watched| watched.objects.values());
@@ -262,7 +270,7 @@ impl WatchedKind {
         if versions.is_some_and(|(existing, new)| new != 0 && new <= existing) {
             return false;
         }
-        let written = |object: &Object| object.held.as_ref().map(|held| held.entry.written.clone());
+        let written = |object: &Object| object.resource.as_ref().map(|stored| stored.entry.written.clone());
         let is_same = existing
             .is_some_and(|existing| written(existing).is_some() && written(existing) == written(&object));
         self.objects.insert(object.key.clone(), Arc::new(object));
@@ -285,7 +293,7 @@ impl Plan {
         object: &Object,
         (stored, is_bad): (Option<&Arc<StoredResource>>, impl FnOnce() -> bool),
     ) -> Option<Arc<StoredResource>> {
-        let Some(incoming) = &object.held else {
+        let Some(incoming) = &object.resource else {
             self.problems.extend(object.problems.iter().cloned());
             return None;
         };
@@ -334,8 +342,8 @@ pub(crate) fn batches(changes: &[Change]) -> Vec<&[Change]> {
 }
 
 /// Whether a stored resource came from Kubernetes.
-pub(super) fn is_mirrored(held: &StoredResource) -> bool {
-    is_from_kubernetes(&held.entry.source)
+pub(super) fn is_mirrored(stored: &StoredResource) -> bool {
+    is_from_kubernetes(&stored.entry.source)
 }
 
 fn is_from_kubernetes(source: &Source) -> bool {
@@ -347,8 +355,8 @@ pub(super) fn is_dependency_kind(kind: &str) -> bool {
     matches!(kind, "Secret" | "ConfigMap" | "Service" | "EndpointSlice" | "Pod" | "Namespace")
 }
 
-fn is_referred(referred: &ReferenceSet, held: &StoredResource) -> bool {
-    held.written.as_ref().is_some_and(|written| referred.contains(written))
+fn is_referred(referred: &ReferenceSet, stored: &StoredResource) -> bool {
+    stored.written.as_ref().is_some_and(|written| referred.contains(written))
 }
 
 #[cfg(test)]

@@ -69,7 +69,7 @@ impl Fixture {
             Is(kind, event) => return self.mirror.handle_event(kind, event()),
             Stored(object, source) => {
                 let object = read(&object);
-                let entry = Entry { source, ..object.held.as_ref().unwrap().entry.clone() };
+                let entry = Entry { source, ..object.resource.as_ref().unwrap().entry.clone() };
                 self.resources.insert(object.key, Arc::new(StoredResource::parse(1, entry)));
             }
         }
@@ -325,7 +325,7 @@ fn an_oversized_object_is_reported() {
 fn proposals_are_bounded() {
     let change = |bytes: usize| {
         let object = read(&secret("s", "1.1", &"x".repeat(bytes)));
-        let entry = object.held.unwrap().entry.clone();
+        let entry = object.resource.unwrap().entry.clone();
         Change { key: object.key, expects: precondition(None), entry: Some(entry) }
     };
     let (small, large) = (change(1), change(1_000_000));

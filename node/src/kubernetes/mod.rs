@@ -42,7 +42,7 @@ pub(crate) use join_secret::{JoinSecret, StartAction};
 
 /// How often to check whether this node is the leader.
 const LEADER_POLL_INTERVAL: Duration = Duration::from_millis(100);
-/// Kubernetes sets it in every pod.
+/// Kubernetes sets this environment variable in every pod.
 const SERVICE_HOST_VAR: &str = "KUBERNETES_SERVICE_HOST";
 
 /// The node components that the controller needs.

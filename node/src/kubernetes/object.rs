@@ -21,7 +21,7 @@ pub(crate) struct Object {
     pub(crate) key: ResourceKey,
     pub(crate) origin: Origin,
     /// The object as the store would hold it. `None` if it cannot be parsed.
-    pub(crate) held: Option<Arc<StoredResource>>,
+    pub(crate) resource: Option<Arc<StoredResource>>,
     /// The problems found while parsing.
     pub(crate) problems: Vec<Problem>,
     /// `metadata.generation`, which counts changes to the spec.
@@ -69,9 +69,9 @@ impl ObjectParser<'_> {
         fields.insert("kind".to_owned(), self.kind.into());
         fields.insert("metadata".to_owned(), Value::Object(reduce_metadata(metadata)));
         let written = (Source::Kubernetes(origin.clone()), self.at_s);
-        let (held, problems) = parse_manifest(&value.to_string(), cached(&key), written);
+        let (resource, problems) = parse_manifest(&value.to_string(), cached(&key), written);
         let api_version = self.api_version.to_owned();
-        Some(Object { key, origin, held, problems, generation, api_version, status })
+        Some(Object { key, origin, resource, problems, generation, api_version, status })
     }
 }
 
@@ -86,8 +86,9 @@ fn parse_manifest(
         return (Some(Arc::new(cached.with_source(written))), cached.problems.clone());
     }
     let (mut loaded, problems) = tollgate_crds::parse_as_is(tollgate_crds::API_SERVER, text);
-    let held = loaded.pop().map(|loaded| Arc::new(StoredResource::new(loaded, problems.clone(), written)));
-    (held, problems)
+    let resource =
+        loaded.pop().map(|loaded| Arc::new(StoredResource::new(loaded, problems.clone(), written)));
+    (resource, problems)
 }
 
 impl Object {
@@ -98,7 +99,7 @@ impl Object {
 
     /// Returns the spec, if the object could be parsed.
     pub(crate) fn spec(&self) -> Option<&Value> {
-        self.held.as_ref()?.written.as_ref()?.json.get("spec")
+        self.resource.as_ref()?.written.as_ref()?.json.get("spec")
     }
 }
 
@@ -175,11 +176,11 @@ mod tests {
         let read =
             |metadata, known: Option<Arc<StoredResource>>| KIND.parse(object(metadata), |_| known).unwrap();
         let (first, uncached) = (read(&first, None), read(&second, None));
-        let second = read(&second, first.held.clone());
-        let (one, other) = (first.held.unwrap(), second.held.unwrap());
-        assert_eq!(one.entry.written, uncached.held.as_ref().unwrap().entry.written);
-        assert_eq!(other.entry, uncached.held.unwrap().entry, "known from before or not");
-        let texts = [&one, &other].map(|held| held.written.clone().unwrap());
+        let second = read(&second, first.resource.clone());
+        let (one, other) = (first.resource.unwrap(), second.resource.unwrap());
+        assert_eq!(one.entry.written, uncached.resource.as_ref().unwrap().entry.written);
+        assert_eq!(other.entry, uncached.resource.unwrap().entry, "known from before or not");
+        let texts = [&one, &other].map(|resource| resource.written.clone().unwrap());
         assert!(Arc::ptr_eq(&texts[0], &texts[1]), "it is not read twice");
         assert_eq!((first.origin.resource_version, second.origin.resource_version), (7, 8));
         let loaded = one.written.as_ref().unwrap();
@@ -196,10 +197,10 @@ mod tests {
             let mut value = json!({"metadata": {"name": "x", "namespace": "n"}});
             value["metadata"].as_object_mut().unwrap().extend(metadata.as_object().unwrap().clone());
             value.as_object_mut().unwrap().extend(content.as_object().unwrap().clone());
-            let held =
-                ObjectParser { api_version, kind, at_s: 7 }.parse(value, |_| None).unwrap().held.unwrap();
-            assert!(held.problems.is_empty(), "{:?}", held.problems);
-            let mut json = held.written.as_ref().unwrap().json.clone();
+            let resource =
+                ObjectParser { api_version, kind, at_s: 7 }.parse(value, |_| None).unwrap().resource.unwrap();
+            assert!(resource.problems.is_empty(), "{:?}", resource.problems);
+            let mut json = resource.written.as_ref().unwrap().json.clone();
             let fields = json.as_object_mut().unwrap();
             for name in ["apiVersion", "kind", "metadata"] {
                 fields.remove(name);

@@ -25,12 +25,12 @@ pub(super) struct Ownership {
 
 impl Ownership {
     /// Computes ownership from the mirror and the other resources in the store.
-    pub(super) fn compute(mirror: &Mirror, holdings: &ResourceMap) -> Self {
+    pub(super) fn compute(mirror: &Mirror, resources: &ResourceMap) -> Self {
         // While the mirror is not authoritative for a kind, the previously mirrored objects still count.
         let stored = |kind: &'static str| {
-            let is_authoritative = mirror.is_authoritative(kind, holdings);
-            let of_kind = holdings.iter().filter(move |(key, _)| key.kind == kind);
-            of_kind.filter(move |(_, held)| !(is_authoritative && is_mirrored(held))).map(|(key, _)| key)
+            let is_authoritative = mirror.is_authoritative(kind, resources);
+            let of_kind = resources.iter().filter(move |(key, _)| key.kind == kind);
+            of_kind.filter(move |(_, stored)| !(is_authoritative && is_mirrored(stored))).map(|(key, _)| key)
         };
         let classes_of = |controller: &str| -> BTreeSet<String> {
             let all = mirror.objects("GatewayClass");

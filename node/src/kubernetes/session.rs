@@ -26,8 +26,8 @@ const MAX_ADDRESSES: usize = 16;
 const TICK_INTERVAL: Duration = Duration::from_millis(20);
 /// Events are batched until none has arrived for this long, so that objects applied together are stored together.
 const DEBOUNCE: Duration = Duration::from_millis(40);
-/// Max time to batch events. Raised to `BACKOFF_FACTOR` times the duration of the last diff, so that a steady stream of
-/// events does not cause constant diffing.
+/// Max time to batch events. If `BACKOFF_FACTOR` times the duration of the last diff is longer, that time is used
+/// instead, so that a steady stream of events does not cause constant diffing.
 const MAX_BATCH_DELAY: Duration = Duration::from_millis(400);
 /// Minimum time between status computations. Raised in the same way as `MAX_BATCH_DELAY`.
 const STATUS_INTERVAL: Duration = Duration::from_millis(100);
@@ -190,7 +190,7 @@ impl Session<'_> {
         self.addresses = addresses;
         let view = StatusInputs {
             mirror: &self.mirror,
-            holdings: &active.view.resources,
+            resources: &active.view.resources,
             compile_problems: &active.problems,
             store_problems: &self.plan.problems,
             now: &clock::rfc3339(),

@@ -34,7 +34,7 @@ pub(super) const GATEWAY_GROUP: &str = "gateway.networking.k8s.io";
 pub(crate) struct StatusInputs<'a> {
     pub(crate) mirror: &'a Mirror,
     /// The stored resources that were compiled.
-    pub(crate) holdings: &'a ResourceMap,
+    pub(crate) resources: &'a ResourceMap,
     /// The problems found by compiling them.
     pub(crate) compile_problems: &'a [Problem],
     /// Problems of objects that could not be stored.
@@ -100,7 +100,7 @@ pub(super) struct Validation<'a> {
 
 /// Returns the status updates for all owned objects.
 pub(crate) fn status_updates(view: &StatusInputs<'_>) -> Vec<StatusUpdate> {
-    let ownership = Ownership::compute(view.mirror, view.holdings);
+    let ownership = Ownership::compute(view.mirror, view.resources);
     let mut updates = Vec::new();
     for kind in tollgate_crds::kinds() {
         let objects = view.mirror.objects(kind.kind).filter(|object| ownership.contains(object));
@@ -171,7 +171,7 @@ impl<'a> StatusInputs<'a> {
     /// Collects an object's problems. Returns `None` if its current version has not been compiled yet.
     fn validation(&self, object: &Object) -> Option<Validation<'a>> {
         let name = name_of(&object.key);
-        let held = self.holdings.get(&object.key);
+        let stored = self.resources.get(&object.key);
         let for_object = |problems: &'a [Problem]| {
             problems.iter().filter(|item| item.resource == name).collect::<Vec<_>>()
         };
@@ -179,16 +179,18 @@ impl<'a> StatusInputs<'a> {
         let has_store_problems = !store_problems.is_empty();
         let problems = if has_store_problems { store_problems } else { for_object(self.compile_problems) };
         let is_stored = || {
-            let versions = held.zip(object.held.as_ref());
-            versions.is_some_and(|(held, read)| is_mirrored(held) && held.entry.written == read.entry.written)
+            let versions = stored.zip(object.resource.as_ref());
+            versions.is_some_and(|(stored, read)| {
+                is_mirrored(stored) && stored.entry.written == read.entry.written
+            })
         };
         if !has_store_problems && !is_stored() {
             return None;
         }
         let (rejected, ignored): (Vec<_>, Vec<_>) =
             problems.into_iter().partition(|problem| problem.severity == Severity::Rejected);
-        let older =
-            held.is_some_and(|held| is_mirrored(held) && (has_store_problems || held.entry.good.is_some()));
+        let older = stored
+            .is_some_and(|stored| is_mirrored(stored) && (has_store_problems || stored.entry.good.is_some()));
         Some(Validation { serves_older_version: older && !rejected.is_empty(), rejected, ignored })
     }
 

@@ -116,10 +116,10 @@ impl Fixture {
     }
 
     fn reports(&self) -> Vec<StatusUpdate> {
-        let Self { mirror, resources: holdings, found, refused } = self;
+        let Self { mirror, resources, found, refused } = self;
         status_updates(&StatusInputs {
             mirror,
-            holdings,
+            resources,
             compile_problems: found,
             store_problems: refused,
             now: NOW,

@@ -214,7 +214,7 @@ fn convert_event(
     let mut object = |object: DynamicObject| {
         let value = serde_json::to_value(object).ok()?;
         let object = parser.parse(value, |key| current.remove(key).or_else(|| previous.remove(key)))?;
-        current.extend(object.held.as_ref().map(|held| (object.key.clone(), Arc::clone(held))));
+        current.extend(object.resource.as_ref().map(|stored| (object.key.clone(), Arc::clone(stored))));
         Some(Box::new(object))
     };
     // An object that waits for a finalizer counts as deleted. Terminating pods are marked as not ready instead.

@@ -28,11 +28,13 @@ pub(crate) struct RowContext<'a> {
 /// How a request is charged. Shared by requests with the same consumer, key, model and backend.
 #[derive(Clone)]
 pub(crate) struct Account {
+    /// The budgets that the request is charged to, each with its allotment.
     pub(crate) shares: Arc<Shares>,
     /// Like `shares`, but includes the cost budgets even if the model is free.
     pub(crate) covering: Arc<Shares>,
     /// `None` if the model has no known price.
     pub(crate) price: Option<Arc<Price>>,
+    /// What the model catalog knows about the model, apart from its price.
     pub(crate) facts: ModelFacts,
     /// Shared by the account's requests, so that the row is found without comparing strings.
     pub(crate) key: Arc<RowKey>,

@@ -81,8 +81,9 @@ thread_local! {
 #[derive(Default)]
 struct WorkerCache {
     revision: u64,
-    /// The wallet that owns the cached allotments. `changes` counts how often the node has switched wallets.
+    /// The wallet that owns the cached allotments.
     wallet: Option<NodeWallet>,
+    /// How often the node had switched wallets when this cache was created.
     changes: u64,
     budgets: HashMap<String, CachedBudget>,
     allotments: usize,
@@ -131,8 +132,8 @@ pub(crate) fn available(member: &Member, share: &Share, requested: Amount) -> Am
     remaining(member, share, member.wallet.now()).amount.saturating_sub(wanted)
 }
 
-/// Returns what the whole cluster has not spent, including what nodes have leased and requests have reserved. Usage
-/// that nodes have not reported yet makes it too high.
+/// Returns the amount of a bucket that the whole cluster has not spent, including leased and reserved amounts. The
+/// result is too high by any usage that nodes have not reported yet.
 pub(crate) fn unspent(member: &Member, share: &Share) -> Amount {
     let outstanding = member.node.replica().with_state(|state| {
         let (ledger, now) = (state.quota(), stamp().max(state.quota().now()));

@@ -1,4 +1,5 @@
-//! Connects requests to the quota core: finds the budgets, allotments and price that apply to each request.
+//! Connects requests to the rate limiter (`tollgate_ratelimit`): finds the budgets, allotments and price that apply to
+//! each request. An allotment is this node's leases for one bucket of a budget.
 
 mod account;
 mod account_cache;

@@ -1,5 +1,5 @@
-//! Selects the budgets that are reported to the client. All budgets are compared periodically. In between, only those
-//! that were closest to exhaustion are read.
+//! Selects the budgets whose balances are reported to the client. All budgets of a request are compared periodically.
+//! Between comparisons, only the budgets that were closest to exhaustion are read.
 
 use std::sync::PoisonError;
 

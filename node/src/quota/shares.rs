@@ -1,4 +1,5 @@
-//! The budgets that cover a request, each with the allotment that pays for it.
+//! The budgets that cover a request. A `Share` pairs one budget with the allotment (this node's leases for one bucket)
+//! that pays for the request.
 
 use std::ops::Deref;
 use std::sync::{Arc, Mutex};

@@ -20,14 +20,14 @@ pub(crate) enum KeyCommand {
         #[arg(long, value_name = "TIME", default_value = "24h", value_parser = parse_expiry)]
         until: Timestamp,
         #[command(flatten)]
-        ask: AdminArgs,
+        target: AdminArgs,
     },
     /// Revoke an API key immediately on all nodes.
     Delete {
         /// The key to revoke, as CONSUMER/KEY (see `key list`).
         key: String,
         #[command(flatten)]
-        ask: AdminArgs,
+        target: AdminArgs,
     },
 }
 
@@ -50,7 +50,7 @@ pub(crate) struct CreateKeyArgs {
     #[arg(long, value_name = "N", value_parser = clap::value_parser!(u32).range(1..=1_000_000))]
     pub(crate) at_once: Option<u32>,
     #[command(flatten)]
-    pub(crate) ask: AdminArgs,
+    pub(crate) target: AdminArgs,
 }
 
 /// Parses a future time: a duration from now, a date (midnight UTC) or a timestamp.

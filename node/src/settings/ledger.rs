@@ -36,7 +36,7 @@ pub(crate) struct TimeRange {
 #[derive(Debug, Args)]
 pub(crate) struct LedgerArgs {
     #[command(flatten)]
-    pub(crate) look: QueryArgs,
+    pub(crate) query_args: QueryArgs,
     #[command(flatten)]
     pub(crate) times: TimeRange,
     /// Filter by consumer. In all filters, `*` is a wildcard and the namespace is optional.
@@ -104,7 +104,7 @@ pub(crate) enum VolumeCommand {
 #[derive(Debug, Args)]
 pub(crate) struct Explain {
     #[command(flatten)]
-    pub(crate) look: QueryArgs,
+    pub(crate) query_args: QueryArgs,
     #[command(flatten)]
     pub(crate) times: TimeRange,
     /// Filter by consumer. With --model, the consumer of the dry run.
@@ -142,7 +142,7 @@ pub(crate) struct AuditArgs {
     /// Filter by words in the resource's kind and name, such as `budget monthly`.
     pub(crate) resource: Vec<String>,
     #[command(flatten)]
-    pub(crate) look: QueryArgs,
+    pub(crate) query_args: QueryArgs,
     #[command(flatten)]
     pub(crate) times: TimeRange,
     /// Filter by operator.

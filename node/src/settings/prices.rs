@@ -23,7 +23,7 @@ pub(crate) struct ImportArgs {
     #[arg(long)]
     pub(crate) dry_run: bool,
     #[command(flatten)]
-    pub(crate) ask: AdminArgs,
+    pub(crate) target: AdminArgs,
 }
 
 /// Arguments of `tollgate prices fallback`.
@@ -36,7 +36,7 @@ pub(crate) struct FallbackArgs {
     #[arg(long, value_name = "USD", value_parser = parse_price)]
     pub(crate) output: String,
     #[command(flatten)]
-    pub(crate) ask: AdminArgs,
+    pub(crate) target: AdminArgs,
 }
 
 /// Returns the number of a price such as `2.50` or `2.50 USD`.

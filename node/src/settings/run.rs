@@ -43,6 +43,7 @@ impl Run {
         named.filter(|name| !name.is_empty()).unwrap_or_else(|| "node".to_owned())
     }
 
+    /// How long a request may wait for budget that in-flight requests have reserved.
     pub(crate) fn reserved_budget_wait(&self) -> Duration {
         self.admission_wait.unwrap_or(Duration::from_secs(5))
     }

@@ -8,7 +8,7 @@ use tollgate_ratelimit::unit::Amount;
 
 use super::metrics::{OVERRUN, UNKNOWN_USAGE, UNPRICED};
 
-/// The max number of names to log, because clients and backends choose them.
+/// The max number of model and usage field names to log. Clients and backends choose these names, so a limit is needed.
 const MAX_NAMES: usize = 1_000;
 
 /// The names that were logged so far.
@@ -40,7 +40,7 @@ pub(crate) fn record_unknown_usage(backend: &ResourceName, field: &str) {
     ::metrics::counter!(UNKNOWN_USAGE, "backend" => backend.to_string(), "field" => label.to_owned())
         .increment(1);
     if is_new == Some(true) {
-        tracing::warn!(%backend, field, "the backend reported unknown usage: its bill may be higher than the ledger");
+        tracing::warn!(%backend, field, "the backend reported a usage field or service tier that has no known price: the provider's bill may be higher than the ledger");
     }
 }
 

@@ -121,6 +121,7 @@ pub(crate) struct RequestContext {
     pub(crate) cost_nano_usd: Option<Amount>,
     /// The budget that refused the request or truncated its response.
     pub(crate) budget: Option<String>,
+    /// The key and the result of each of the rule's `llmRequestCosts`.
     pub(crate) costs: Vec<(String, Result<u64, String>)>,
     /// Set if the request is an MCP message.
     pub(crate) mcp: Option<Box<McpMessageInfo>>,

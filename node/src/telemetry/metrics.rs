@@ -3,8 +3,9 @@
 //! `tollgate_cluster::cluster_metrics`.
 //!
 //! Looking up instruments by six labels would cost more than serving the request, so the handles for each label set are
-//! cached. Clients choose model names, so cardinality is bounded. A model is labeled `_other` if the cache is full, or
-//! if it is not in a route, has never succeeded, and `MAX_FAILED_MODELS` such names are already in use.
+//! cached. Clients choose model names, so the number of label values must be limited. A model is labeled `_other` if
+//! the cache is full. It is also labeled `_other` if no route names it, it has never succeeded, and `MAX_FAILED_MODELS`
+//! such models already have labels.
 
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 

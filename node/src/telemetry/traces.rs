@@ -99,7 +99,7 @@ impl TraceExporter {
             resource: resource.iter().map(|(name, value)| attribute(name, value)).collect(),
             ratio: ratio
                 .filter(|ratio| (0.0..=1.0).contains(ratio))
-                .ok_or("OTEL_TRACES_SAMPLER_ARG: expected 0 to 1")?,
+                .ok_or("OTEL_TRACES_SAMPLER_ARG: expected a number from 0 to 1")?,
             is_parent_based: sampler.starts_with("parentbased_"),
             queue: Mutex::default(),
             export_lock: Mutex::default(),

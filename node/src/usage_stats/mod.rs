@@ -16,8 +16,9 @@ const MAX_PAIRS: usize = 10_000;
 /// The statistics for one consumer and model.
 #[derive(Clone)]
 pub(crate) struct UsageStats {
+    /// The response lengths of this consumer with this model.
     consumer: Arc<ModelProfile>,
-    /// Uses of hosted tools per response, for requests that offered any.
+    /// Calls of provider-hosted tools, such as web search, per response. Only requests that offer such tools count.
     tool_uses: Arc<ModelProfile>,
     conversations: Arc<Conversations>,
     by_request_size: Arc<LengthCache>,
@@ -61,7 +62,7 @@ impl UsageStatsRegistry {
 }
 
 impl UsageStats {
-    /// Returns a quantile of the response length in tokens, such as the median for 500.
+    /// Returns a quantile of the response length in tokens. For example, `thousandths` = 500 gives the median.
     pub(crate) fn length(&self, thousandths: u64) -> Option<u64> {
         self.consumer.length_quantile(thousandths).or_else(|| self.model.length_quantile(thousandths))
     }
@@ -76,12 +77,12 @@ impl UsageStats {
         self.by_request_size.max_tokens(self.model_hash, request_bytes as u64)
     }
 
-    /// Returns a quantile of the uses of hosted tools per response, for requests that offer any.
+    /// Returns a quantile of the number of hosted tool calls per response, among requests that offer hosted tools.
     pub(crate) fn tool_uses(&self, thousandths: u64) -> Option<u64> {
         self.tool_uses.length_quantile(thousandths)
     }
 
-    /// Records the uses of hosted tools in a response to a request that offered any.
+    /// Records the number of hosted tool calls in a response whose request offered hosted tools.
     pub(crate) fn record_tool_uses(&self, uses: u64) {
         self.tool_uses.record_length(uses, false);
     }

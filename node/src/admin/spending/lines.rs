@@ -41,7 +41,9 @@ const CSV_COLUMNS: [&str; 19] = [
 #[derive(Serialize, JsonSchema)]
 pub(super) struct LedgerRow {
     requests: u64,
+    /// Requests whose usage was estimated, because the provider did not report it.
     estimated_requests: u64,
+    /// Requests whose outcome is unknown. Their reservations count as spent.
     unknown_requests: u64,
     unpriced_requests: u64,
     /// Requests that were charged a fallback price.
