@@ -1,4 +1,4 @@
-//! Budgets, batch items and snapshots that several simulators build in the same way.
+//! Budgets, batch items and snapshots that several simulators share.
 
 use tollgate_ratelimit::Ledger;
 use tollgate_ratelimit::budget::{Budget, Enforcement, OnExhausted};

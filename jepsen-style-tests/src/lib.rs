@@ -1,6 +1,6 @@
 //! Correctness tests for Tollgate.
 //!
-//! - `model` checks the quota core in every reachable state of small clusters.
+//! - `model` checks the quota core (`tollgate_ratelimit`) in every reachable state of small clusters.
 //! - `sim` simulates larger clusters from a seed and checks the `properties`.
 //! - `raft_sim` runs the real Raft code on simulated time, disks and networks.
 //! - `real` injects faults into real processes.

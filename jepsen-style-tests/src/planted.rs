@@ -1,5 +1,5 @@
-//! Enables planted faults. Requesting one in a build without them panics, because the run would otherwise pass and
-//! prove nothing.
+//! Enables planted faults: deliberate bugs that the tests must detect. Requesting a fault in a build without the
+//! `planted-faults` feature panics, because the run would otherwise pass and prove nothing.
 
 use tollgate_cluster::engine::memory::MemoryDisk;
 use tollgate_ratelimit::fault::PlantedFault;

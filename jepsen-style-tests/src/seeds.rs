@@ -1,4 +1,5 @@
-//! What the campaigns of both simulators share: running seeds in parallel, and parsing their options.
+//! Code that both simulators use for a campaign (one run per seed in a range): running seeds in parallel, and parsing
+//! options.
 
 use std::fmt::Debug;
 use std::ops::Range;

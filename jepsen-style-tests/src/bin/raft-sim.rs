@@ -1,4 +1,4 @@
-//! Runs the Raft simulator: `raft-sim --seeds A..B [--fault NAME]` for a campaign, `raft-sim --seed S` for one seed.
+//! Runs the Raft simulator: `raft-sim --seeds A..B [--fault NAME]` for a range of seeds, `raft-sim --seed S` for one.
 
 use std::process::ExitCode;
 

@@ -1,5 +1,5 @@
-//! Runs the quota simulator: `sim --seeds A..B [--events N] [--fault NAME]` for a campaign, `sim --seed S --trace` to
-//! trace one seed.
+//! Runs the quota simulator: `sim --seeds A..B [--events N] [--fault NAME]` for a range of seeds, `sim --seed S
+//! --trace` to trace one seed.
 
 use std::process::ExitCode;
 

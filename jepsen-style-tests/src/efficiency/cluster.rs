@@ -1,4 +1,4 @@
-//! One ledger, either the global one or a regional group's, and the item counts of its log entries.
+//! Wraps one ledger, either the global ledger or a regional group's, and counts the batch items that it applies.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -24,6 +24,7 @@ pub(super) const USER: BudgetId = BudgetId(2);
 pub(super) struct Cluster {
     pub(super) ledger: Ledger,
     pub(super) inbox: Vec<Batch>,
+    /// The index of the node that owns each session.
     pub(super) holders: BTreeMap<SessionId, usize>,
     organisation_leases: BTreeSet<LeaseId>,
 }

@@ -16,7 +16,7 @@ pub(super) struct BucketUsage {
 /// The kind of a refusal.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Refusal {
-    /// The remainder is reserved by other requests, or the wait for a lease timed out.
+    /// Other requests have reserved the rest of the bucket, or the wait for a lease timed out.
     Temporary,
     /// The bucket is exhausted until the window ends.
     Final,

@@ -19,7 +19,7 @@ const QUORUM_MS: u64 = 3;
 const BATCH_INTERVAL_MS: u64 = 2;
 /// The interval at which a leader advances cluster time.
 const TICK_MS: u64 = 500;
-/// The interval at which a group's leader polls for notices and reports.
+/// The interval at which `relay` forwards messages between a regional group and the global ledger.
 const RELAY_MS: u64 = 10;
 /// The index of the global ledger. The groups' ledgers precede it.
 const GLOBAL: usize = REGIONS;

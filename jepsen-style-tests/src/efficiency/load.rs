@@ -15,7 +15,7 @@ const OUTPUT: [u64; 41] = [
     1, 20, 27, 33, 39, 44, 49, 54, 58, 63, 68, 74, 79, 84, 90, 96, 102, 108, 115, 122, 129, 137, 145, 154,
     164, 174, 185, 198, 211, 226, 243, 262, 285, 311, 342, 380, 430, 499, 605, 814, MAX_OUTPUT,
 ];
-/// What a request costs on average.
+/// The mean cost of a request in tokens: the mean prompt size plus the mean output length.
 pub(super) const MEAN_TOKENS: u64 = PROMPT.0.midpoint(PROMPT.1) + 193;
 /// The time to the first token, and the time per token.
 const FIRST_TOKEN_MS: u64 = 300;
@@ -26,9 +26,9 @@ const TOKEN_MS: u64 = 20;
 pub(super) struct Request {
     pub(super) node: usize,
     pub(super) user: u32,
-    /// The maximum cost, which is reserved.
+    /// The maximum cost in tokens, which the request reserves.
     pub(super) bound: u64,
-    /// The actual cost.
+    /// The actual cost in tokens.
     pub(super) actual: u64,
     pub(super) duration_ms: u64,
 }

@@ -5,11 +5,11 @@
 pub struct Metrics {
     /// The phase in which more than a tenth of the organisation's limit is left.
     pub steady: Phase,
-    /// The rest of the window.
+    /// The unused part of the organisation's bucket.
     pub tail: Phase,
     /// The organisation's bucket.
     pub organisation: Unused,
-    /// The user buckets that refused at least one request.
+    /// The unused part of each user bucket that refused at least one request.
     pub users: Vec<Unused>,
     /// Tokens that each region spent.
     pub spent: [u64; super::REGIONS],
@@ -60,7 +60,8 @@ pub struct ItemCounts {
 /// The unused part of a bucket, in parts per million of its limit.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Unused {
-    /// The amount neither spent nor reserved when the bucket first refused a request; 0 if that request needed more.
+    /// The amount that was neither spent nor reserved when the bucket first refused a request. It is 0 if that amount
+    /// was too small for the request.
     pub at_first_refusal: Option<u64>,
     /// The same amount when the bucket was first reported as exhausted for the rest of the window.
     pub at_first_final_refusal: Option<u64>,

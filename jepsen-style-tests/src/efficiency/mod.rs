@@ -28,7 +28,7 @@ use world::World;
 pub struct Scenario {
     /// The number of nodes. Requests are spread evenly over them.
     pub nodes: usize,
-    /// The number of users. The user of rank n sends n^1.1 times fewer requests than the first.
+    /// The number of users. The user of rank n sends 1/n^1.1 as many requests as the user of rank 1.
     pub users: u32,
     /// Total requests per second.
     pub rate: u64,
@@ -43,7 +43,7 @@ pub struct Scenario {
 pub struct Regions {
     /// Where nodes get their leases.
     pub design: Design,
-    /// The number of windows, after the first, for which the last region is cut off. The last of them is measured.
+    /// The number of windows, after the first, for which the last region is cut off. The last such window is measured.
     pub cut_windows: u64,
 }
 

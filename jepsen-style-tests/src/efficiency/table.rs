@@ -53,6 +53,7 @@ pub fn print_cut_off() {
     println!("{}", row(&["Groups".to_owned(), in_region, elsewhere, unrecorded.to_string()]));
 }
 
+/// The three columns about unused budget appear twice: first for the organisation's bucket, then for the users'.
 const DESIGN_COLUMNS: [&str; 13] = [
     "nodes",
     "design",
@@ -142,6 +143,7 @@ fn unused_cells(label: &str, buckets: &[Unused]) -> Vec<String> {
     vec![format!("{label} {first}"), last, end]
 }
 
+/// The "hot bucket" is the organisation's. The last four columns are the fields of `ItemCounts`.
 const SCALING_COLUMNS: [&str; 11] = [
     "nodes",
     "offered / s",

@@ -21,8 +21,8 @@ use super::{Design, REGIONS, Scenario, WINDOW_MS};
 use crate::sim::queue::Queue;
 use crate::sim::rng::Rng;
 
-/// The time for the last requests to end and be reported: a fixed part, and a part for each window before the measured
-/// one.
+/// The extra simulated time in which the last requests end and are reported: a fixed time, and a time that is added for
+/// each window before the measured one.
 const DRAIN_MS: (u64, u64) = (30_000, 2_000);
 /// The interval at which nodes poll their wallets. An urgent wallet is also polled after 1 ms.
 const POLL_INTERVAL_MS: u64 = 10;

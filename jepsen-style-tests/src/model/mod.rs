@@ -6,9 +6,10 @@
 //!    ◀── response, or none ◀─────────────────────────────────────────────────────┘
 //! ```
 //!
-//! The network may deliver a batch at any time and repeatedly; a batch that is never delivered is lost. Recalls are not
-//! modelled separately, because a node may return part of a lease at any time. Batches are never merged, because one
-//! log entry with many batches is equivalent to many entries with the same timestamp.
+//! The network may deliver a batch at any time and repeatedly; a batch that is never delivered is lost. Recalls (the
+//! ledger asks a node to return part of a lease) are not modelled separately, because a node may return part of a lease
+//! at any time. Batches are never merged, because one log entry with many batches is equivalent to many entries with
+//! the same timestamp.
 
 mod node;
 mod properties;
@@ -35,7 +36,7 @@ pub use self::world::{TransitionError, World};
 pub struct QuotaModel {
     /// The bounds of the search.
     pub scope: Scope,
-    /// The planted fault, if any.
+    /// The planted fault (a deliberate bug that the check must find), if any.
     pub fault: Option<PlantedFault>,
 }
 
@@ -71,7 +72,7 @@ pub enum Action {
     Restart(usize),
     /// A restarted node performs one step of settling its previous session.
     Settle(usize),
-    /// A restarted node has lost its journal and forfeits its previous session.
+    /// A restarted node has lost its journal, so the outstanding leases of its previous session count as spent.
     Forfeit(usize),
     /// An operator tells the cluster to forget a node.
     Forget(usize),

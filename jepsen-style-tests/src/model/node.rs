@@ -1,6 +1,7 @@
-//! A minimal node that follows the wallet's rules: it keeps the highest grant it has seen, deducts a returned amount
-//! before reporting it, and has at most one batch in flight, which never changes. The node has no clock and may spend a
-//! lease at any time, because no spending guarantee may depend on when a node stops.
+//! A minimal model of a node. It follows the wallet's rules: it keeps the highest grant that it has seen, it stops
+//! spending an amount before it reports that amount as returned, and it has at most one batch in flight, which it never
+//! modifies. The node has no clock and may spend a lease at any time, because no spending guarantee may depend on when
+//! a node stops spending.
 
 use serde::Serialize;
 use tollgate_ratelimit::budget::{BucketName, BudgetId, Key};
@@ -27,6 +28,7 @@ pub(super) struct Node {
 #[derive(Clone, Default, Serialize)]
 pub(super) struct Run {
     pub(super) session: SessionId,
+    /// The sequence number of the last batch that was sent.
     pub(super) sequence: u64,
     /// The batch that awaits a response.
     pub(super) in_flight: Option<Batch>,
@@ -41,7 +43,7 @@ pub(super) struct Run {
 #[derive(Clone, Serialize)]
 pub(super) struct Journal {
     pub(super) run: Run,
-    /// The last batch that the ledger had applied when the next run started.
+    /// The sequence number of the last batch that the ledger had applied when the next run started.
     pub(super) applied: Option<u64>,
     /// Whether the batch that was in flight has been resent.
     pub(super) resent: bool,
@@ -73,8 +75,11 @@ pub(super) struct LocalLease {
 /// The cumulative amounts that a node reports for a lease.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize)]
 pub(super) struct Totals {
+    /// Spent from the lease.
     pub(super) settled: Amount,
+    /// Spent beyond what the lease could pay.
     pub(super) overrun: Amount,
+    /// Given back to the ledger unspent.
     pub(super) returned: Amount,
 }
 
@@ -289,8 +294,8 @@ impl Run {
 }
 
 impl Journal {
-    /// Rebuilds the in-flight batch with only its rows. It keeps its sequence number, so the rows are recorded once,
-    /// whichever copy arrives first.
+    /// Rebuilds the in-flight batch with only its usage rows. The new batch has the same sequence number, so the rows
+    /// are recorded once, whichever of the two batches arrives first.
     pub(super) fn resend(&self) -> Option<Batch> {
         let due = self.applied? + 1;
         let flight = self.run.in_flight.as_ref().filter(|flight| flight.sequence == due)?;

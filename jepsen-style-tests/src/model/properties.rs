@@ -64,7 +64,8 @@ fn runs(world: &World) -> impl Iterator<Item = &Run> {
     world.nodes.iter().filter_map(|node| node.run.as_ref())
 }
 
-/// Open reservations count too, because nothing can prevent them from being spent.
+/// Whether each window's spend is within its limit. Open reservations count as spent, because nothing can prevent a
+/// node from spending them.
 fn within_limits(world: &World) -> bool {
     let mut used = world.truth.spent;
     for (window, reserved) in runs(world).flat_map(Run::open_reservations) {
@@ -123,7 +124,8 @@ fn recorded_total(world: &World) -> Tally {
     sum
 }
 
-/// Every node is running, has had all its usage confirmed, and has no earlier run to settle.
+/// Whether the cluster is at rest: every node is running, the ledger has confirmed all usage, and no earlier run is
+/// left to settle.
 pub(super) fn is_quiescent(world: &World) -> bool {
     let is_idle = |node: &Node| node.journal.is_none() && node.run.as_ref().is_some_and(Run::is_quiescent);
     world.nodes.iter().all(is_idle)
@@ -139,6 +141,7 @@ fn matches_ground_truth(world: &World) -> bool {
     }
 }
 
+/// Whether every lease in the ledger belongs to a running node that agrees with the ledger's amounts.
 fn nothing_stranded(world: &World) -> bool {
     all_leases(&world.ledger).all(|lease| {
         let reported = Totals {

@@ -13,7 +13,8 @@ pub struct Scope {
     pub limit: Amount,
     /// Later limits, in the order in which an operator sets them.
     pub limits: &'static [Amount],
-    /// The successive values of the leader's clock. A window lasts a minute; a node that is silent for 32 s is fenced.
+    /// The successive values of the leader's clock. A window lasts a minute. A node that is silent for 32 s is fenced:
+    /// it may no longer spend.
     pub times_ms: &'static [u64],
     /// Whether a leader's clock may be one step behind.
     pub late_stamps: bool,
@@ -95,7 +96,7 @@ pub const LARGER_LEASES: Scope = Scope {
     ..BASE
 };
 
-/// One node returns an amount, recalled or not, and another node leases it.
+/// One node returns part of its lease, whether or not the ledger asked for it, and another node leases that amount.
 pub const RECALL: Scope = Scope {
     duplicates: Duplicates::Late,
     batches: 3,
@@ -113,7 +114,7 @@ pub const ROLL_OVER: Scope = Scope {
     ..BASE
 };
 
-/// A node acquires leases for the second window before it starts.
+/// A node acquires leases for the second window before that window starts.
 pub const PREFETCH: Scope = Scope {
     nodes: 1,
     times_ms: &[55_000, 60_000],
@@ -128,7 +129,7 @@ pub const CRASH: Scope = Scope { crashes: 1, batch_kinds: &[BatchKind::Acquire, 
 /// Like `CRASH`, but the journal is lost.
 pub const LOST_JOURNAL: Scope = Scope { journals: Journals::Lost, ..CRASH };
 
-/// A silent node is fenced and then returns.
+/// A silent node is fenced (it may no longer spend) and then sends batches again.
 pub const FENCE: Scope = Scope {
     times_ms: &[0, 32_000],
     batch_kinds: &[BatchKind::Acquire, BatchKind::Return],
@@ -172,7 +173,8 @@ pub const LARGE_SHARING: Scope = Scope {
     ..LARGER_LEASES
 };
 
-/// A crash that keeps or loses the journal, and silence across a rollover: nodes are fenced as the window ends.
+/// A process crashes and keeps or loses its journal. Nodes are silent until the window ends, and are fenced at that
+/// moment.
 pub const LARGE_CRASH: Scope = Scope {
     limit: 1,
     times_ms: &[28_000, 60_000],

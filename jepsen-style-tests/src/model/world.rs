@@ -45,7 +45,9 @@ pub(super) struct GroundTruth {
     pub(super) overran: [Amount; WINDOWS],
     /// The highest limit that was in force in each window.
     pub(super) highest: [Amount; WINDOWS],
+    /// The current limit.
     pub(super) limit: Amount,
+    /// The requests that have ended, including those that were in flight at a crash.
     pub(super) finished: Tally,
     /// A session was closed without a final batch, so the ledger may lack rows and count too much as spent.
     pub(super) forfeited: bool,
@@ -55,7 +57,9 @@ pub(super) struct GroundTruth {
 #[derive(Clone, Copy, Default, Serialize)]
 pub(super) struct EventCounts {
     pub(super) crashes: usize,
+    /// The number of nodes that an operator has forgotten.
     pub(super) forgotten: usize,
+    /// The number of limit changes.
     pub(super) limits: usize,
 }
 

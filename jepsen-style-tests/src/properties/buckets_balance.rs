@@ -1,4 +1,4 @@
-//! In every bucket, spent + outstanding + free equals the limit plus operator adjustments minus carried debt. The
+//! In every bucket, `spent + outstanding + free = limit + operator adjustments - debt from earlier windows`. The
 //! ledger's own invariants hold too, including the consistency of its lease lists.
 
 use std::collections::BTreeMap;

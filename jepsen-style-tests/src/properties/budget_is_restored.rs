@@ -1,5 +1,5 @@
-//! A budget that disappears from the configuration and returns keeps its identity if anything was spent in its current
-//! window. Budgets that an operator deletes by name, and rolling windows, are exempt.
+//! A budget that is removed from the configuration and later added again keeps its id if anything was spent in its
+//! current window. This does not apply to budgets that an operator deletes by name, or to rolling windows.
 
 use tollgate_ratelimit::ledger::Ledger;
 use tollgate_ratelimit::ledger::command::Command;

@@ -1,5 +1,6 @@
 //! At the end of a run no lease is outstanding, and the ledger matches the actual spend in each window. If a journal
-//! was lost, the ledger may count more, but never less of what was leased from a strict budget.
+//! was lost, the ledger may count more than was spent. For a strict budget, it never counts less than was spent from
+//! leases.
 
 use std::collections::BTreeMap;
 
@@ -79,6 +80,7 @@ pub(super) fn ledger_totals(world: &World) -> BTreeMap<(BudgetId, Timestamp), Le
 struct ActualSpend {
     /// The start of the window, or `None` for all windows combined.
     from: Option<Timestamp>,
+    /// Spend that belongs to a lease, and thus to that lease's window.
     attributed: Spent,
     /// Spend without a lease. The ledger decides which window it belongs to.
     unattributed: Spent,

@@ -1,5 +1,5 @@
-//! Apart from overruns, the actual spend in a strict bucket never exceeds its limit plus credits. A bounded bucket may
-//! exceed that by its per-node allowance for each run of a node.
+//! Apart from overruns, the actual spend in a strict bucket never exceeds its limit plus operator credits. A bounded
+//! bucket may exceed that sum by the per-node allowance, once for each run of a node.
 
 use tollgate_ratelimit::budget::Enforcement;
 use tollgate_ratelimit::time::Timestamp;

@@ -1,5 +1,6 @@
-//! No lease is forfeited if every journal is intact and every node returns. The exception is a request that cost more
-//! than it reserved, in a process that died before it wrote the settlement to its journal.
+//! No lease is forfeited (counted as spent without a usage report) if every journal is intact and every node restarts.
+//! The exception is a request that cost more than it reserved, in a process that died before it wrote the settlement to
+//! its journal.
 
 use super::Violation;
 use super::ledger_matches_spend::ledger_totals;

@@ -10,7 +10,7 @@ use super::Violation;
 use crate::sim::ground_truth::ExpectedRecord;
 use crate::sim::world::World;
 
-/// The requests and tokens of a row with a known outcome, then those with an unknown outcome.
+/// Four sums of a row: requests and tokens with a known outcome, then requests and tokens with an unknown outcome.
 type Sums = [i64; 4];
 
 pub(super) fn check(world: &World) -> Result<(), Violation> {

@@ -1,5 +1,5 @@
 //! A streamed response is charged for every token that the provider generated, including those after the cancellation.
-//! The charge was reserved, except for tokens that arrived while two extension requests were pending.
+//! A reservation covered the charge, except for tokens that arrived during the wait for up to two extensions.
 
 use super::Violation;
 use crate::sim::ground_truth::FinishedStream;
@@ -9,7 +9,8 @@ const EXTENSION_WAIT_MS: u64 = 1_000;
 
 pub(super) fn check(stream: FinishedStream) -> Result<(), Violation> {
     let FinishedStream { generated, charged, reserved, profile, rate, was_suspended } = stream;
-    // A node cannot predict a provider that is faster than all earlier ones, or track one while it is suspended.
+    // A node cannot predict a provider that is faster than all earlier ones, and a suspended node cannot follow a
+    // stream.
     if profile.rate() > rate || was_suspended {
         return Ok(());
     }

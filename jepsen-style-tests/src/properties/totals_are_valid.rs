@@ -1,4 +1,4 @@
-//! The totals that a node reports as spent and returned never exceed its grant and never decrease.
+//! The totals that a node reports as spent and returned for a lease never exceed the granted amount and never decrease.
 
 use tollgate_ratelimit::ledger::command::Command;
 use tollgate_ratelimit::ledger::outcome::{ItemResponse, Outcome, Rejected};

@@ -9,7 +9,7 @@ use tollgate_ratelimit::time::Timestamp;
 use super::types::SimTypes;
 use super::world::{World, sleep, with_timeout};
 
-/// The network address of clients. Their links are never partitioned, but lose messages like any other.
+/// The network address of clients. Client links are never partitioned, but they lose messages like any other link.
 const CLIENT: u64 = 0;
 const TIMEOUT_MS: u64 = 1_500;
 
@@ -22,8 +22,8 @@ enum Attempt {
     Unknown,
 }
 
-/// Retries a proposal until a response arrives. Each attempt rebuilds it with the clock of the target node. Returns the
-/// log index and the result, or `None` once the run has found a violation.
+/// Retries a proposal until a response arrives. Each attempt rebuilds the proposal with the clock of the target node.
+/// Returns the log index and the result, or `None` once the run has found a violation.
 pub(super) async fn propose(
     world: &World,
     proposal: impl Fn(Timestamp) -> Proposal + Sync,

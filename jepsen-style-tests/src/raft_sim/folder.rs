@@ -17,9 +17,12 @@ pub(super) struct MemoryFolder {
 
 #[derive(Default)]
 struct Files {
+    /// The file number of each name.
     names: BTreeMap<String, u64>,
+    /// `names` as of the last directory sync.
     durable_names: BTreeMap<String, u64>,
     contents: BTreeMap<u64, Contents>,
+    /// The number of the next file.
     next: u64,
     crashes: u64,
     ignores_syncs: bool,
@@ -28,6 +31,7 @@ struct Files {
 #[derive(Default)]
 struct Contents {
     bytes: Vec<u8>,
+    /// The number of bytes that have been synced.
     durable: usize,
 }
 
@@ -35,6 +39,7 @@ struct Contents {
 #[derive(Clone)]
 struct Mounted {
     folder: MemoryFolder,
+    /// The value of `Files::crashes` when the directory was mounted.
     boot: u64,
 }
 

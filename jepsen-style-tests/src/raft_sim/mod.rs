@@ -1,6 +1,6 @@
-//! A deterministic, single-threaded simulation of the real consensus code: openraft on simulated time, Tollgate's log
-//! writer and store, and its state machine and snapshots. Disks lose power, and the network delays, drops and
-//! partitions.
+//! A deterministic, single-threaded simulation of the real consensus code: openraft on simulated time, with Tollgate's
+//! log writer, log store, state machine and snapshots. Disks lose power. The network delays and drops messages, and is
+//! partitioned. Spenders are clients that spend from budgets, and editors are clients that edit resources.
 //!
 //! ```text
 //!  spenders ─┐                    ┌─ NetworkEndpoint ── delays, losses, partitions
@@ -39,7 +39,7 @@ use tollgate_ratelimit::fault::PlantedFault;
 use self::world::World;
 use crate::properties::Violation;
 
-/// The duration of fault injection.
+/// How long faults are injected in each run.
 const LENGTH_MS: u64 = 10_000;
 
 /// A deliberate bug that the simulator must detect.

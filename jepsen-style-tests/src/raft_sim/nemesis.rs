@@ -1,5 +1,5 @@
-//! Injects faults: crashes, one-way and two-way partitions, leader transfers and disk loss. The faults never exceed
-//! what the cluster must survive without losing data, but they may stop its progress.
+//! Injects faults, like Jepsen's nemesis: crashes, one-way and two-way partitions, leader transfers and disk loss. The
+//! faults never exceed what the cluster must survive without losing data, but they may stop its progress.
 
 use openraft::AsyncRuntime;
 use openraft_rt_sim::{SimJoinHandle, SimRuntime};

@@ -31,6 +31,7 @@ pub(super) struct Observer {
     states: BTreeMap<u64, u32>,
     /// The highest index that was acknowledged to a client.
     pub(super) last_acknowledged: u64,
+    /// The number of proposals that were acknowledged.
     pub(super) acknowledged: u64,
 }
 
@@ -67,7 +68,8 @@ impl Observer {
         if self.entries.get(&at.index) == Some(&entry_checksum(at, &EntryPayload::Normal(proposal.clone()))) {
             return Ok(());
         }
-        let detail = format!("a proposal was acknowledged as entry {at}, but another one was applied");
+        let detail =
+            format!("a proposal was acknowledged as entry {at}, but that entry holds a different proposal");
         Err(Violation::new("acknowledged writes are durable", detail))
     }
 }

@@ -1,5 +1,5 @@
 //! The actions of an operator and of the leader's controller: bootstrap the cluster, add nodes, and replace a node that
-//! lost its disk with one that has a new id.
+//! lost its disk. The replacement has a new id.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::future::Future;

@@ -1,5 +1,5 @@
-//! A client with a minimal wallet. It opens a session and sends one batch at a time. It resends an unanswered batch
-//! unchanged, and occasionally resends one that was answered.
+//! A client with a minimal wallet. It opens a session and sends one batch at a time. If a batch gets no response, the
+//! client resends it unchanged. Occasionally it also resends a batch that did get a response.
 
 use std::collections::BTreeMap;
 
@@ -121,7 +121,7 @@ impl Spender {
             // A delayed duplicate must get the same response.
             let duplicate = self.submit(&batch).await?;
             if (duplicate.verdict, &duplicate.items) != (response.verdict, &response.items) {
-                let detail = format!("{response:?} and then {duplicate:?}");
+                let detail = format!("the first response was {response:?}, the second {duplicate:?}");
                 self.world.fail(Violation::new("batches are idempotent", detail));
             }
         }
@@ -174,7 +174,8 @@ impl Spender {
 }
 
 impl LocalLease {
-    /// Builds the lease's batch item. Returns half of the remainder after a recall, and all of it when closing.
+    /// Builds the lease's batch item. The item gives back half of the unspent amount if the ledger has recalled the
+    /// lease, and all of it when the lease closes.
     fn next_item(&mut self, want: u64, keep: Keep) -> Item {
         let remaining = self.lease.granted - self.settled - self.returned;
         match keep {

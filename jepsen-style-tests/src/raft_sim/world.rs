@@ -42,9 +42,10 @@ pub(super) struct WorldState {
     pub(super) history: History,
     pub(super) stats: RunStats,
     pub(super) violation: Option<Violation>,
-    /// Clients finish their current operation and start no new one.
+    /// Set at the end of a run: clients finish their current operation and start no new one.
     pub(super) closing: bool,
     pub(super) has_lost_disk: bool,
+    /// The number of log entries between two snapshots.
     snapshot_every: u64,
 }
 
@@ -66,6 +67,7 @@ pub(super) struct Machine {
     pub(super) snapshots: MemoryFolder,
     /// Identifies the current run. Every start and every crash increments it.
     pub(super) run: u64,
+    /// The running node, or `None` while the machine is down or starting.
     pub(super) up: Option<RunningNode>,
     /// The offset of its clock.
     pub(super) skew_ms: i64,

@@ -1,5 +1,5 @@
-//! The entry point of `real`: one run, or one per seed, optionally in parallel. Each run is a separate process, so that
-//! a failed run cannot affect the others.
+//! The entry point of the `real` command. It performs one run per seed, optionally in parallel. Each run is a separate
+//! process, so that a failed run cannot affect the others.
 
 use std::fs::{self, File};
 use std::path::{Path, PathBuf};

@@ -9,9 +9,10 @@ use std::path::{Path, PathBuf};
 
 use super::network::run;
 
-/// Several times the data that a node stores under this load.
+/// The size of a disk in bytes: several times the data that a node stores under this load.
 const SIZE: u64 = 96 << 20;
 const TMPFS_OPTIONS: &str = "size=104m";
+/// The name of the file that fills a file system.
 const BALLAST: &str = "ballast";
 
 #[derive(Clone, Debug)]
@@ -58,7 +59,7 @@ impl Disk {
         fill(&self.backing_dir.join(BALLAST));
     }
 
-    /// Repairs the unused disk with fsck, as an operator would. Earlier writes are preserved.
+    /// Repairs the disk with fsck, as an operator would. The node must be stopped. Earlier writes are preserved.
     pub(super) fn repair(&self) -> Result<(), String> {
         remove(&self.backing_dir.join(BALLAST))?;
         run("umount", &[&text(&self.mount_point)])?;

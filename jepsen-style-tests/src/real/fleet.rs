@@ -1,5 +1,5 @@
-//! The running nodes. A fault locks a node while it acts on the process, so that overlapping faults never start or stop
-//! the same one.
+//! The running nodes. A fault locks a node while it acts on the node's process, so that two overlapping faults never
+//! start or stop the same node.
 
 use std::time::Duration;
 
@@ -15,7 +15,7 @@ use super::network::signal;
 use super::relay;
 use super::schedule::LinkQuality;
 
-/// Longer than a node waits for in-flight requests at shutdown.
+/// The time allowed for a node to exit. It is longer than a node waits for in-flight requests at shutdown.
 pub(super) const STOP_TIMEOUT: Duration = Duration::from_secs(45);
 /// The time allowed for a node to become ready.
 const START_TIMEOUT: Duration = Duration::from_secs(20);
@@ -72,7 +72,7 @@ impl Fleet {
         self.nodes[index].try_lock().ok()?.process.id()
     }
 
-    /// Sets the quality of a node's link. It applies while the link goes through the relay.
+    /// Sets the latency and loss of a node's link. They apply only while the link goes through the relay.
     pub(super) async fn set_link(&self, index: usize, quality: LinkQuality) -> Result<(), String> {
         // A packet between two nodes crosses two links, so each adds half of the distance.
         let delay_ms = quality.delay_ms + self.testbed.distance_ms / 2;
@@ -131,7 +131,7 @@ pub(super) async fn is_ready(index: usize) -> bool {
     response.is_some_and(|response| response.status == 200)
 }
 
-/// The cluster id of the node at `index`, according to the node at `source`.
+/// The Raft node id of the node at `index`, according to the node at `source`.
 pub(super) async fn id_of(index: usize, source: usize) -> Option<u64> {
     let nodes = admin_json(source, "/v1/nodes").await;
     let name = format!("node-{index}");

@@ -1,5 +1,5 @@
 //! The history of a run, as plain data for the properties and the report. Times are in milliseconds since the start of
-//! the run.
+//! the run. `Budget` describes the test budgets, such as `scarce` and `swing`.
 
 use std::collections::BTreeMap;
 
@@ -20,7 +20,7 @@ pub struct History {
     pub requests: Vec<Request>,
     /// Each attempt to change the scarce budget's limit. The first element is the initial limit.
     pub changes: Vec<LimitChange>,
-    /// Each attempt to disable or enable the guest key or the swing budget.
+    /// Each attempt to disable or enable the guest key (an API key that is periodically revoked) or the swing budget.
     pub switches: Vec<Switch>,
     /// The results of `/readyz` and `/healthz`.
     pub probes: Vec<Probe>,
@@ -64,21 +64,21 @@ pub struct FaultRecord {
     pub what: String,
     /// The affected nodes.
     pub nodes: Vec<usize>,
-    /// Whether their processes were paused or down for part of the time.
+    /// Whether the processes of those nodes were paused or down for part of the time.
     pub stops: bool,
-    /// Whether they lost data that was not replicated yet.
+    /// Whether those nodes lost data that was not replicated yet.
     pub lost_data: bool,
 }
 
-/// The budget that pays for a request. Its consumer and user have the same name.
+/// The test budget that pays for a request. Each budget has a consumer and a user with the same name as the budget.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize)]
 #[serde(rename_all = "lowercase")]
 pub enum Budget {
-    /// A strict organization budget that is below demand and is raised regularly.
+    /// A strict organization budget whose limit is below demand and is raised regularly.
     Scarce,
     /// A budget that is never exhausted.
     Ample,
-    /// A strict budget for one user in the scarce budget's organization. Both budgets pay.
+    /// A strict budget for one user in the scarce budget's organization. Requests are charged to both budgets.
     Inner,
     /// A budget that each node may exceed by a fixed amount.
     Bounded,
@@ -132,8 +132,8 @@ pub struct LimitChange {
     pub until_ms: u64,
     /// The new limit.
     pub limit: u64,
-    /// The configuration revision from the response. With `None`, the change may or may not take effect, possibly
-    /// later.
+    /// The configuration revision from the response. `None` means that the change was not acknowledged: it may have
+    /// taken effect, may take effect later, or may be lost.
     pub revision: Option<u64>,
 }
 
@@ -152,7 +152,7 @@ pub enum SwitchTarget {
 pub struct Switch {
     /// When it was sent.
     pub from_ms: u64,
-    /// When it was acknowledged. With `None`, it may or may not have taken effect.
+    /// When it was acknowledged. `None` means that it was not, so it may or may not have taken effect.
     pub acknowledged_ms: Option<u64>,
     /// The target.
     pub what: SwitchTarget,
@@ -284,7 +284,7 @@ impl Request {
 }
 
 impl History {
-    /// Whether a node's process was paused or down during the interval, or in the `after_ms` before it.
+    /// Whether a node's process was paused or down during the interval, or up to `after_ms` before the interval.
     pub fn is_stopped(&self, node: usize, (from_ms, until_ms): (u64, u64), after_ms: u64) -> bool {
         let mut stops = self.faults.iter().filter(|fault| fault.stops && fault.nodes.contains(&node));
         stops.any(|fault| fault.from_ms <= until_ms && from_ms <= fault.until_ms + after_ms)

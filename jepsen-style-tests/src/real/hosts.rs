@@ -19,7 +19,7 @@ const ADMIN_PORT: u16 = 1064;
 const CLUSTER_PORT: u16 = 1976;
 const PROVIDER_PORT: u16 = 1100;
 const ADMIN_TIMEOUT: Duration = Duration::from_secs(3);
-/// Short, so that finding the leader does not delay a fault.
+/// The timeout of a status request. It is short, so that finding the leader does not delay a fault.
 const STATUS_TIMEOUT: Duration = Duration::from_millis(900);
 /// The timeout of a CLI command that changes membership.
 const COMMAND_TIMEOUT: Duration = Duration::from_secs(40);
@@ -33,6 +33,7 @@ pub(super) struct Testbed {
     pub(super) nodes: usize,
     /// The one-way latency between regions.
     pub(super) distance_ms: u64,
+    /// Whether the run has no client requests and no configuration changes.
     pub(super) is_idle: bool,
     /// The binary under test.
     pub(super) binary: PathBuf,
@@ -42,6 +43,7 @@ pub(super) struct Testbed {
     pub(super) faketime: Option<PathBuf>,
     /// The name of the planted fault to enable.
     pub(super) planted: Option<String>,
+    /// The run's directory.
     pub(super) folder: PathBuf,
 }
 

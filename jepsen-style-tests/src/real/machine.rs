@@ -36,7 +36,7 @@ impl Signals {
     }
 }
 
-/// Checks the prerequisites that every run has.
+/// Checks the prerequisites of every run: root and the `ip` command.
 pub(super) fn check_prerequisites() -> Result<(), String> {
     if command_output("ip", "-V").is_none() {
         return Err("the `ip` command (iproute2) is required to create network namespaces".to_owned());
@@ -48,7 +48,7 @@ pub(super) fn check_prerequisites() -> Result<(), String> {
 }
 
 /// The fault kinds that this machine supports. An unsupported kind is an error if it was requested. If no kinds were
-/// requested, it is skipped with a notice.
+/// requested, unsupported kinds are skipped with a notice.
 pub(super) fn available_faults(
     requested: Option<&[FaultKind]>,
     has_older: bool,
@@ -105,7 +105,7 @@ pub(super) fn binary(requested: Option<&Path>) -> Result<PathBuf, String> {
     found.map_err(|error| format!("{}: {error}; build it with `cargo build -p tollgate`", path.display()))
 }
 
-/// Rejects `--planted` for a binary that would ignore it.
+/// Fails if `binary` was built without planted faults, because it would ignore `--planted`.
 pub(super) fn require_planted_faults(binary: &Path) -> Result<(), String> {
     let version = command_output(&binary.to_string_lossy(), "--version").unwrap_or_default();
     if version.contains("planted faults") {

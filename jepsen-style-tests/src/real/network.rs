@@ -2,8 +2,8 @@
 //! veth pair to a switch (a bridge) in one more namespace. The machine's own network is untouched, and all namespace
 //! names contain the process id.
 //!
-//! A partition sets a wrong MAC address in the sender's neighbor table. This works in one direction, affects open
-//! connections, notifies neither side, and needs no kernel module.
+//! A partition sets a wrong MAC address in the sender's neighbor table. This method can block a single direction,
+//! affects open connections, notifies neither side, and needs no kernel module.
 //!
 //! A node's link can go through the `relay`, which adds latency to all traffic except that within the node's region.
 

@@ -20,6 +20,7 @@ pub(super) struct Options {
     pub(super) seeds: (u64, u64),
     /// The number of runs in parallel.
     pub(super) parallel_runs: usize,
+    /// The maximum number of simultaneous faults (`--together`).
     pub(super) max_concurrent: Option<u64>,
     pub(super) faults: Option<Vec<FaultKind>>,
     /// The constant one-way latency between regions. Nodes are assigned to three regions round-robin.

@@ -1,6 +1,6 @@
-//! Adds latency, jitter and loss on kernels without netem. A process in the switch's namespace forwards packets between
-//! two TAP devices per node. It reads link settings from standard input, one change per line: `INDEX DELAY JITTER
-//! LOSS`.
+//! The relay, which adds latency, jitter and packet loss on kernels without netem. It is a process in the switch's
+//! namespace that forwards packets between two TAP devices per node. It reads link settings from standard input, one
+//! change per line: `INDEX DELAY JITTER LOSS`.
 //!
 //! ```text
 //! node ── veth ── bridge far-N ── tap near-N ─ relay ─ tap away-N ── switch
@@ -45,7 +45,7 @@ pub(super) async fn run(nodes: usize) -> Result<(), String> {
     let listen = move || {
         for text in std::io::stdin().lock().lines().map_while(Result::ok) {
             let Some((index, quality)) = parse_command(&text) else {
-                return Err(format!("invalid link: `{text}`"));
+                return Err(format!("expected `INDEX DELAY JITTER LOSS`, got `{text}`"));
             };
             let link = links.get(index).ok_or_else(|| format!("no link has index {index}"))?;
             *link.lock().unwrap_or_else(PoisonError::into_inner) = quality;

@@ -106,17 +106,17 @@ async fn start(testbed: &Testbed, plan: &Plan) -> Result<(Fleet, Child), String>
         fleet.reset_link(index).await?;
     }
     fleet.add()?;
-    wait_for("the first node", async || is_ready(0).await).await?;
+    wait_for("the first node to be ready", async || is_ready(0).await).await?;
     let token = testbed.data(0).join("join-token");
     std::fs::copy(&token, testbed.join_token_file())
         .map_err(|error| format!("{}: {error}", token.display()))?;
     operator::change(0, "PUT", manifest::all(&provider_address().to_string(), INITIAL_LIMIT)).await?;
     for index in 1..testbed.nodes {
         fleet.add()?;
-        wait_for("the next node", async || is_ready(index).await).await?;
+        wait_for("a joining node to be ready", async || is_ready(index).await).await?;
     }
     let voters = if testbed.nodes < 3 { 1 } else { 3 };
-    wait_for("voters", async || {
+    wait_for("the expected number of voters", async || {
         let nodes = admin_json(0, "/v1/nodes").await;
         let nodes = nodes.as_array().map_or(&[][..], Vec::as_slice);
         nodes.iter().filter(|node| node["role"] == "voter").count() == voters
@@ -130,8 +130,8 @@ async fn start(testbed: &Testbed, plan: &Plan) -> Result<(Fleet, Child), String>
             })
             .await?;
         }
-        // Warm up with a prompt that exceeds the budget. A node's first exact token count unpacks the vocabularies,
-        // which takes seconds in a debug build and would look like a fault.
+        // Warm up with a prompt that exceeds the budget. A node's first exact token count unpacks the tokenizer
+        // vocabularies, which takes seconds in a debug build and would look like a fault.
         let long = "word ".repeat(4_000);
         wait_for("each node to count tokens", async || {
             chats::send_plain(index, Budget::Scarce, "scarce.start", &long).await == RequestOutcome::Refused

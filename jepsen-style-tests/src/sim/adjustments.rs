@@ -1,4 +1,5 @@
-//! Operator adjustments (bucket credits and row corrections), and the extension of calendar windows.
+//! Simulates operator adjustments (credits to buckets and corrections of usage rows). Also extends calendars, which are
+//! the lists of upcoming window boundaries of calendar budgets.
 
 use tollgate_ratelimit::RowKey;
 use tollgate_ratelimit::ledger::command::{Adjustment, BucketAdjustment, Command};
@@ -69,7 +70,7 @@ impl World {
         self.operator_command(Command::Adjust(Box::new(adjustment)));
     }
 
-    /// Extends calendars that are about to end. This runs at random, so that some calendars do run out.
+    /// Extends calendars that are about to end. Most calls do nothing, at random, so that some calendars do run out.
     pub(super) fn extend_calendars(&mut self) {
         if !self.rng.chance(1, 8) {
             return;

@@ -1,6 +1,6 @@
-//! The ledger behind an abstract Raft. It models only what the ledger can observe: a log that all replicas apply in the
-//! same order, and at most one leader. When a leader is replaced, a prefix of its pending proposals commits and the
-//! rest is lost.
+//! The ledger on a simplified model of Raft. The model has only what the ledger can observe: a log that all replicas
+//! apply in the same order, and at most one leader. When a leader is replaced, a prefix of its pending proposals
+//! commits and the rest is lost.
 
 use std::collections::VecDeque;
 

@@ -9,7 +9,7 @@ use tollgate_ratelimit::window::{Fixed, Period, Rolling, Window, upcoming};
 use super::cost::{EXPRESSION, amount};
 use super::rng::Rng;
 
-/// The time from the start of a run to its calendar boundary.
+/// The time from the start of a run to the calendar boundary that the run crosses.
 const LEAD_MS: u64 = 40_000;
 /// The calendar boundaries to test, including two daylight saving changes.
 #[rustfmt::skip]
@@ -68,6 +68,7 @@ enum Pattern {
     Uniform,
     /// The user of rank n sends about 1/n as many requests as the first.
     Zipf,
+    /// One user sends nine in ten requests.
     OneHot,
 }
 

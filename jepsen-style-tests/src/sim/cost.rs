@@ -16,16 +16,16 @@ pub(super) fn usage(tokens: u64) -> Usage {
     Usage { input, cached_input, cache_creation_input: 0, output, reasoning, total: tokens }
 }
 
-/// The additional usage when a request grows from `few` to `many` tokens.
-pub(super) fn usage_between(few: u64, many: u64) -> Usage {
-    let (few, many) = (usage(few), usage(many));
+/// The additional usage when a request grows from `from` to `to` tokens.
+pub(super) fn usage_between(from: u64, to: u64) -> Usage {
+    let (before, after) = (usage(from), usage(to));
     Usage {
-        input: many.input - few.input,
-        cached_input: many.cached_input - few.cached_input,
+        input: after.input - before.input,
+        cached_input: after.cached_input - before.cached_input,
         cache_creation_input: 0,
-        output: many.output - few.output,
-        reasoning: many.reasoning - few.reasoning,
-        total: many.total - few.total,
+        output: after.output - before.output,
+        reasoning: after.reasoning - before.reasoning,
+        total: after.total - before.total,
     }
 }
 

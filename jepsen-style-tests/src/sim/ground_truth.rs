@@ -1,5 +1,6 @@
-//! The ground truth, tracked outside the system under test: what providers actually spent, by the window of the lease
-//! that paid, and the outcome of each request. The properties compare the ledger with it.
+//! The ground truth, tracked outside the system under test: the actual spend at providers, and the outcome of each
+//! request. Spend belongs to the window of the lease that paid for it. The properties compare the ledger with these
+//! records.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -21,17 +22,17 @@ pub type Bucket = (BucketName, Timestamp);
 pub struct Spent {
     /// Spent from leases.
     pub leased: Amount,
-    /// Spent from the allowance that needs no lease.
+    /// Spent from a bounded budget's per-node allowance, which needs no lease.
     pub lent: Amount,
     /// Spent beyond the reservation when nothing more could be reserved.
     pub overrun: Amount,
-    /// Spent beyond the reservation by a process that died before it journaled the settlement. The ledger has it only
-    /// if the lease's totals were reported first.
+    /// Spent beyond the reservation by a process that died before it journaled the settlement. The ledger counts this
+    /// amount only if the process had already reported the lease's totals.
     pub unproven: Amount,
     /// Reserved but not spent by requests that never ended. The ledger counts it.
     pub unknown: Amount,
-    /// Reserved but not spent by requests whose end is not in the journal. The ledger counts it, unless the lease was
-    /// closed first.
+    /// Reserved but not spent by requests whose end is not in the journal. The ledger counts this amount, unless the
+    /// lease was closed first.
     pub unjournaled: Amount,
 }
 
@@ -100,7 +101,7 @@ pub struct SentRequest {
     pub is_spent: bool,
     /// The journal offset of its settlement or release.
     pub ended_at: Option<usize>,
-    /// Reserved but not spent. The ledger may count this in addition.
+    /// Reserved but not spent. The ledger may count these amounts in addition to the cost.
     pub unspent: Vec<(SpendSource, Amount)>,
     /// Spent beyond the reservation. The ledger may miss this until the journal has the settlement.
     pub excess: Vec<(SpendSource, Spent)>,
@@ -153,11 +154,11 @@ pub struct GroundTruth {
     pub unleased: BTreeMap<(SessionId, BucketName), Spent>,
     /// Spend that no lease ever absorbed, per budget. The ledger decides which window pays for it.
     pub unattributed: BTreeMap<BudgetId, Spent>,
-    /// The first leases that journals recorded, with the record's offset.
+    /// Each session's first lease of a bucket, with the offset of the journal record for that lease.
     pub first_leases: Vec<(SessionId, LeaseId, usize)>,
     /// Every budget, as it was first created.
     pub budgets: BTreeMap<BudgetId, Budget>,
-    /// Each budget's history of start time, limit and rolling-window burst.
+    /// Each budget's limits over time, as (time of the change, limit, burst of a rolling window).
     pub limits: BTreeMap<BudgetId, Vec<(Timestamp, Amount, Amount)>>,
     /// Deleted budgets. Their spend without a lease no longer reaches the ledger.
     pub deleted: BTreeSet<BudgetId>,
@@ -185,7 +186,8 @@ pub struct GroundTruth {
     pub requests: Vec<SentRequest>,
     /// The sequence number of each session's last applied batch.
     pub applied: BTreeMap<SessionId, u64>,
-    /// Rows that never reached the ledger, because a process could not tell whether they had and did not resend them.
+    /// Rows that never reached the ledger, because the process did not know whether their batch was applied and did not
+    /// resend it.
     pub unreported_rows: Vec<(RowKey, Row)>,
     /// Buckets with new spend, which the properties check after the current event.
     pub touched: Vec<Bucket>,

@@ -1,5 +1,5 @@
-//! A simulated disk with the journals of a node's sessions. Files are rotated with a checkpoint, a process may die
-//! while it writes one, and a power failure may lose or corrupt unflushed data.
+//! A simulated disk with the journals of a node's sessions. Each new journal file starts with a checkpoint, and a
+//! process may die while it writes the checkpoint. A power failure may lose or corrupt unflushed data.
 
 use std::collections::BTreeMap;
 
@@ -17,6 +17,7 @@ const MAX_PREALLOCATED: usize = 64;
 #[derive(Clone, Debug)]
 struct File {
     bytes: Vec<u8>,
+    /// The number of bytes that are durable.
     flushed: usize,
     /// The offset from which the contents are lost or corrupt.
     corrupt_at: usize,

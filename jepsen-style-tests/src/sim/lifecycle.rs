@@ -71,7 +71,8 @@ impl World {
         }
     }
 
-    /// If the session was closed before the process learned of it, retries with a new incarnation.
+    /// If the ledger closed the new session before the process learned that it was open, retries with a new
+    /// incarnation.
     fn on_open_rejected(&mut self, node: usize, outcome: &Outcome) {
         let is_old = matches!(outcome, Outcome::Rejected(Rejected::OldIncarnation { .. }));
         let host = &mut self.nodes[node];

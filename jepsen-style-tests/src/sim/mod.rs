@@ -41,7 +41,7 @@ use crate::properties::{self, Violation};
 
 /// After the faults end, everything must be settled within this time.
 const MAX_RECOVERY_MS: u64 = 400_000;
-/// The first part of that time, in which in-flight requests end before the nodes drain.
+/// The time after the faults end during which in-flight requests finish. The nodes then drain.
 const QUIET_MS: u64 = 45_000;
 
 /// The result of one run.

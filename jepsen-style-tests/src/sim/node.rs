@@ -38,15 +38,15 @@ pub struct Node {
     pub cut_off_until: u64,
     /// The journal files.
     pub disk: Disk,
-    /// The node's view of each budget, in the plan's order.
+    /// The node's view of each budget (id, unit, enforcement and limit), in the plan's order.
     pub terms: Vec<Option<(tollgate_ratelimit::budget::BudgetId, Terms)>>,
     /// In-flight requests.
     pub running: BTreeMap<u64, Running>,
-    /// Requests that have ended but are not in a row yet.
+    /// Requests that have ended but are not in a usage row yet.
     pub settling: BTreeMap<u64, Settling>,
     /// Requests that wait for a lease.
     pub waiting: BTreeMap<Ticket, Waiting>,
-    /// Streams that wait for a reservation extension.
+    /// The request number of each stream that waits for a reservation extension.
     pub growing: BTreeMap<Ticket, u64>,
     /// Statistics of earlier responses.
     pub model_profile: ModelProfile,

@@ -107,7 +107,7 @@ impl World {
         known.collect()
     }
 
-    /// The bucket that `user` pays from in the plan's budget `number`.
+    /// The bucket that pays for `user` in the budget at index `number` of the plan.
     pub(super) fn bucket(&self, number: usize, id: BudgetId, user: u64) -> BucketName {
         BucketName { budget: id, key: super::config::SimConfig::key(&self.plan.config.budgets[number], user) }
     }

@@ -1,5 +1,5 @@
 //! The plan of a run: a list of actions that is generated in advance, so that a failing run can be minimised by
-//! removing some.
+//! removing actions.
 
 use super::config::{Load, SimConfig};
 use super::rng::Rng;
@@ -103,7 +103,7 @@ pub enum Behavior {
     Extends,
     /// Never reaches a provider, for example because the client disconnects. Nothing is spent.
     Aborts,
-    /// Costs this much more than it reserved, because the provider ignores the output limit.
+    /// Costs this many tokens more than it reserved, because the provider ignores the output limit.
     Overruns(u64),
     /// Streams a response of unknown length, and extends its reservation as it goes.
     Streams(StreamProfile),

@@ -1,5 +1,5 @@
-//! Admits a request at a node: it reserves, may wait for a lease, and may extend its reservation. Requests that reach
-//! the provider are recorded in the ground truth.
+//! Admits a request at a node. The request reserves budget, may wait for a lease, and may extend its reservation.
+//! Requests that reach the provider are recorded in the ground truth.
 
 use std::borrow::Cow;
 use std::sync::Arc;

@@ -28,7 +28,7 @@ impl Rng {
     /// Like `below`, for indexes.
     ///
     /// # Panics
-    /// Never: the result is below a `usize`.
+    /// Never: the result is less than `bound`, which is a `usize`.
     pub fn index(&mut self, bound: usize) -> usize {
         usize::try_from(self.below(bound as u64)).expect("the value is below a usize")
     }

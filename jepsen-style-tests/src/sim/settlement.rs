@@ -1,5 +1,5 @@
-//! The three steps that end a request: spend the cost in the wallet, write it to the journal, and add it to a row for
-//! the ledger. Between any two steps, the process may die or send a batch.
+//! The three steps that end a request: spend the cost in the wallet, write the cost to the journal, and add it to a
+//! usage row for the ledger. Between any two steps, the process may die or send a batch.
 
 use std::borrow::Cow;
 
@@ -132,8 +132,8 @@ impl World {
         self.now_ms + 1 + self.rng.delay_ms(mean_ms)
     }
 
-    /// Records the in-flight requests of a dying process. Providers spend a part of each reservation, which the node
-    /// never learns.
+    /// Records the in-flight requests of a dying process. Each request spends part of its reservation at the provider,
+    /// and the node never learns how much.
     pub(super) fn spend_open_reservations(&mut self, node: usize) {
         for (_, running) in std::mem::take(&mut self.nodes[node].running) {
             let session = self.truth.requests[running.sent].session;

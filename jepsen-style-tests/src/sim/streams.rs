@@ -44,7 +44,7 @@ impl StreamProfile {
 }
 
 impl ResponseStream {
-    /// Starts a stream with `reserved` of at most `max_tokens` tokens reserved.
+    /// Starts a stream that has reserved `reserved` tokens and may grow to `max_tokens`.
     pub(super) fn new(
         profile: StreamProfile,
         (reserved, max_tokens): (u64, u64),
@@ -185,8 +185,8 @@ impl World {
         }
     }
 
-    /// Whether a pending extension is merely late: the ledger has enough, so tokens that arrive meanwhile will soon be
-    /// covered.
+    /// Whether a pending extension is only late: the ledger has enough free budget, so the extension will soon cover
+    /// the tokens that arrive in the meantime.
     fn is_extension_late(&self, node: usize, number: u64, progress: StreamProgress) -> bool {
         let stream = self.nodes[node].running[&number].stream.as_ref();
         stream.is_some_and(|active| {
@@ -194,7 +194,7 @@ impl World {
         })
     }
 
-    /// Whether each of the request's budgets has enough free to extend the reservation to `to` tokens.
+    /// Whether each of the request's buckets has enough free budget to extend the reservation to `to` tokens.
     fn has_free(&self, node: usize, number: u64, to: u64) -> bool {
         let running = &self.nodes[node].running[&number];
         let ledger = &self.cluster.ledger;

@@ -53,7 +53,7 @@ pub enum Event {
     Start(usize),
     /// An operator submits a command.
     OperatorCommand(Command),
-    /// The leader reconciles the ledger without the plan's budget with this index.
+    /// The leader reconciles the ledger with a configuration that omits the budget at this index of the plan.
     ReconcileWithout(usize),
 }
 

@@ -11,6 +11,7 @@ use tokio::task::JoinHandle;
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Then {
     Close,
+    /// Keeps the connection open and sends nothing more.
     Stall,
 }
 

@@ -75,7 +75,7 @@ impl Server {
             let line = match lines.recv_timeout(deadline.saturating_duration_since(Instant::now())) {
                 Ok(line) => line,
                 Err(RecvTimeoutError::Timeout) => {
-                    panic!("not ready within {START_TIMEOUT:?}:\n{}", self.output_tail())
+                    panic!("the server was not ready within {START_TIMEOUT:?}:\n{}", self.output_tail())
                 }
                 Err(RecvTimeoutError::Disconnected) => {
                     panic!("the server exited during startup:\n{}", self.output_tail())

@@ -63,37 +63,37 @@ impl Client {
     }
 
     /// Sends a request on a new connection and reads the full response.
-    pub async fn send(&self, ask: &TestRequest) -> TestResponse {
-        self.open(ask).await.rest().await
+    pub async fn send(&self, request: &TestRequest) -> TestResponse {
+        self.open(request).await.rest().await
     }
 
     /// Like `send`, with up to two retries as in the official SDKs. Honours `retry-after` and `x-should-retry: false`.
-    pub async fn send_with_retries(&self, ask: &TestRequest) -> TestResponse {
-        let mut response = self.send(ask).await;
+    pub async fn send_with_retries(&self, request: &TestRequest) -> TestResponse {
+        let mut response = self.send(request).await;
         for _ in 0..2 {
             if response.status == 200 || response.header("x-should-retry") == Some("false") {
                 break;
             }
             let after = response.header("retry-after").and_then(|after| after.parse().ok());
             tokio::time::sleep(Duration::from_secs(after.unwrap_or(1))).await;
-            response = self.send(ask).await;
+            response = self.send(request).await;
         }
         response
     }
 
     /// Like [`Self::send`], but returns `None` if the connection fails before the response headers arrive.
-    pub async fn try_send(&self, ask: &TestRequest) -> Option<TestResponse> {
+    pub async fn try_send(&self, request: &TestRequest) -> Option<TestResponse> {
         let stream = TcpStream::connect(self.address).await.ok()?;
-        Some(try_open_over(stream, ask).await.ok()?.rest().await)
+        Some(try_open_over(stream, request).await.ok()?.rest().await)
     }
 
     /// Sends a request and returns as soon as the response headers arrive.
-    pub async fn open(&self, ask: &TestRequest) -> StreamingResponse {
+    pub async fn open(&self, request: &TestRequest) -> StreamingResponse {
         let stream = TcpStream::connect(self.address).await.unwrap();
-        open_over(stream, ask).await
+        open_over(stream, request).await
     }
 
-    /// Writes raw bytes, then reads until `enough` returns true or the connection closes.
+    /// Writes raw bytes, then reads until `enough` returns true for the text so far, or the connection closes.
     pub async fn raw(&self, bytes: &[u8], enough: impl Fn(&str) -> bool) -> String {
         let mut stream = TcpStream::connect(self.address).await.unwrap();
         let _peer_may_close_early = stream.write_all(bytes).await;
@@ -111,29 +111,29 @@ impl Client {
     }
 
     /// Sends a request over HTTP/2 with prior knowledge.
-    pub async fn send_h2(&self, ask: &TestRequest) -> TestResponse {
+    pub async fn send_h2(&self, request: &TestRequest) -> TestResponse {
         let stream = TcpStream::connect(self.address).await.unwrap();
-        send_h2_over(stream, ask).await
+        send_h2_over(stream, request).await
     }
 }
 
 /// Sends a request over HTTP/1.1 on an existing connection.
 pub async fn open_over(
     stream: impl AsyncRead + AsyncWrite + Send + Unpin + 'static,
-    ask: &TestRequest,
+    test_request: &TestRequest,
 ) -> StreamingResponse {
-    try_open_over(stream, ask).await.expect("the connection failed before a response")
+    try_open_over(stream, test_request).await.expect("the connection failed before a response")
 }
 
 async fn try_open_over(
     stream: impl AsyncRead + AsyncWrite + Send + Unpin + 'static,
-    ask: &TestRequest,
+    test_request: &TestRequest,
 ) -> Result<StreamingResponse, hyper::Error> {
     let (mut sender, connection) = http1::handshake(TokioIo::new(stream)).await?;
     let connection = Connection(tokio::spawn(async move {
         let _errors_surface_in_the_body = connection.await;
     }));
-    let mut request = request(ask);
+    let mut request = build_request(test_request);
     let host = header::HeaderValue::from_static("localhost");
     request.headers_mut().entry(header::HOST).or_insert(host);
     let response = with_timeout(sender.send_request(request)).await?;
@@ -143,29 +143,29 @@ async fn try_open_over(
 /// Sends a request over HTTP/2 on an existing connection.
 pub async fn send_h2_over(
     stream: impl AsyncRead + AsyncWrite + Send + Unpin + 'static,
-    ask: &TestRequest,
+    test_request: &TestRequest,
 ) -> TestResponse {
     let io = TokioIo::new(stream);
     let (mut sender, connection) = http2::handshake(TokioExecutor::new(), io).await.unwrap();
     let connection = Connection(tokio::spawn(async move {
         let _errors_surface_in_the_body = connection.await;
     }));
-    let mut request = request(ask);
+    let mut request = build_request(test_request);
     let host = request.headers_mut().remove("host");
     let host = host.as_ref().map_or("gateway.test", |host| host.to_str().unwrap());
-    let uri = format!("http://{host}{}", ask.path);
+    let uri = format!("http://{host}{}", test_request.path);
     *request.uri_mut() = uri.parse().unwrap();
     let response =
         with_timeout(sender.send_request(request)).await.expect("the connection failed before a response");
     StreamingResponse::new(response, connection).rest().await
 }
 
-fn request(ask: &TestRequest) -> Request<Full<Bytes>> {
-    let mut request = Request::builder().method(&ask.method).uri(ask.path.as_str());
-    for (name, value) in &ask.headers {
+fn build_request(test_request: &TestRequest) -> Request<Full<Bytes>> {
+    let mut request = Request::builder().method(&test_request.method).uri(test_request.path.as_str());
+    for (name, value) in &test_request.headers {
         request = request.header(name, value);
     }
-    request.body(Full::new(ask.body.clone())).unwrap()
+    request.body(Full::new(test_request.body.clone())).unwrap()
 }
 
 async fn with_timeout<T>(future: impl Future<Output = T>) -> T {

@@ -1,5 +1,6 @@
 //! A mock OpenID provider, and mocks of the services that exchange its tokens for cloud credentials (Microsoft Entra,
-//! Google STS and AWS STS), all at one local address. Also an upstream that rejects unknown or expired tokens.
+//! Google STS and AWS STS), all at one local address. The module also has an upstream that rejects unknown or expired
+//! tokens.
 
 use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -55,7 +56,7 @@ impl CloudMocks {
             .into()
     }
 
-    /// The `oidc` and `aud` fields of a token exchange, which refer to a Secret named `client`.
+    /// The YAML fields `oidc` and `aud` of a token exchange. They refer to a Secret named `client`.
     pub fn exchange(&self) -> String {
         let issuer = format!("{}/issuer", self.server.url());
         format!(

@@ -168,7 +168,7 @@ impl Cluster {
 
     /// Restarts the node at `index` with its existing data.
     pub async fn restart(&mut self, index: usize) {
-        // It can find the cluster through any running node.
+        // The restarted node can join the cluster through any running node.
         self.join_address = {
             let running_node = self.nodes.iter_mut().flatten().next().unwrap();
             running_node.process.announced("cluster on ").await.trim_end_matches(',').to_owned()
@@ -209,7 +209,8 @@ impl Cluster {
 
     /// Waits until the cluster has `count` voters.
     pub async fn voters(&self, count: usize) {
-        until("voters", async || (self.voter_ids().await.len() == count).then_some(())).await;
+        until(&format!("{count} voters"), async || (self.voter_ids().await.len() == count).then_some(()))
+            .await;
     }
 
     /// The ids of the current voters.

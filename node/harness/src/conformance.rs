@@ -52,7 +52,7 @@ impl Suite {
     /// Tests the server at `url` against a revision's required and extension scenarios.
     pub fn test_server(&self, revision: &str, url: &str) -> Report {
         let (report, text) = self.run(&["server", "--requirements", revision, "--url", url], &[]);
-        assert!(!report.is_empty(), "no results:\n{text}");
+        assert!(!report.is_empty(), "the conformance suite wrote no results:\n{text}");
         report
     }
 
@@ -63,7 +63,7 @@ impl Suite {
         let arguments = ["client", "--spec-version", revision, "--scenario", scenario, "--command", &command];
         let variables: Vec<_> = client.get_envs().filter_map(|(name, value)| Some((name, value?))).collect();
         let (mut report, text) = self.run(&arguments, &variables);
-        report.remove(scenario).unwrap_or_else(|| panic!("no result:\n{text}"))
+        report.remove(scenario).unwrap_or_else(|| panic!("no result for scenario {scenario}:\n{text}"))
     }
 
     /// Runs the suite, and returns its results and output.

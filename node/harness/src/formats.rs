@@ -1,5 +1,5 @@
-//! Minimal requests and responses of each API around a payload of any size. They are written out here, so that tests do not
-//! depend on the gateway's own encoders. A payload must not need escaping.
+//! Builds minimal requests and responses for each API, with a payload of any size. The JSON is written out here, so
+//! that tests do not depend on the gateway's own encoders. A payload must not need JSON escaping.
 
 use serde_json::Value;
 
@@ -182,6 +182,7 @@ impl Format {
         events.iter().map(|event| text(event.json(), delta)).collect()
     }
 
+    /// Replaces `$` in a template with the payload, and `USAGE` with this API's usage field.
     fn fill(self, payload: &str, template: &str) -> String {
         let is_chat = matches!(self, Self::Chat | Self::Completions);
         let usage = if is_chat {

@@ -24,7 +24,9 @@ pub struct Gateway {
 pub struct Settings<'a> {
     /// The content of `manifest.yaml`. If empty, `-f` is not passed.
     pub manifest: &'a str,
+    /// Additional arguments of `tollgate run`.
     pub arguments: &'a [&'a str],
+    /// Environment variables.
     pub variables: &'a [(&'a str, &'a str)],
 }
 
@@ -48,7 +50,8 @@ impl Gateway {
         if !settings.arguments.contains(&"--access-log") {
             arguments.extend(["--access-log", log.to_str().unwrap()]);
         }
-        // The default wait for a lease is too short for a busy machine. The wait for other requests stays as it is.
+        // The default wait for a lease is too short for a busy machine. The separate wait for budget that other
+        // requests have reserved keeps its default.
         if !settings.arguments.contains(&"--admission-wait") {
             arguments.extend(["--admission-wait", "5000"]);
         }
@@ -68,8 +71,8 @@ impl Gateway {
         self.folder.path().join("manifest.yaml")
     }
 
-    pub async fn send(&self, ask: &TestRequest) -> super::TestResponse {
-        self.client.send(ask).await
+    pub async fn send(&self, request: &TestRequest) -> super::TestResponse {
+        self.client.send(request).await
     }
 
     /// Gets JSON from an admin API path.
@@ -84,7 +87,7 @@ impl Gateway {
 
     /// Waits until the model's ledger row has at least `requests` requests, and returns the row.
     pub async fn ledger_row(&self, model: &str, requests: u64) -> Value {
-        until(&format!("{requests} of {model} in the ledger"), async || {
+        until(&format!("{requests} requests for {model} in the ledger"), async || {
             let rows = self.admin_json("/v1/ledger").await["rows"].take();
             let mut rows = rows.as_array().unwrap().iter();
             let row = rows.find(|row| row["model"] == model)?;

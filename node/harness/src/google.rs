@@ -80,10 +80,12 @@ impl TokenEndpoint {
         self.shared.waiting.load(Ordering::SeqCst)
     }
 
+    /// Sets whether token requests are rejected.
     pub fn deny(&self, denies: bool) {
         self.shared.denies.store(denies, Ordering::SeqCst);
     }
 
+    /// Sets whether responses are held back. Held responses are sent once this is set to false.
     pub fn hold(&self, holds: bool) {
         self.shared.holds.store(holds, Ordering::SeqCst);
     }

@@ -2,7 +2,7 @@
 //!
 //! ```text
 //! <cache>/tollgate/<kind>/<name>-<hash>/         the installed files
-//!                         <name>-<hash>.lock     held by the one test that is installing
+//!                         <name>-<hash>.lock     locked by the test that is installing
 //!                         …/complete             written last; if it is missing, the installation is repeated
 //! ```
 //!

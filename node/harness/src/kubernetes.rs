@@ -18,9 +18,9 @@ use tempfile::TempDir;
 use super::programs::{from_conda_forge, on_path};
 use super::{Client, Process, TestRequest, ports, until};
 
-/// envtest's variable for a directory with kube-apiserver, etcd and kubectl.
+/// The environment variable, as in controller-runtime's envtest, for a directory with kube-apiserver, etcd and kubectl.
 const ASSETS_VARIABLE: &str = "KUBEBUILDER_ASSETS";
-/// Installed if a program is neither named by a variable nor on `PATH`.
+/// The conda-forge packages to install if a program is neither named by a variable nor on `PATH`.
 const PACKAGES: [&str; 3] = ["kubernetes-server=1.34.3", "kubernetes-client=1.34.3", "etcd=3.4.16"];
 /// envtest's variables for individual programs.
 const PROGRAM_VARIABLES: [(&str, &str); 3] = [
@@ -64,9 +64,11 @@ struct Programs {
 pub struct Kubernetes {
     programs: Programs,
     folder: TempDir,
+    /// The etcd process.
     database: Child,
     etcd: Client,
     port: u16,
+    /// The kube-apiserver process, or `None` while it is paused.
     server: Option<Child>,
 }
 
@@ -151,7 +153,7 @@ impl Kubernetes {
             .args(["--advertise-address", "127.0.0.1", "--endpoint-reconciler-type", "none"])
             // There is no controller manager to create the service accounts of Pods.
             .args(["--disable-admission-plugins", "ServiceAccount"])
-            // These save much of the server's CPU time.
+            // These settings greatly reduce the server's CPU use.
             .args(["--enable-priority-and-fairness=false", "--profiling=false"])
             .env("GOGC", "400")
             .current_dir(self.folder.path())
@@ -170,7 +172,7 @@ impl Kubernetes {
             "contexts": [{"name": "test", "context": {"cluster": "test", "user": "test"}}],
         });
         fs::write(self.path("kubeconfig"), config.to_string()).unwrap();
-        // Polling with kubectl would cost more CPU than the server's start.
+        // Polling with kubectl would use more CPU time than starting the server does.
         let client = self.client().await;
         crate::until_within(Duration::from_mins(5), "an API server", async || {
             let exit = self.server.as_mut().unwrap().try_wait().unwrap();
@@ -247,8 +249,8 @@ impl Kubernetes {
     }
 
     async fn etcd_request(&self, operation: &str, body: &Value) -> Value {
-        let ask = TestRequest::post(&format!("/v3/kv/{operation}"), body.to_string());
-        self.etcd.send(&ask).await.expect(200).json()
+        let request = TestRequest::post(&format!("/v3/kv/{operation}"), body.to_string());
+        self.etcd.send(&request).await.expect(200).json()
     }
 
     /// Runs kubectl. Both `Ok` and `Err` contain its output.

@@ -55,8 +55,8 @@ pub use process::Process;
 pub use request::TestRequest;
 pub use simulator::Simulator;
 
-/// The limit for every wait. It is generous because tests share a busy machine. It is below the gateway's shortest
-/// default timeout (60 s), so a test of a shorter timeout fails if the default applies instead.
+/// The timeout of every wait. It is generous because tests share a busy machine. It is below the gateway's shortest
+/// default timeout (60 s), so a test that configures a shorter timeout fails if the gateway uses the default instead.
 pub const WAIT_TIMEOUT: Duration = Duration::from_secs(55);
 const POLL: Duration = Duration::from_millis(10);
 
@@ -72,7 +72,7 @@ pub async fn until<T>(what: &str, poll: impl AsyncFnMut() -> Option<T>) -> T {
     until_within(WAIT_TIMEOUT, what, poll).await
 }
 
-/// Like `until`, for something that needs much CPU time, which a busy machine may be slow to provide.
+/// Like `until`, with a custom timeout. Use it for CPU-heavy steps, which can be slow on a busy machine.
 pub async fn until_within<T>(timeout: Duration, what: &str, mut poll: impl AsyncFnMut() -> Option<T>) -> T {
     let deadline = Instant::now() + timeout;
     loop {

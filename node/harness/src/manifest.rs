@@ -112,8 +112,8 @@ pub fn price_list(name: &str, entries: &str) -> String {
     )
 }
 
-/// Declares that the models matching `pattern` stream all that they bill and stop on disconnect, so that their
-/// reservations can grow.
+/// A price list that declares that the models matching `pattern` stream every token that they bill, and stop generating
+/// when the client disconnects. Requests for such models can extend their reservations while they stream.
 pub fn stoppable(pattern: &str) -> String {
     price_list(
         "stoppable",

@@ -91,7 +91,7 @@ spec: {{targetRefs: [{{group: aigateway.envoyproxy.io, kind: AIServiceBackend, n
     }
 
     /// Adds a rule for one model, with `backends` in priority order. `extra` holds additional fields of the rule, in
-    /// YAML flow style.
+    /// YAML flow style and with a leading comma.
     pub fn rule(mut self, model: &str, backends: &[&str], extra: &str) -> Self {
         let references: Vec<String> = backends
             .iter()

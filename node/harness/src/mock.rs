@@ -34,7 +34,7 @@ pub enum Framing {
 pub enum Step {
     Data(Bytes),
     Pause(Duration),
-    /// Waits until the test sets the gate.
+    /// Waits until the test sets this value.
     Gate(Arc<SetOnce<()>>),
 }
 

@@ -7,7 +7,7 @@ use std::{env, iter};
 use super::install::{cache_path, ensure_installed, run};
 
 /// The requirements to print when a test that uses npm is skipped.
-pub const NPM: &str = "Node.js (20 or newer) with npm, and its registry or one like it";
+pub const NPM: &str = "Node.js (20 or newer) with npm, and the npm registry or a mirror";
 
 /// Coding agents that several tests use.
 pub const CLAUDE_CODE: &str = "@anthropic-ai/claude-code@2.1.355";

@@ -16,5 +16,5 @@ pub fn reserve() -> u16 {
         std::mem::forget(lock);
         Some(port)
     });
-    reserved.expect("a free port")
+    reserved.expect("a port in the test range is free")
 }

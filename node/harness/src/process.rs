@@ -17,8 +17,8 @@ pub struct Process {
 }
 
 impl Process {
-    /// Starts `tollgate` with these arguments and environment variables. Inherited variables that it reads are removed
-    /// first.
+    /// Starts `tollgate` with these arguments and environment variables. Inherited variables that would configure
+    /// `tollgate` are removed first.
     pub fn start(arguments: &[&str], variables: &[(&str, &str)]) -> Self {
         Self::start_binary(&crate::binary(), arguments, variables)
     }
@@ -54,7 +54,8 @@ impl Process {
             }
         }
         command.args(arguments);
-        // A node takes the default cluster port if it is free, and the tests of the manual need that port.
+        // A node takes the default cluster port if it is free, but the tests that run the manual's examples need that
+        // port.
         if arguments.first() == Some(&"run") && !arguments.contains(&"--cluster") {
             command.args(["--cluster", "127.0.0.1:0"]);
         }
@@ -128,13 +129,14 @@ impl Process {
 
     /// Waits until the process has exited and all of its output has been read.
     pub async fn exited(&mut self) -> ExitStatus {
-        let status = until("the end of the process", async || self.child.try_wait().unwrap()).await;
+        let status = until("the process to exit", async || self.child.try_wait().unwrap()).await;
         self.drained().await;
         status
     }
 
     async fn drained(&self) {
-        until("the end of its output", async || (Arc::strong_count(&self.lines) == 1).then_some(())).await;
+        until("the process's output to end", async || (Arc::strong_count(&self.lines) == 1).then_some(()))
+            .await;
     }
 
     fn find(&self, words: &str) -> Option<String> {

@@ -6,19 +6,19 @@ use std::process::Command;
 
 use super::install::{cache_path, ensure_installed, run};
 
-/// Finds `program` on `PATH`. An error is a reason to skip.
+/// Finds `program` on `PATH`. An error is a reason to skip the test.
 pub fn on_path(program: &str) -> Result<PathBuf, String> {
     let path = env::var_os("PATH").unwrap_or_default();
     let found = env::split_paths(&path).map(|folder| folder.join(program)).find(|file| file.is_file());
     found.ok_or_else(|| format!("{program} is not on PATH"))
 }
 
-/// Installs `packages` once, and returns the folder with their programs. An error is a reason to skip.
+/// Installs `packages` once, and returns the folder with their programs. An error is a reason to skip the test.
 pub fn from_conda_forge(name: &str, packages: &[&str]) -> Result<PathBuf, String> {
     let folder = ensure_installed(&cache_path("test-programs", name, &packages.join(" "))?, |folder| {
         let mut create = Command::new(on_path("micromamba")?);
         create.args(["create", "--yes", "--quiet", "--override-channels", "--channel", "conda-forge"]);
-        // A package cache of its own: installations run in parallel.
+        // Each installation has its own package cache, because installations run in parallel.
         create.env("CONDA_PKGS_DIRS", folder.join("packages"));
         run(create.arg("--prefix").arg(folder.join("env")).args(packages))
     })?;

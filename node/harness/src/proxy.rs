@@ -23,7 +23,7 @@ impl Drop for Proxy {
 }
 
 impl Proxy {
-    /// `login` is `user:password`.
+    /// Starts a proxy. If `login` (`user:password`) is given, the proxy requires it.
     pub async fn start(login: Option<&str>) -> Self {
         let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
         let address = listener.local_addr().unwrap();

@@ -1,4 +1,4 @@
-//! A gateway with one backend per schema, all served by one simulator.
+//! Starts a gateway that has one backend for each API schema. One provider simulator serves all the backends.
 
 use super::google::TokenEndpoint;
 use super::manifest::{GATEWAY, KeyKind, anthropic, backend, key, openai, route, rule};

@@ -53,7 +53,7 @@ impl Simulator {
     pub async fn requests(&self) -> Vec<Value> {
         let response = self.client.send(&TestRequest::get("/simulate/requests")).await;
         let Value::Array(requests) = response.expect(200).json()["requests"].take() else {
-            panic!("expected a list")
+            panic!("expected a `requests` array from /simulate/requests")
         };
         requests
     }

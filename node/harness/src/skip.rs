@@ -4,11 +4,12 @@ use std::io::Write;
 
 /// If this variable is `deny`, a skipped test fails.
 const SKIPS: &str = "TOLLGATE_TEST_SKIPS";
-/// Names a file that collects the notices: nextest hides the output of tests that pass.
+/// If this variable names a file, skip notices are appended to that file, because nextest hides the output of tests
+/// that pass.
 const SKIP_LOG: &str = "TOLLGATE_TEST_SKIP_LOG";
 
 /// The requirements of most tests that can be skipped.
-pub const PYTHON: &str = "python3 (3.11 or newer) with its venv module, and PyPI or an index like it";
+pub const PYTHON: &str = "python3 (3.11 or newer) with its venv module, and PyPI or a mirror";
 
 /// Reports that `test` was skipped, with the reason and its requirements. Writes directly to stderr to bypass output
 /// capture. Panics if skipping is not allowed.

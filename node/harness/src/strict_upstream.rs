@@ -14,7 +14,7 @@ pub struct StrictUpstream {
     serving: JoinHandle<()>,
 }
 
-/// Serves as a complete response or as one stream event.
+/// JSON that is valid both as a complete response and as one stream event.
 const RESPONSE: &str = r#"{"id":"c","object":"chat.completion","created":1,"model":"m","choices":[{"index":0,"message":{"role":"assistant","content":"ok"},"delta":{"content":"ok"},"finish_reason":"stop"}],"usage":{"prompt_tokens":9,"completion_tokens":5,"total_tokens":14}}"#;
 
 impl StrictUpstream {

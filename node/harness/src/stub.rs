@@ -24,6 +24,7 @@ pub struct StubRequest {
     pub url: String,
     /// The method and path, such as `POST /token`.
     pub method_and_path: String,
+    /// The request line and the headers.
     pub head: String,
     pub body: String,
 }

@@ -36,6 +36,7 @@ impl Authority {
         self.issuer.pem()
     }
 
+    /// Issues a certificate for these host names.
     pub fn sign(&self, names: &[&str]) -> Identity {
         let names: Vec<String> = names.iter().map(|name| (*name).to_owned()).collect();
         let key = KeyPair::generate().unwrap();
@@ -104,6 +105,7 @@ impl Drop for TlsTerminator {
     }
 }
 
+/// Indents PEM text by four spaces, for use in a YAML block scalar.
 pub fn indented(pem: &str) -> String {
     format!("    {}\n", pem.trim_end().replace('\n', "\n    "))
 }

@@ -19,7 +19,7 @@ pub fn token(pair: &Ed25519KeyPair, kid: &str, claims: &Value) -> String {
     format!("{text}.{signature}")
 }
 
-/// The JWKS that verifies the tokens.
+/// The JSON Web Key Set that verifies tokens signed with `pair` and the key id `1`.
 pub fn keys(pair: &Ed25519KeyPair) -> Value {
     let key = BASE64.encode(pair.public_key());
     json!({"keys": [{"kty": "OKP", "crv": "Ed25519", "kid": "1", "x": key}]})

@@ -75,7 +75,7 @@ pub(super) async fn corrupt_and_restart(
     Ok(Some(FaultOutcome { lost_data: true }))
 }
 
-/// Restarts a node. If it rejects its data and exits, replaces it, as its error message instructs.
+/// Restarts a node. If the node rejects its data and exits, it is replaced, as its error message instructs.
 async fn restart_or_replace(fleet: &Fleet, node: &mut Node, index: usize) -> Result<(), String> {
     node.start(&fleet.testbed)?;
     if !node.exits_within(EXIT_TIMEOUT).await {

@@ -43,7 +43,7 @@ impl Deadline {
         self.clock.wait_until(self.at_ms).await;
     }
 
-    /// Whether the deadline has passed, which can happen while another fault has the node locked.
+    /// Whether the deadline has passed. It can pass while this fault waits for another fault to unlock the node.
     fn has_passed(self) -> bool {
         self.clock.now_ms() >= self.at_ms
     }

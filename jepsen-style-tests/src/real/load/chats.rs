@@ -1,5 +1,5 @@
-//! Chat clients, each bound to one node and one budget. Most requests are non-streaming; others stream, are slow, have
-//! a large body, or disconnect early.
+//! Chat clients, each bound to one node and one budget. Most requests are plain and non-streaming. In the others, the
+//! client streams, is slow, sends a large body, or disconnects early.
 
 use std::time::Duration;
 
@@ -16,7 +16,7 @@ use crate::sim::rng::Rng;
 pub(in crate::real) const PROMPT: &str = "How are you today?";
 /// The delay between a client's requests, multiplied by the node count so that the total load is constant.
 const PAUSE_MS: u64 = 170;
-/// Longer than a node lets a request wait for budget that other requests have reserved.
+/// The request timeout. It is longer than a node lets a request wait for budget that other requests have reserved.
 const TIMEOUT: Duration = Duration::from_secs(15);
 /// The number of words in a long prompt.
 const LONG_PROMPT_WORDS: usize = 30_000;

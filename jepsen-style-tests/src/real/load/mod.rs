@@ -9,17 +9,18 @@ pub(super) mod pollers;
 use super::faults::Clock;
 use super::history::Budget;
 
-/// The scarce budget's initial limit and its increment, which covers about half of the demand.
+/// The scarce budget's initial limit, and the amount by which it is raised each time. Like all limits here, they are in
+/// tokens. The increases cover about half of the demand.
 pub(super) const INITIAL_LIMIT: u64 = 2_000;
 const LIMIT_INCREMENT: u64 = 400;
 /// The limit of one user within the scarce budget.
 pub(super) const INNER_LIMIT: u64 = 3_000;
-/// The per-minute limit, which is exhausted after a few seconds.
+/// The limit of the per-minute budget, which is exhausted a few seconds into each minute.
 pub(super) const BRIEF_LIMIT: u64 = 3_000;
 /// The bounded budget's limit, and the amount by which each run of a node may exceed it.
 pub(super) const BOUNDED_LIMIT: u64 = 5_000;
 pub(super) const PER_NODE: u64 = 500;
-/// The provider keeps separate counters for at most 1,000 models.
+/// The maximum number of model names in a run. The provider keeps separate counters for at most 1,000 models.
 const MAX_MODELS: u64 = 900;
 
 /// The parameters that all workload tasks share.
@@ -36,9 +37,10 @@ impl Run {
         self.clock.now_ms() < self.end_ms
     }
 
-    /// The model name for a request sent now. It encodes the node and time slice, so that a wrong count can be located.
+    /// The model name for a request sent now. The name encodes the node and the time slice, so that a wrong count shows
+    /// where and when the error occurred.
     fn model(self, budget: Budget, node: usize) -> String {
-        // Requests that disconnect use separate model names, which doubles the count.
+        // Requests that disconnect use separate model names, which doubles the number of names.
         let models_per_slice = 2 * Budget::ALL.len() as u64 * self.nodes as u64;
         let slice_ms = (self.end_ms * models_per_slice / MAX_MODELS).max(1_000);
         format!("{}.{node}.{}", budget.name(), self.clock.now_ms() / slice_ms)

@@ -10,8 +10,9 @@ use crate::real::history::{LimitChange, Switch, SwitchTarget};
 use crate::real::hosts::admin_address;
 use crate::real::manifest;
 
-/// The interval between limit changes, and the request timeout, which is longer than a node's own.
+/// The interval between limit changes.
 const CHANGE_INTERVAL: Duration = Duration::from_secs(2);
+/// The request timeout, which is longer than the node's own timeout.
 const TIMEOUT: Duration = Duration::from_secs(12);
 /// How long access stays enabled and disabled. The disabled period is longer than a lease is valid.
 const ENABLED_FOR: Duration = Duration::from_secs(9);

@@ -14,7 +14,7 @@ use crate::real::manifest;
 /// The base interval between two polls.
 const POLL_INTERVAL: Duration = Duration::from_millis(500);
 const PROBE_TIMEOUT: Duration = Duration::from_secs(2);
-/// Longer than a node's own timeout for a linearizable read.
+/// The timeout of a read. It is longer than a node's own timeout for a linearizable read.
 const READ_TIMEOUT: Duration = Duration::from_secs(12);
 
 /// Polls a node's `/readyz` and `/healthz`.

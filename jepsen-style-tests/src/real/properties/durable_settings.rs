@@ -1,9 +1,10 @@
-//! The property "acknowledged settings stay": at the end, all nodes have the same limit. It is either the last
-//! acknowledged one or an unacknowledged one, which may have taken effect at any time.
+//! The property "acknowledged settings stay": at the end, all nodes have the same limit for the scarce budget. That
+//! limit comes from the last acknowledged change, or from an unacknowledged change, which may have taken effect at any
+//! time.
 
 use crate::real::history::History;
 
-/// Lists the nodes that have another limit.
+/// Lists the nodes whose final limit is wrong or unknown.
 pub fn check(history: &History) -> Vec<String> {
     let last = history.changes.iter().rfind(|change| change.revision.is_some()).map(|change| change.limit);
     let unacknowledged =

@@ -1,9 +1,9 @@
-//! A running node responds to every request, if only with an error. No connection breaks, and no client waits over 15
-//! s.
+//! A running node responds to every request, even if the response is an error. No connection breaks, and no client
+//! waits longer than 15 s.
 
 use crate::real::history::{History, RequestOutcome};
 
-/// The time that a node may need to serve again after it was killed, or restarted itself because of a full disk.
+/// The time that a node may need to serve again after it was killed, or after it restarted itself on a full disk.
 const RESTART_GRACE_MS: u64 = 15_000;
 
 /// Lists the requests that got no response.
@@ -13,7 +13,8 @@ pub fn check(history: &History) -> Vec<String> {
             && !history.is_stopped(request.node, (request.from_ms, request.until_ms), RESTART_GRACE_MS)
     });
     lost.map(|request| {
-        format!("node-{} did not answer {} at {} ms", request.node, request.model, request.from_ms)
+        let (node, model, from_ms) = (request.node, &request.model, request.from_ms);
+        format!("node-{node} did not respond to a request for {model} that was sent at {from_ms} ms")
     })
     .collect()
 }

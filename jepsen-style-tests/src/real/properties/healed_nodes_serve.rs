@@ -1,5 +1,5 @@
-//! After a fault is repaired, every node serves again within 15 s without intervention, and keeps serving. This is
-//! checked with the ample budget, and only if no other fault starts within that time.
+//! After a fault is repaired, every node serves again within 15 s without intervention, and keeps serving. The check
+//! uses the ample budget, which is never exhausted. It is skipped if another fault starts within the 15 s.
 
 use crate::real::history::{Budget, FaultRecord, History, RequestOutcome};
 
@@ -23,8 +23,10 @@ pub fn check(history: &History) -> Vec<String> {
                 of_node.filter(|request| request.until_ms <= next_ms && request.end != RequestOutcome::Left);
             let is_served = |end| matches!(end, RequestOutcome::Served(_));
             if !fault_free.clone().any(|request| request.until_ms <= deadline_ms && is_served(request.end)) {
-                violations
-                    .push(format!("node-{node} did not serve within 15 s after {} ms", healed.until_ms));
+                violations.push(format!(
+                    "node-{node} did not serve within 15 s of the repair at {} ms",
+                    healed.until_ms
+                ));
             } else if let Some(late) =
                 fault_free.find(|request| request.from_ms > deadline_ms && !is_served(request.end))
             {

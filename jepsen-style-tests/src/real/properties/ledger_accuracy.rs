@@ -1,7 +1,9 @@
-//! The property "the ledger is true". If every request that reached the provider got a complete response, the ledger
-//! has each request once, with the provider's token count. Requests that a killed node had not recorded may count at
-//! their maximum cost. Otherwise, the ledger has at least the complete responses, and nothing twice. Requests served in
-//! the seconds before a node lost data may be missing.
+//! The property "the ledger is true", checked for each model name:
+//!
+//! - If every request that reached the provider got a complete response, the ledger has each request once, with the
+//!   provider's token count. Requests that a killed node had not recorded may count at their maximum cost.
+//! - If some responses were incomplete, the ledger has at least the complete responses, and no request twice.
+//! - Requests that a node served in the seconds before it lost data may be missing.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -40,7 +42,7 @@ pub fn check(history: &History) -> Vec<String> {
         };
         if !is_correct {
             violations.push(format!(
-                "{model}: {requests} full responses, {tokens} tokens, {truth:?}, {recorded:?}"
+                "{model}: clients got {requests} complete responses with {tokens} tokens; {truth:?}; {recorded:?}"
             ));
         }
     }

@@ -1,9 +1,10 @@
-//! The property "current means current": writes and current reads are linearizable. One order of all operations must
-//! explain every result and respect real time.
+//! The property "current means current": writes and current reads (reads that do not ask for the local replica) are
+//! linearizable. One order of all operations must explain every result and respect real time.
 //!
-//! Each configuration write creates a new revision, and both reads and writes return theirs, so the order is known. It
-//! is valid if no operation returns a lower value than one that ended before it started, and no write returns the same
-//! value. The ledger's total also only grows, but through asynchronous writes.
+//! Each configuration write creates a new revision, and both reads and writes return a revision, so the order is known.
+//! If operation A ended before operation B started, B must not return a lower value than A. If B is a write, it must
+//! return a higher value. The ledger's total also only grows, but it is written asynchronously, so only its reads are
+//! checked.
 
 use crate::real::history::{History, ReadKind};
 

@@ -7,8 +7,8 @@ use crate::real::history::{Budget, History, RequestOutcome, SpendSample};
 use crate::real::load::{BOUNDED_LIMIT, BRIEF_LIMIT, INNER_LIMIT, PER_NODE};
 
 const MINUTE_MS: u64 = 60_000;
-/// The previous window may still pay for this long, because a node knows the window's end only to within the leader's
-/// response time.
+/// How long after a minute starts a request may still be charged to the previous minute. A node's knowledge of the
+/// window's end is only as exact as the leader's response time.
 const BOUNDARY_MS: u64 = 1_000;
 
 /// Lists the cases of overspending.

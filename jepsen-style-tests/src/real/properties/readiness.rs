@@ -1,12 +1,13 @@
-//! The property "ready means served": `/readyz` does not return 200 for more than 5 s plus five round trips while the
-//! node answers no request for the strict budget. A refusal for an exhausted budget counts as an answer. A failed probe
-//! of a paused or stopped node resets the timer.
+//! The property "ready means served": if a node answers no request for the scarce budget, its `/readyz` stops returning
+//! 200 within 5 s plus five round trips. A refusal for an exhausted budget counts as an answer. A failed probe of a
+//! paused or stopped node resets the timer.
 //!
 //! Also, `/healthz` does not request a restart of a node that is serving.
 
 use crate::real::history::{Budget, History, Probe, Request, RequestOutcome};
 
 const MAX_UNSERVED_MS: u64 = 5_000;
+/// A failed `/healthz` probe is wrong if the node serves a request that is sent within this time after the probe.
 const HEALTH_WINDOW_MS: u64 = 1_000;
 
 /// Lists each period in which a node's probes were wrong.
@@ -39,6 +40,7 @@ fn check_liveness(history: &History) -> impl Iterator<Item = String> {
 
 fn check_readiness(history: &History, node: usize) -> Vec<String> {
     // A region with a regional group stays ready when it is cut off, even after its share of one budget is exhausted.
+    // So answers for the ample budget count too.
     let has_group = history.distance_ms > 0 && (node % 3..history.nodes).step_by(3).count() >= 3;
     let strict = |request: &&Request| {
         request.node == node

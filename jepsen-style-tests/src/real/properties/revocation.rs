@@ -1,5 +1,6 @@
-//! The property "what is ended ends": a revoked key or lowered limit takes effect on every node within 30 s of its
-//! acknowledgement, even across a partition, because leases expire after 30 s. In-flight requests may finish.
+//! The property "what is ended ends": a revoked key or a lowered limit takes effect on every node within 30 s after the
+//! change is acknowledged. This holds even across a partition, because leases expire after 30 s. In-flight requests may
+//! finish.
 
 use crate::real::history::{Budget, History, Request, RequestOutcome, Switch, SwitchTarget};
 
@@ -46,9 +47,11 @@ fn check_target(history: &History, target: SwitchTarget) -> Vec<String> {
         revoked_ms.is_some_and(|revoked_ms| request.from_ms > revoked_ms + DEADLINE_MS)
     };
     let violations = served.filter(is_revoked);
-    violations
-        .map(|request| format!("{target:?}: node-{} served at {} ms", request.node, request.from_ms))
-        .collect()
+    let describe = |request: &Request| {
+        let (node, from_ms) = (request.node, request.from_ms);
+        format!("{target:?} was disabled, but node-{node} served a request that was sent at {from_ms} ms")
+    };
+    violations.map(describe).collect()
 }
 
 #[cfg(test)]

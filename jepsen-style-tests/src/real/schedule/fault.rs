@@ -120,7 +120,7 @@ pub enum InjectedFault {
     Upgrade,
 }
 
-/// Clock offsets in seconds, from ones that count as drift to ones far beyond that.
+/// Clock offsets in seconds. The smallest count as clock drift; the largest are far beyond it.
 const JUMPS_S: [i64; 6] = [-86_400, -3_600, -5, 5, 61, 3_600];
 
 /// Draws a random fault of the given kind.
@@ -182,7 +182,7 @@ impl fmt::Display for InjectedFault {
     fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
         let description = match self {
             Self::Partition(PartitionKind::Halves(_)) => "cut off from the others",
-            Self::Partition(PartitionKind::Isolated(_)) => "alone",
+            Self::Partition(PartitionKind::Isolated(_)) => "alone, cut off from all other nodes",
             Self::Partition(PartitionKind::DropOutbound(_)) => "outbound packets dropped",
             Self::Partition(PartitionKind::DropInbound(_)) => "inbound packets dropped",
             Self::Partition(PartitionKind::Bridge(_)) => "bridge between two halves",
@@ -194,9 +194,9 @@ impl fmt::Display for InjectedFault {
             Self::DegradedLink(_, quality) | Self::DegradedLinks(quality) => return quality.fmt(formatter),
             Self::DiskFull(_) => "disk full",
             Self::DiskFailure(_) => "disk failing",
-            Self::Truncate(_, DataFile::Log) => "its log lost its end",
-            Self::Truncate(_, DataFile::Journal) => "its journal lost its end",
-            Self::Truncate(_, DataFile::Snapshot) => "its snapshot lost its end",
+            Self::Truncate(_, DataFile::Log) => "Raft log truncated (lost its end)",
+            Self::Truncate(_, DataFile::Journal) => "journal truncated (lost its end)",
+            Self::Truncate(_, DataFile::Snapshot) => "snapshot truncated (lost its end)",
             Self::Leave(_) => "left and was replaced",
             Self::Upgrade => "upgraded",
         };
@@ -209,7 +209,7 @@ impl fmt::Display for LinkQuality {
         let Self { delay_ms, jitter_ms, loss_per_mille } = self;
         write!(
             formatter,
-            "{delay_ms} to {} ms away, {}.{} % lost",
+            "{delay_ms} to {} ms away, {}.{} % of packets lost",
             delay_ms + jitter_ms,
             loss_per_mille / 10,
             loss_per_mille % 10

@@ -12,7 +12,8 @@ const FIRST_FAULT_MS: u64 = 4_000;
 /// The range of fault durations, and of the quiet period after each fault.
 const FAULT_MS: (u64, u64) = (2_000, 12_000);
 const QUIET_MS: (u64, u64) = (1_000, 8_000);
-/// In runs of at least `LONG_RUN_S`, one fault in six lasts longer than a lease is valid.
+/// In runs of at least `LONG_RUN_S`, one fault in six has a duration in this range, which is longer than a lease is
+/// valid.
 const LONG_MS: (u64, u64) = (32_000, 50_000);
 const LONG_RUN_S: u64 = 120;
 /// The quiet period after the last fault.
@@ -44,8 +45,8 @@ pub struct Plan {
     pub max_concurrent: u64,
 }
 
-/// The faults of a run, sorted by start time. A timeline uses every kind before it repeats one, so a long run has them
-/// all.
+/// The faults of a run, sorted by start time. A timeline uses every kind of fault before it repeats a kind, so a long
+/// run includes all kinds.
 pub fn schedule(plan: &Plan) -> Vec<ScheduledFault> {
     let mut faults: Vec<ScheduledFault> =
         (0..plan.max_concurrent).flat_map(|index| timeline(plan, index)).collect();
