@@ -46,8 +46,8 @@ pub enum Enforcement {
     /// restarts in a window, the window's spend is at most `limit + (n + r) * per_node`. Spend above the limit is a
     /// debt that the next window pays.
     Bounded {
-        /// The maximum that one node process may spend per bucket and window without a lease, not counting what the
-        /// budget has since paid for.
+        /// The maximum that one node process may spend per bucket and window without a lease. Spend stops counting
+        /// towards this maximum once the ledger has covered it from the bucket.
         per_node: Amount,
     },
     /// Counts usage but never refuses a request.

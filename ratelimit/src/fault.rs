@@ -34,7 +34,7 @@ pub enum PlantedFault {
     GrowthForgotten,
     /// A response is truncated as if its provider stopped immediately.
     EndedTooLate,
-    /// A node spends the known remainder of a budget without a lease.
+    /// A node spends up to the whole limit of a strict budget without a lease.
     LimitByHearsay,
 }
 

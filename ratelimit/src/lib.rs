@@ -23,7 +23,9 @@
 //! | session | one run of a node's process |
 //! | wallet | all leases of a node |
 //! | reservation | the amount held for a running request; it may grow with the response, and is settled, released or forfeited |
+//! | allowance | what a node may spend without a lease: nothing for a strict budget, `per_node` for a bounded one |
 //! | overrun | spend without a lease: by bounded and shadow budgets, or by a response that exceeds its reservation |
+//! | recall | the ledger's request that a node return the part of a lease that it does not need |
 //! | settlement | a request's actual usage, which replaces its reservation |
 //! | row | the sum of settlements for one consumer, model, backend and hour |
 //! | forfeit | the balance of a closed session's leases, which counts as spent |

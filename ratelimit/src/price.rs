@@ -23,7 +23,8 @@ pub type Factor = u64;
 const MILLION: u128 = 1_000_000;
 /// The factor 1.0.
 const ONE: u128 = 1_000_000_000;
-/// A million dollars per million tokens, or per thousand searches. This keeps sums far from overflow.
+/// The highest valid price: a million dollars per million tokens, or per thousand searches. This keeps sums far from
+/// overflow.
 pub(crate) const MAX_PRICE: PerMillion = 1_000_000 * NANO_USD;
 /// Max tiers per model.
 const MAX_TIERS: usize = 16;
@@ -105,8 +106,8 @@ impl Prices {
         self.with_request(whole + u128::from(up))
     }
 
-    /// The amount to reserve before sending a request. It is at least the `cost` of any usage within `bounds`, whatever
-    /// kinds of tokens that has.
+    /// The amount to reserve before sending a request. It is at least the `cost` of any usage within `bounds`, for any
+    /// mix of token kinds.
     pub fn max_cost(&self, bounds: &UsageBounds) -> Amount {
         let UsageBounds { input: input_tokens, output: output_tokens, searches, has_media } = *bounds;
         let tiers =

@@ -5,7 +5,7 @@ use serde::{Deserialize, Serialize};
 use crate::time::{HOUR_MS, Span, Timestamp};
 use crate::unit::Amount;
 
-/// Enough for a chart.
+/// Max samples in a history, which is enough for a chart.
 const MAX_POINTS: usize = 96;
 
 /// Samples of cumulative spend, oldest first.
@@ -40,8 +40,9 @@ impl SpendHistory {
         }
     }
 
-    /// Extrapolates the rate of the last quarter of the window's length, or of as much of it as was sampled. Without
-    /// old enough samples, uses the rate since the window began.
+    /// Projects the spend to the end of the window. It uses the spend rate over the most recent quarter of a window
+    /// length, or over as much of that time as was sampled. Without old enough samples, it uses the rate since the
+    /// window began.
     ///
     /// Returns `None` for a window that never ends, and during the first hour or first 1/24 of a window, whichever is
     /// shorter.

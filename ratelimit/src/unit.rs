@@ -25,7 +25,8 @@ pub enum Unit {
     CachedInputTokens,
     /// Reasoning tokens, which are part of the output.
     ReasoningTokens,
-    /// Nano-dollars. $0.05 per million tokens is 50 per token, and 2^61 is 2.3 billion dollars.
+    /// Nano-dollars. A price of $0.05 per million tokens is 50 nano-dollars per token. `MAX_AMOUNT` is 2.3 billion
+    /// dollars.
     Cost,
     /// An expression over usage. The caller evaluates it; this crate only counts the results.
     Expression(String),

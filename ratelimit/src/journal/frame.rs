@@ -1,5 +1,5 @@
 //! The journal's file format. Each frame's checksum continues from the previous frame's, and the first from the file
-//! number. Neither a block of an older file nor a misplaced frame can therefore pass as the tail.
+//! number. So neither a leftover block of an older file nor a misplaced frame is accepted as valid.
 //!
 //! ```text
 //! header  magic (8) · version (2) · file (8) · checksum (4)
@@ -32,6 +32,7 @@ pub(super) const FRAME_HEADER_BYTES: usize = 4 + 4;
 /// Encodes the records of one file.
 #[derive(Clone, Debug)]
 pub struct Writer {
+    /// The checksum of the last frame, from which the next checksum continues.
     chain: u32,
 }
 

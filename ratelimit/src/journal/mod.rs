@@ -11,8 +11,8 @@
 //!    record's sources when writing it: the first lease may arrive between `WalletReservation::spend` and `Settled`,
 //!    and an amount recorded under the bucket's name after `Leased` is misattributed.
 //! 2. Flush `Sent` n, with all rows of batch n, before the batch leaves the node, so that the ledger never receives
-//!    anything that a restart forgets. Unreported rows are the settled rows minus the sent rows, so apart from these
-//!    two rules the order of threads does not matter.
+//!    anything that a restart forgets. Unreported rows are the settled rows minus the sent rows, so threads may
+//!    write in any order that follows rules 1 and 2.
 //! 3. One file belongs to one session. A new file has a greater number than the previous one, starts with a
 //!    checkpoint, and takes over once that is flushed. The same holds for the first file of a session that replaces
 //!    a lost one (see `JournalState::resumed`).

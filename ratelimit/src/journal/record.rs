@@ -69,7 +69,8 @@ pub enum Record<'a> {
         /// The lease.
         lease: LeaseId,
     },
-    /// A batch is about to be sent. The previous batch was applied, or refused if it had the same number.
+    /// A batch is about to be sent. If the previous batch had the same number, the ledger refused that batch. Otherwise
+    /// the ledger applied it.
     Sent {
         /// The batch's sequence number.
         sequence: u64,

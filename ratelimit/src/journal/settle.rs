@@ -54,8 +54,8 @@ pub struct WrongSession {
 /// Returns the batches to send, in order and each until it gets a response, and the close that follows them. `replayed`
 /// is `None` if the journal is lost, in which case everything is forfeited.
 ///
-/// A response whose item count differs from its batch's belongs to a batch of the previous session that arrived first
-/// and may have changed leases. In that case, fetch the session's state again and repeat the call.
+/// If the item count of a response differs from that of its batch, the response is for a batch of the previous session
+/// that arrived first and may have changed leases. In that case, fetch the session's state again and repeat the call.
 pub fn settle_previous_session(
     unfinished: &UnfinishedSession,
     replayed: Option<&Replayed>,
@@ -79,7 +79,8 @@ pub fn settle_previous_session(
         }
     }
     let last = replayed.state.sent.saturating_add(contents.len() as u64 - 1);
-    // If the ledger has more batches than the journal and an earlier recovery explain, the journal's end is missing.
+    // The journal's end is missing if the ledger has applied more batches than the journal and an earlier recovery can
+    // account for.
     let complete = replayed.complete && unfinished.last_sequence <= last;
     let (items, forfeited) = lease_items(unfinished, replayed, complete);
     let left = (replayed.state.sent..).zip(contents).filter(|(sequence, _)| *sequence >= next_sequence);

@@ -28,6 +28,7 @@ pub struct JournalState {
     /// Sequence number of the last batch sent. `in_flight` holds its rows until it is acknowledged.
     pub(super) sent: u64,
     pub(super) in_flight: RowsByKey,
+    /// Sequence number of the last batch that the ledger acknowledged.
     pub(super) reported: u64,
 }
 
@@ -45,7 +46,7 @@ pub(super) enum Phase {
     Clean,
 }
 
-/// The fate of the last batch of a session that the ledger has closed.
+/// What happened to the last batch of a session that the ledger has closed.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum LastBatch {
     /// The batch was sent once and refused because the session is unknown. Its rows are reported again.

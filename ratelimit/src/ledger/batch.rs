@@ -41,8 +41,8 @@ impl Ledger {
             };
         }
 
-        // The sequence number is consumed either way. Otherwise two batches could share it and get each other's
-        // response.
+        // The sequence number is consumed even if the batch is too large. Otherwise two batches could share a number
+        // and get each other's response.
         let (verdict, items) = if batch.items.len() > MAX_ITEMS || batch.rows.len() > MAX_BATCH_ROWS {
             (BatchVerdict::TooLarge, Vec::new())
         } else {
@@ -207,7 +207,8 @@ impl Ledger {
     }
 }
 
-/// A new lease cannot have settled or returned anything, but it can have overrun from an allowance.
+/// Checks the item for a new lease. It cannot have settled or returned anything, but it can report overrun that the
+/// node spent before it had a lease.
 fn check_new(item: &Item) -> Result<(), Rejected> {
     match item.settled.max(item.returned) {
         0 => check_overrun(0, item.overrun),

@@ -18,18 +18,21 @@ pub(crate) struct Bucket {
     /// When the bucket may be closed: at its window's end, or when a rolling bucket is full again.
     pub(crate) due: Timestamp,
     pub(crate) spent: Amount,
+    /// The amount that is leased and neither spent nor returned yet.
     pub(crate) outstanding: Amount,
     /// Net operator adjustments.
     pub(crate) adjusted: i64,
     /// Set for rolling windows, and in a regional ledger, where it holds what the global ledger has lent.
     pub(crate) minted: Option<Box<Minted>>,
+    /// The slot of the first lease in the bucket's linked list, or `NONE`.
     pub(crate) first_lease: u32,
+    /// The number of leases in that list.
     pub(crate) leases: u32,
     /// The number of leases whose last request was denied.
     pub(crate) denied: u32,
 }
 
-/// The total that a rolling window has refilled since the bucket was opened.
+/// The total that a rolling window has refilled ("minted") since the bucket was opened.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct Minted {
     pub(crate) total: Amount,
@@ -82,7 +85,8 @@ impl Bucket {
         Amount::try_from(free.min(headroom)).unwrap_or(0)
     }
 
-    /// The most that the bucket can ever hold. Debits do not count for a rolling window, which refills them.
+    /// The most that the bucket can ever hold. In a rolling window, debits do not lower this, because refills make up
+    /// for them.
     pub(crate) fn capacity(&self, rule: &Budget) -> Amount {
         let adjusted = if self.minted.is_some() { self.adjusted.max(0) } else { self.adjusted };
         Amount::try_from(i128::from(base_capacity(rule)) + i128::from(adjusted)).unwrap_or(0)
@@ -90,8 +94,8 @@ impl Bucket {
 
     /// Removes what a rolling bucket holds beyond its burst, after the burst was lowered by `less`.
     pub(crate) fn shrink(&mut self, rule: &Budget, less: Amount) {
-        let held = self.free(rule) + i128::from(self.outstanding);
-        let excess = Amount::try_from(held - i128::from(base_capacity(rule))).unwrap_or(0);
+        let unspent = self.free(rule) + i128::from(self.outstanding);
+        let excess = Amount::try_from(unspent - i128::from(base_capacity(rule))).unwrap_or(0);
         if let Some(minted) = &mut self.minted {
             minted.total = minted.total.saturating_sub(excess.min(less));
         }

@@ -43,8 +43,9 @@ impl Ledger {
     /// Checks that each lease is indexed under its session, and that the session exists.
     fn check_session_leases(&self) -> Result<(), Violation> {
         for (slot, lease) in self.leases.iter() {
-            let held = self.session_leases.get(&lease.session);
-            if !self.sessions.contains_key(&lease.session) || held.is_none_or(|held| !held.contains(&slot)) {
+            let slots = self.session_leases.get(&lease.session);
+            if !self.sessions.contains_key(&lease.session) || slots.is_none_or(|slots| !slots.contains(&slot))
+            {
                 return Err(Violation(format!("lease {slot} is missing from its session: {lease:?}")));
             }
         }

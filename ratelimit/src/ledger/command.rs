@@ -65,7 +65,7 @@ pub enum Command {
     },
     /// Applies an operator's credits to buckets and corrections to rows. Recorded usage is not overwritten.
     Adjust(Box<Adjustment>),
-    /// Advances time: closes windows, fences unresponsive sessions and rolls up old rows.
+    /// Advances time: closes windows, stops waiting for unresponsive sessions and rolls up old rows.
     Tick,
     /// A command for regional groups and reserves. Since data format 3.
     Region(Box<RegionCommand>),

@@ -144,7 +144,7 @@ impl Ledger {
         Outcome::Done
     }
 
-    /// Scans all buckets, which is acceptable because budgets rarely change.
+    /// The slots of a budget's open buckets. Scans all buckets, which is acceptable because budgets rarely change.
     pub(super) fn buckets_of(&self, id: BudgetId) -> Vec<u32> {
         self.buckets.iter().filter(|(_, bucket)| bucket.budget == id).map(|(slot, _)| slot).collect()
     }

@@ -11,21 +11,24 @@ use super::session::is_superseded;
 use crate::fault::{self, PlantedFault};
 use crate::unit::{Amount, MAX_AMOUNT};
 
-/// One grant is at most a holder's fair share of the remainder, divided by this. With 2, shares shrink by half, so the
-/// last tokens are not stranded and no lease is so small that every request costs a round trip.
+/// One grant is at most a holder's equal share of the free amount, divided by this number. With 2, grants shrink as the
+/// bucket empties, so the last tokens do not sit unused on one node, yet no lease is so small that every request costs
+/// a round trip.
 const SHARES_PER_HOLDER: u64 = 2;
 /// Interval between recalls of a lease whose holder kept its balance or did not respond.
 pub(super) const RECALL_RETRY_MS: u64 = 500;
 /// Retry interval when an unresponsive node holds the missing amount, because the node may return.
 pub(super) const SILENT_RETRY_MS: u64 = 5_000;
 
-/// A bucket is scarce when less than a tenth of it is unspent (reference 3.14).
+/// A bucket is scarce when less than a tenth of it is unspent.
 const SCARCE_DIVISOR: i128 = 10;
 
 /// A session's request for a grant.
 #[derive(Clone, Copy)]
 pub(super) struct GrantRequest {
+    /// The additional amount that the node would like.
     pub(super) want: Amount,
+    /// The smallest grant that unblocks a waiting request, or 0 if none is waiting.
     pub(super) need: Amount,
     /// The unreserved balance that the node already has.
     pub(super) idle: Amount,
@@ -173,7 +176,7 @@ impl Ledger {
                 continue;
             }
             if !self.is_active(lease.session) {
-                silent += i128::from(lease.outstanding()); // Only returns if its node does.
+                silent += i128::from(lease.outstanding()); // Recovered only if its node comes back.
                 continue;
             }
             recoverable += i128::from(lease.outstanding());
@@ -308,8 +311,10 @@ impl Ledger {
     }
 }
 
+/// How the ledger responds to a grant request.
 pub(super) enum Decision {
     Grant(Amount),
     Deny(Verdict),
+    /// Other holders have enough: recall their leases and tell the requester to wait.
     Recall,
 }

@@ -13,10 +13,12 @@ pub(crate) const NONE: u32 = u32::MAX;
 /// The ledger's record of a lease.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct Lease {
+    /// The slot of the lease's bucket.
     pub(crate) bucket: u32,
     pub(crate) session: SessionId,
     pub(crate) granted: Amount,
     pub(crate) settled: Amount,
+    /// Spend beyond the lease.
     pub(crate) overrun: Amount,
     /// The part of `overrun` that the bucket was able to pay for.
     pub(crate) covered: Amount,
@@ -28,7 +30,7 @@ pub(crate) struct Lease {
     pub(crate) next: u32,
 }
 
-/// Whether the holder was asked to return what it does not need.
+/// Whether the lease was recalled, that is, whether its holder was asked to return what it does not need.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) enum Recall {
     /// Not recalled.

@@ -2,13 +2,13 @@
 
 /// Max budgets. Deleted budgets are kept while there is capacity.
 pub const MAX_BUDGETS: usize = 10_000;
-/// Max open buckets, about 1 GB. Lower in tests, which reach the limit.
+/// Max open buckets. That many take about 1 GB of memory. Lower in tests, which reach the limit.
 pub const MAX_BUCKETS: usize = if cfg!(test) { 1_000 } else { 4_000_000 };
 /// Max open leases.
 pub const MAX_LEASES: usize = 8_000_000;
 /// Max sessions. Those of forgotten nodes count too, and are evicted when the limit is reached. Lower in tests.
 pub const MAX_SESSIONS: usize = if cfg!(test) { 100 } else { 4_096 };
-/// Max nodes over the cluster's lifetime, because node IDs are never reused.
+/// Max nodes that can ever join the cluster. Removed nodes count too, because node IDs are never reused.
 pub const MAX_NODES: usize = 1_000_000;
 /// Max items per batch.
 pub const MAX_ITEMS: usize = 4_096;

@@ -8,8 +8,8 @@
 //! ```
 //!
 //! For each bucket, `spent + outstanding + free = allowed`. A grant moves an amount from free to outstanding, a
-//! settlement from outstanding to spent, and a return back to free. Nothing else moves amounts, and no timeout frees
-//! one.
+//! settlement from outstanding to spent, and a return back to free. Nothing else moves amounts. In particular, a
+//! timeout never frees an amount.
 
 mod adjust;
 mod batch;
@@ -94,12 +94,14 @@ pub(crate) struct BudgetEntry {
     pub(crate) open_buckets: u32,
     /// Whether the limit was ever lowered. Only this or an overrun can make a bucket's free amount negative.
     pub(crate) lowered: bool,
+    /// Whether any of the budget's buckets ever had spend beyond a lease.
     pub(crate) overran: bool,
     /// The most recent closed windows.
     pub(crate) closed: BTreeMap<Timestamp, ClosedWindow>,
     /// The total of all older windows.
     pub(crate) earlier: ClosedWindow,
-    /// The part of a rolling limit that disconnected groups currently refill themselves. Derived from the groups.
+    /// The part of a rolling limit that disconnected regional groups currently refill on their own. Derived from the
+    /// groups.
     #[serde(skip)]
     pub(crate) ceded: Amount,
 }

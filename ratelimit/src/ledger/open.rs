@@ -120,15 +120,15 @@ impl Ledger {
         }
     }
 
-    /// Opens a new lease on a bucket. A session that requests by bucket name has no active lease there, although
-    /// requests may still settle into one that it has retired.
+    /// Opens a new lease on a bucket. A session only requests a lease by bucket name if it has no active lease on that
+    /// bucket. It may still have a retired lease there, into which running requests settle.
     pub(super) fn open_lease(&mut self, bucket: u32, session: SessionId) -> Result<u32, Rejected> {
-        let held = &self.buckets[bucket];
-        let lease = Lease::new(bucket, session, held.first_lease);
+        let state = &self.buckets[bucket];
+        let lease = Lease::new(bucket, session, state.first_lease);
         let slot = self.leases.insert(lease).ok_or_else(|| Rejected::full("leases", MAX_LEASES))?;
-        let held = &mut self.buckets[bucket];
-        held.first_lease = slot;
-        held.leases += 1;
+        let state = &mut self.buckets[bucket];
+        state.first_lease = slot;
+        state.leases += 1;
         self.session_leases.entry(session).or_default().insert(slot);
         Ok(slot)
     }
@@ -160,8 +160,8 @@ impl Ledger {
 
     fn unlink(&mut self, slot: u32) {
         let Some(lease) = self.leases.remove(slot) else { return };
-        if let Some(held) = self.session_leases.get_mut(&lease.session) {
-            held.remove(&slot);
+        if let Some(slots) = self.session_leases.get_mut(&lease.session) {
+            slots.remove(&slot);
         }
         self.regions.forget_lease(lease.session, slot);
         let bucket = &mut self.buckets[lease.bucket];

@@ -119,8 +119,8 @@ pub struct LeaseState {
     pub window: Span,
     /// Total granted.
     pub granted: Amount,
-    /// The part of the reported overrun that the budget was able to pay for. It replenishes a bounded budget's
-    /// allowance.
+    /// The part of the reported overrun that the budget was able to pay for. For a bounded budget, the node may again
+    /// spend this much without a lease.
     pub covered: Amount,
     /// The result of the grant request.
     pub verdict: Verdict,

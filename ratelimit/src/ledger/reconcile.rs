@@ -1,9 +1,9 @@
 //! Computes the commands that reconcile the ledger's budgets with the configured ones.
 //!
-//! A budget that is no longer configured is retired before it is deleted: it keeps its ID but matches no request. If it
-//! returns a moment or a day later, it keeps its spend, and nodes keep their leases. It is deleted when it has no open
-//! buckets, that is, when its windows have ended. It is deleted earlier only if capacity runs short, or if an
-//! incompatible budget takes its name.
+//! A budget that is no longer configured is retired before it is deleted: it keeps its ID but matches no request. If
+//! the budget is configured again, even a day later, it keeps its spend, and nodes keep their leases. A retired budget
+//! is deleted when it has no open buckets, that is, when its windows have ended. It is deleted earlier only if the
+//! ledger is running out of space, or if an incompatible budget takes its name.
 
 use std::collections::BTreeMap;
 

@@ -13,13 +13,15 @@ use crate::time::Timestamp;
 /// A node may spend its leases for this long after sending a batch; every batch renews all of them. This bounds how
 /// long a disconnected node keeps using a revoked key, an old limit or an old price.
 pub const VALIDITY_MS: u64 = 30_000;
-/// A session is fenced one second after its validity ends on the slowest plausible clock (a drift of 200 ppm).
+/// A session that sends no batch for this long is fenced: requests stop waiting for its leases. This is one second
+/// after its validity ends on the slowest plausible clock (a drift of 200 ppm).
 pub const FENCED_AFTER_MS: u64 = VALIDITY_MS + VALIDITY_MS * 400 / 1_000_000 + 1_000;
 
 /// One run of a node's process.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct Session {
     pub(crate) node: NodeId,
+    /// Identifies the node's process. It increases with each restart.
     pub(crate) incarnation: u64,
     pub(crate) last_sequence: u64,
     /// Returned again if the batch is resent.
@@ -36,12 +38,12 @@ pub(crate) enum SessionStatus {
     /// Unresponsive for so long that it may no longer spend. Its leases stay outstanding, but no request waits for
     /// them. Its next batch reactivates it.
     Fenced,
-    /// A newer process of the node has started, so this one is gone. Its batches may still arrive, and the newer
-    /// process reports the rest on its behalf. It can settle but gets no grants.
+    /// A newer process of the node has started, so this session's process is gone. Its batches may still arrive, and
+    /// the newer process reports the rest on its behalf. The session can settle but gets no grants.
     Superseded,
     /// The node was forgotten and its leases were forfeited. If the process is alive and sends a batch, this session is
-    /// closed and it needs a new one. If the node restarts, this session becomes superseded, and the new process
-    /// settles the rest of its journal.
+    /// closed and the process must open a new session. If the node restarts, this session becomes superseded, and the
+    /// new process settles the rest of the old journal.
     Forgotten,
 }
 

@@ -1,5 +1,5 @@
-//! Time-driven maintenance: closes windows, fences unresponsive sessions, carries debts forward and rolls up old rows.
-//! It never frees an amount that a node may have spent.
+//! Time-driven maintenance: closes windows, marks unresponsive sessions as fenced, carries debts forward and rolls up
+//! old rows. It never frees an amount that a node may have spent.
 
 use super::Ledger;
 use super::lease::NONE;

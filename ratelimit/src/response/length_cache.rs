@@ -1,5 +1,5 @@
-//! Caches response lengths by model and request size. Scripts repeat the same request and get responses of similar
-//! length, whatever is typical for the model.
+//! Caches response lengths by model and request size. Scripts often repeat the same request and get responses of
+//! similar length, which may be far from the model's typical length.
 
 use std::array;
 

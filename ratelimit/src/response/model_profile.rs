@@ -18,9 +18,9 @@ const MIN_SAMPLES: u64 = 3;
 const MIN_UNIFORM_SAMPLES: u64 = 8;
 /// Tokens per second assumed before the first sample: the rate of fast models.
 const DEFAULT_RATE: u64 = 100;
-/// A shorter response gives only a lower bound of the rate.
+/// A response that takes less time than this gives only a lower bound of the token rate.
 const MIN_TIMED_MS: u64 = 250;
-/// Tokens per 1,024 bytes assumed before the first sample. English has 250.
+/// Tokens per 1,024 bytes assumed before the first sample. English text has about 250.
 const DEFAULT_DENSITY: u64 = 320;
 
 /// Lock-free statistics of one model's responses.
@@ -28,12 +28,14 @@ const DEFAULT_DENSITY: u64 = 320;
 pub struct ModelProfile {
     lengths: [AtomicU64; BINS],
     samples: AtomicU64,
+    /// Output tokens per second.
     rate: AtomicU64,
     /// Duration of the last response that was long enough to measure the rate.
     last_timed_ms: AtomicU64,
     /// Moving average of the time from request to end of response.
     duration_ms: AtomicU64,
     chunk_tokens: AtomicU64,
+    /// Output tokens per 1,024 bytes of text.
     density: AtomicU64,
     /// Provider-reported input tokens per 1,024 locally estimated ones.
     input_ratio: AtomicU64,
@@ -75,7 +77,8 @@ impl ModelProfile {
         }
     }
 
-    /// The length quantile in tokens, for example the median for 500. `None` if there are too few samples.
+    /// A quantile of the response length, in tokens. `thousandths` = 500 gives the median. `None` if there are too few
+    /// samples.
     pub fn length_quantile(&self, thousandths: u64) -> Option<u64> {
         let samples = self.samples.load(Ordering::Relaxed);
         if samples < MIN_SAMPLES {
@@ -172,7 +175,8 @@ impl ModelProfile {
             Some(ratio) if self.last_estimate.load(Ordering::Relaxed) == estimated => {
                 estimated.saturating_mul(ratio).div_ceil(1_024)
             }
-            // An overestimate of one request (templates, tools, options) need not apply to another.
+            // The estimate was too high for another request (templates, tools, options). That may not hold for this
+            // request, so the estimate is not lowered.
             Some(ratio) => estimated.saturating_mul(ratio).div_ceil(1_024).max(estimated),
             None => estimated.saturating_mul(default_permille).div_ceil(1_000),
         }

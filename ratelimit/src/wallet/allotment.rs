@@ -1,5 +1,5 @@
-//! An allotment: a node's current lease on one bucket, which is swapped when the window ends, and its cached denials.
-//! Callers keep a consumer's allotments, so that a request needs no lookup.
+//! An allotment: a node's current lease on one bucket, and the ledger's cached denials for that bucket. The lease is
+//! replaced when the window ends. Callers keep a consumer's allotments, so that a request needs no lookup.
 
 use std::sync::{Arc, Mutex, OnceLock, Weak};
 
@@ -60,10 +60,10 @@ pub(super) struct LeaseHandle {
     pub(super) shared: Arc<SharedState>,
 }
 
-/// How long a denial is cached when other nodes hold the remainder: about the duration of a request.
+/// How long a denial is cached when other nodes hold the rest of the bucket: about the duration of a request.
 pub(super) const CONTENDED_TTL_MS: u64 = 250;
 
-/// A request's access to the amount set aside for the first waiter.
+/// Whether a request may use the amount that is set aside for the first request in the wait queue.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Precedence {
     /// A request that has not waited. It cannot use that amount.
@@ -80,6 +80,7 @@ pub struct Allotment {
     pub(super) current: Swap<LeaseHandle>,
     terms: Mutex<Terms>,
     denials: Mutex<Denials>,
+    /// Whether `denials` may have entries. It can be read without the lock.
     is_denied: AtomicBool,
     /// The total amount that requests are waiting for.
     wanted: AtomicU64,
@@ -201,8 +202,8 @@ impl Allotment {
         if valid_until != NodeTime(0) && now >= valid_until {
             return RefusalReason::Unreachable;
         }
-        let has = if handle.is_usable(now) { handle.balance.lease.avail() } else { 0 };
-        match self.denied(DenialQuery { amount, need: amount.saturating_sub(has) }, now) {
+        let available = if handle.is_usable(now) { handle.balance.lease.avail() } else { 0 };
+        match self.denied(DenialQuery { amount, need: amount.saturating_sub(available) }, now) {
             None => RefusalReason::NeedsLease,
             Some(Denied::Contended) => RefusalReason::Contended { budget },
             Some(Denied::Exhausted { until }) => {

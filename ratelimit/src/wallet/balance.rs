@@ -7,7 +7,8 @@
 //! ```
 //!
 //! The held amount is not stored. It is `granted - withdrawn - spent - avail`, so no two counters can disagree about
-//! it. Only the reporter writes `granted` and `withdrawn`. Any thread may write the others.
+//! it. Only the reporter (the part of the wallet that talks to the ledger) writes `granted` and `withdrawn`. Any thread
+//! may write the other counters.
 
 use super::sync::{AtomicBool, AtomicU64, Ordering};
 use crate::fault::{self, PlantedFault};
@@ -132,7 +133,7 @@ impl Account {
     }
 
     /// Reporter only. Permanently withdraws up to `max` and returns the amount. It can no longer be spent, so it may be
-    /// reported as returned (invariant 3).
+    /// reported as returned (invariant 3 in the crate documentation).
     pub fn withdraw(&self, max: Amount) -> Amount {
         let taken = self.take_up_to(max, 0);
         if taken > 0 {
@@ -218,15 +219,18 @@ pub struct Balance {
     pub allowance: Account,
     /// Cost beyond reservations that neither the lease nor the allowance could pay. It is recorded and never forgiven.
     debt: AtomicU64,
+    /// The lease may be spent during `from..until`, in node time.
     from: AtomicU64,
     until: AtomicU64,
     /// The reporter is notified when the available amount falls below this.
     low: AtomicU64,
+    /// The size of the last request, used as the typical request size.
     typical: AtomicU64,
     /// The amount set aside for the first waiter.
     kept: AtomicU64,
     low_notified: AtomicBool,
     is_scarce: AtomicBool,
+    /// The balance has changed since the reporter last read it.
     dirty: AtomicBool,
 }
 
@@ -385,9 +389,9 @@ impl Balance {
         if self.is_scarce.load(Ordering::Relaxed) { ReportUrgency::Soon } else { ReportUrgency::Normal }
     }
 
-    /// Marks the balance as dirty. Returns true if it was clean, in which case the reporter must be notified. This is a
-    /// swap and not a load first: swaps are totally ordered, so either this call returns true or the reporter sees the
-    /// spend.
+    /// Marks the balance as dirty. Returns true if it was clean, in which case the reporter must be notified. This
+    /// always swaps, instead of loading the flag first: swaps are totally ordered, so either this call returns true or
+    /// the reporter sees the spend.
     pub fn mark_dirty(&self) -> bool {
         !self.dirty.swap(true, Ordering::AcqRel)
     }

@@ -1,6 +1,8 @@
 //! Estimates an allotment's spend rate and sizes its leases. It uses only integers, so simulations replay exactly.
 //!
-//! `want = r*T + z*sigma*sqrt(T) + backlog - avail` (reference 3.4), with `r` and `sigma` as moving averages.
+//! The amount to request is `want = r*T + z*sigma*sqrt(T) + backlog - avail`. `r` and `sigma` are moving averages of
+//! the spend rate and its standard deviation, `T` is how long the lease should last (its horizon), and `z` is
+//! `DEVIATIONS`. See `Sizing` for the other terms.
 
 use crate::time::NodeTime;
 use crate::unit::{Amount, MAX_AMOUNT};
@@ -22,7 +24,8 @@ const ITEM_COST_MS: u64 = 500;
 const RATE_SCALE: u128 = 1 << 16;
 /// A shorter interval is merged into the next sample, because its rate would be noise.
 const MIN_SAMPLE_MS: u64 = 20;
-/// A first lease is at least 1/20 of the limit, so it serves about 20 requests before the next one.
+/// A node requests at least 1/20 of the limit as its first lease, so that the lease serves about 20 requests before the
+/// node must ask again.
 const FIRST_LEASE_DIVISOR: u64 = 20;
 
 /// An allotment's moving averages.

@@ -1,10 +1,11 @@
 //! Caches the ledger's denials with the amounts denied, so that repeated requests need no round trip.
 //!
-//! Three rules apply a cached denial to other requests:
+//! A need is the part of a request's amount that the node does not have. Three rules apply a cached denial to other
+//! requests:
 //!
 //! - If a need was denied, every larger need is denied too, for a reason at least as permanent.
 //! - A need between two needs that were denied for the same reason is denied for that reason.
-//! - The ledger only guarantees a notification for the need that it denied last, and for larger ones. Denials of
+//! - The ledger only promises a notification when the last denied need, or a larger need, can be met. Denials of
 //!   smaller needs therefore expire quickly.
 
 use super::allotment::CONTENDED_TTL_MS;
@@ -93,8 +94,8 @@ impl Denials {
         let DenialQuery { amount, need } = query;
         self.expire_soon(need, now);
         if let Denied::TooLarge { limit } = reason {
-            let of = amount.min(limit.saturating_add(1));
-            self.too_large = Some(Denial { need: of, amount, reason, expires_at });
+            let min_denied = amount.min(limit.saturating_add(1));
+            self.too_large = Some(Denial { need: min_denied, amount, reason, expires_at });
             return;
         }
         // Drop the older denials that contradict this one.

@@ -100,7 +100,8 @@ use reporter::Reporter;
 use shared::SharedState;
 use sync::lock;
 
-/// Max allotments per wallet, about 500 MB. Unreferenced allotments without a lease are evicted.
+/// Max allotments per wallet. That many take about 500 MB of memory. Unreferenced allotments without a lease are
+/// evicted.
 pub const MAX_ALLOTMENTS: usize = 1_000_000;
 
 /// A wallet's reporting intervals.
@@ -112,7 +113,8 @@ pub struct Settings {
     pub report_ms: u64,
     /// The interval for spend that is negligible relative to the limit, because a node may serve many occasional users.
     pub report_minor_ms: u64,
-    /// The interval for usage rows when there are many, since each user has some. A few rows go with every report.
+    /// The interval for usage rows if there are many, as happens with many users. If there are only a few, they are
+    /// sent with every report.
     pub report_rows_ms: u64,
     /// The interval for spend when less than a tenth of the bucket is left.
     pub report_soon_ms: u64,
@@ -138,7 +140,7 @@ impl Default for Settings {
 pub enum Heartbeats {
     /// Always, so that the wallet can pay at any time.
     Always,
-    /// Only while it has leases. For a standby wallet, while another one pays for requests.
+    /// Only while the wallet has leases. For a standby wallet, while another wallet pays for requests.
     WithLeases,
 }
 

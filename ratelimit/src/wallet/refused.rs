@@ -18,8 +18,8 @@ pub enum RefusalReason {
     /// There is no lease, or its balance is too low. Enqueue the request and wait.
     #[error("no lease with enough balance")]
     NeedsLease,
-    /// Other requests hold the remainder, and some of it returns as they end. Also returned when a wait for it times
-    /// out.
+    /// Other requests have reserved the rest of the budget. Some of it becomes available as they end. This is also the
+    /// reason if a request times out while waiting for that.
     #[error("the rest of budget {} is reserved", .budget.0)]
     Contended {
         /// The budget.

@@ -16,7 +16,7 @@ use crate::ledger::rows::{Row, RowKey};
 use crate::time::NodeTime;
 use crate::unit::Amount;
 
-/// Budgets per request that need no heap allocation: organization, team, user and model.
+/// A request with up to this many budgets needs no heap allocation. Four covers organization, team, user and model.
 const INLINE_PARTS: usize = 4;
 
 /// The amount that one part has reserved from one lease.
@@ -89,7 +89,8 @@ impl PendingSettlement {
         self.id
     }
 
-    /// The cost of each part. If the first lease arrives before the journal record is written, later calls name it.
+    /// The cost of each part. If the first lease arrives before the journal record is written, later calls return that
+    /// lease's ID.
     pub fn parts(&self) -> impl Iterator<Item = PaidPart> {
         self.portions.iter().map(|portion| PaidPart {
             part: portion.part,

@@ -1,5 +1,6 @@
 //! State that reservations update without locking the reporter: the rows of finished requests, the lists of changed
-//! allotments, and the draining flag. The only data that every request writes is one stripe of the rows.
+//! allotments, and the draining flag. The rows are split into stripes, each with its own lock. A stripe is the only
+//! data here that every request writes.
 
 use std::collections::BTreeMap;
 use std::mem;
@@ -18,7 +19,7 @@ const STRIPES: u64 = 16;
 /// Max rows per stripe. Further rows are merged into [`Rows::OTHER`]. Rows only pile up while no leader responds.
 const MAX_ROWS_PER_STRIPE: usize = 2_048;
 
-/// Up to this many rows are sent with every report.
+/// If there are at most this many rows, they are sent with every report.
 const FEW_ROWS: usize = 256;
 
 /// A reservation counter and its rows, in their own cache line.

@@ -1,6 +1,6 @@
 //! Fixed windows that follow a calendar. Seconds and minutes are computed directly, because time zones differ by whole
-//! minutes. Longer periods use a list of boundaries that the proposer computes and the command carries, so members with
-//! different time zone data still agree.
+//! minutes. Longer periods use a list of boundaries. The node that proposes the budget computes the list and puts it in
+//! the command, so members with different time zone data still agree.
 
 use serde::{Deserialize, Serialize};
 

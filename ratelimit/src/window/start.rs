@@ -1,5 +1,5 @@
 //! A custom start for calendar windows: a month, day and hour instead of the period's first midnight. It is appended to
-//! the time zone name, as in `Europe/Berlin@4-15T9`, so it travels with the budget.
+//! the time zone name, so it is stored with the budget. For example, `Europe/Berlin@4-15T9` means April 15 at 09:00.
 
 use std::fmt;
 

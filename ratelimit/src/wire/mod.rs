@@ -7,7 +7,8 @@
 //!    version to the codec's list. The last version is written, and all are read.
 //! 3. Regenerate the golden files (`UPDATE_GOLDEN=1`). Keep the old ones as `<name>.v<n>.txt`; they must stay readable.
 //!
-//! Members write a new version only after all of them can read it. The cluster's version decides, not the binary's.
+//! Members write a new version only after all of them can read it. The cluster's version, not the binary's, decides
+//! which one is written.
 
 pub(crate) mod bytes;
 pub mod snapshot;
@@ -19,7 +20,8 @@ pub use self::bytes::DecodeError;
 use crate::ledger::command::Command;
 use crate::ledger::outcome::{BatchResponse, LeaseNotification, Outcome};
 
-/// Max size of a command: far more than a full entry of batches, yet small enough to keep many in memory.
+/// Max size of a command: far more than the largest log entry of batches, yet small enough to keep many commands in
+/// memory.
 pub const MAX_COMMAND_BYTES: usize = 16 << 20;
 /// Max size of a response, which is at most a few times as large as its command.
 pub const MAX_RESPONSE_BYTES: usize = 64 << 20;

@@ -36,6 +36,7 @@ pub struct Writer<W> {
     chunk: Vec<u8>,
     section: u8,
     items: u32,
+    /// The checksum of the last chunk, from which the next checksum continues.
     chain: u32,
     totals: Totals,
     at_byte: u64,

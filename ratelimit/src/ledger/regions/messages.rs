@@ -1,4 +1,5 @@
-//! Messages between the global ledger and regional ledgers. Both logs store them, since data format 3.
+//! Messages between the global ledger and regional ledgers. Since data format 3, the logs of both ledgers store them.
+//! See `regions` for the terms.
 
 use std::collections::BTreeMap;
 
@@ -82,6 +83,7 @@ pub(super) struct BucketDelta {
     pub(super) window: Span,
     /// The advance that was taken. Only set in a bucket's first delta.
     pub(super) claim: Option<Amount>,
+    /// The amount that the group refilled on its own while it was disconnected.
     pub(super) refilled: Amount,
     pub(super) settled: Amount,
     /// The part of `settled` that lost nodes forfeited.
@@ -107,6 +109,7 @@ pub(super) enum BucketRequest {
     },
     /// The amount missing from a full advance. It is granted in full or not at all.
     TopUp(Amount),
+    /// The group has closed the bucket, so its lease ends.
     Close,
 }
 
@@ -128,32 +131,17 @@ pub struct Notice(pub(super) NoticeKind);
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(super) enum NoticeKind {
     /// The pending report was applied. The notices that it caused follow.
-    ReportApplied {
-        at: Timestamp,
-    },
+    ReportApplied { at: Timestamp },
     /// A budget was created or updated, or deleted if `budget` is `None`.
-    Terms {
-        id: BudgetId,
-        budget: Option<Box<Budget>>,
-        advance: Advance,
-    },
-    Mandate {
-        until: Timestamp,
-    },
-    Lent {
-        bucket: BucketName,
-        window: Span,
-        granted: Amount,
-        covered: Amount,
-        availability: Availability,
-    },
+    Terms { id: BudgetId, budget: Option<Box<Budget>>, advance: Advance },
+    /// Renews the group's mandate: advances apply to windows that begin before `until`.
+    Mandate { until: Timestamp },
+    /// Grants more of a bucket and updates its availability. `covered` is reported overrun that the bucket has now paid
+    /// for.
+    Lent { bucket: BucketName, window: Span, granted: Amount, covered: Amount, availability: Availability },
     /// Asks the group to return its balance, except for `keep`, the remainder of the region's reserve.
-    Recall {
-        bucket: BucketName,
-        window: Span,
-        urgency: Urgency,
-        keep: Amount,
-    },
+    Recall { bucket: BucketName, window: Span, urgency: Urgency, keep: Amount },
+    /// Tells the group to return its balance and shut down.
     Close,
 }
 
@@ -176,7 +164,7 @@ pub(super) struct Availability {
     pub(super) silent: Amount,
     /// The bucket's capacity.
     pub(super) capacity: Amount,
-    /// The total that the group had returned at that time.
+    /// The total that the group had returned when this availability was computed.
     pub(super) returned: Amount,
 }
 

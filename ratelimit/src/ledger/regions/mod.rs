@@ -73,7 +73,7 @@ impl Ledger {
         &self.regions.groups
     }
 
-    /// The state towards the global ledger, if this is a regional ledger.
+    /// The group's record of its exchange with the global ledger. `None` unless this is a regional ledger.
     pub fn borrower(&self) -> Option<&Borrower> {
         self.regions.borrower.as_deref()
     }

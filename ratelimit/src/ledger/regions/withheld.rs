@@ -22,7 +22,7 @@ pub(in crate::ledger) struct Withheld {
     pub(in crate::ledger) silent: i128,
     /// The part of other regions' reserves that is neither spent nor leased.
     reserved: i128,
-    /// The same if those regions returned all their leases.
+    /// Like `reserved`, but as if those regions had returned all their leases.
     pub(in crate::ledger) reserved_unspent: i128,
 }
 
@@ -39,7 +39,7 @@ impl Ledger {
             Some(slot) => {
                 Amount::try_from(self.withheld_from(slot, Some(region)).reserved_unspent).unwrap_or(0)
             }
-            None => reserved.iter().filter(|(of, _)| *of != region).map(|(_, amount)| amount).sum(),
+            None => reserved.iter().filter(|(owner, _)| *owner != region).map(|(_, amount)| amount).sum(),
         }
     }
 
@@ -117,8 +117,10 @@ impl Ledger {
 
     /// The unspent part of a region's reserve.
     pub(super) fn reserve_left(&self, slot: u32, region: &str) -> Amount {
-        let of = |all: Option<&RegionReserves>| all.and_then(|all| all.get(region)).copied().unwrap_or(0);
-        of(self.reserved(self.buckets[slot].budget)).saturating_sub(of(self.regions.spent.get(&slot)))
+        let for_region =
+            |all: Option<&RegionReserves>| all.and_then(|all| all.get(region)).copied().unwrap_or(0);
+        for_region(self.reserved(self.buckets[slot].budget))
+            .saturating_sub(for_region(self.regions.spent.get(&slot)))
     }
 
     /// Counts a lease's spend against the reserve of its holder's region.

@@ -10,7 +10,7 @@ use super::{Change, Row, RowId, Rows, TimePeriod};
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Entry {
     names: [Arc<str>; 3],
-    /// The time period.
+    /// The time period that the row covers.
     pub term: TimePeriod,
     /// The settled usage.
     pub row: Row,

@@ -32,7 +32,8 @@ pub const PROVISIONAL_TAG: (&str, &str) = ("tollgate.price", "provisional");
 /// Max named rows, and max corrections. Beyond this, new usage goes to the hour's [`Rows::OTHER`] row. Lower in tests,
 /// which reach the limit.
 const MAX_ROWS: usize = if cfg!(test) { 20_000 } else { 2_000_000 };
-/// Max hourly overflow rows. Beyond this, usage goes to the year's overflow row, which adds at most 9,000 rows.
+/// Max hourly overflow rows. Beyond this, usage goes to one overflow row per year, and there are fewer than 9,000
+/// possible years.
 const MAX_OTHER_ROWS: usize = 4_000;
 /// Max length of a name.
 const MAX_NAME_BYTES: usize = 256;
@@ -168,8 +169,8 @@ struct RowId {
 }
 
 impl Rows {
-    /// Replaces consumer, model and backend when the table is full, and any name that is too long or exceeds the name
-    /// limit.
+    /// The placeholder name. It replaces consumer, model and backend when the table is full. It also replaces any name
+    /// that is too long or does not fit in the name table.
     pub const OTHER: &'static str = "_other";
 
     /// Adds a row from a batch.
@@ -222,7 +223,7 @@ impl Rows {
         }
     }
 
-    /// A full table gets no new rows, so it interns no new names.
+    /// Returns a name's ID. A full table gets no new rows, so it interns no new names.
     fn intern(&mut self, name: &str) -> NameId {
         if self.settled.len() < MAX_ROWS {
             self.names.intern(name, if self.is_archived { MAX_DETAILED_BYTES } else { MAX_NAME_BYTES })

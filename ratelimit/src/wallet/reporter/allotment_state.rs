@@ -32,8 +32,9 @@ const MIN_PREFETCH_RETRY_MS: u64 = 1_000;
 /// An idle lease that cannot be returned is checked again after half its idle time, clamped to this range. The backoff
 /// matters because there may be a million such leases.
 const IDLE_RECHECK_MS: (u64, u64) = (RECALL_COOLDOWN_MS, 60_000);
-/// A lease that is unused for this many horizons is returned, which is two minutes for a rarely used one. Until then it
-/// serves repeat callers, and the ledger recalls it if other nodes need it.
+/// A horizon is the time that a lease is sized to last. A lease that is unused for this many horizons is returned,
+/// which takes two minutes for a rarely used lease. Until then it serves repeat callers, and the ledger recalls it if
+/// other nodes need it.
 const IDLE_HORIZONS: u64 = 12;
 /// A lease that is unused for this many horizons needs no successor in the next window.
 const UNUSED_HORIZONS: u64 = 2;
@@ -65,6 +66,7 @@ pub(super) struct AllotmentState {
     pub(super) used_allowance: UsedAllowance,
     /// Waiting tickets, oldest first, with the amount that each needs from this allotment.
     pub(super) waiting: BTreeMap<u64, Amount>,
+    /// The sum of the amounts in `waiting`.
     backlog: Amount,
     demand: Demand,
     last_grant: Amount,
@@ -81,9 +83,11 @@ pub(super) struct AllotmentState {
     /// Until this time, other nodes are short of this bucket.
     recalled_until: NodeTime,
     used_at: NodeTime,
+    /// The total taken from the current lease when demand was last sampled.
     taken_before: Amount,
     pub(super) next: NextLease,
     pub(super) timer: Option<NodeTime>,
+    /// Whether the allotment is in the reporter's `urgent`, `reports` and `minor` lists, respectively.
     pub(super) in_urgent: bool,
     pub(super) in_reports: bool,
     pub(super) in_minor: bool,
@@ -143,7 +147,7 @@ impl AllotmentState {
         self.leases.push(tracked);
         self.leases.retain(|tracked| tracked.role != Role::Ended || tracked.id().is_some());
         self.next = NextLease::NotBefore(NodeTime(0));
-        // The backoff applied to the previous lease.
+        // The backoff was for the previous lease, so reset it.
         (self.quiet_until, self.recalled_until) = (NodeTime(0), NodeTime(0));
         self.adjust_allowances();
     }
@@ -426,17 +430,17 @@ impl AllotmentState {
             .iter()
             .find(|tracked| tracked.role == Role::Next)
             .map(|tracked| tracked.handle.balance.from());
-        let over = next.map(|from| from.max(tracked.handle.balance.until()));
+        let rollover = next.map(|from| from.max(tracked.handle.balance.until()));
         let recheck_ms = (now.since(self.used_at) / 2).clamp(IDLE_RECHECK_MS.0, IDLE_RECHECK_MS.1);
         let idle = tracked.id().map(|_| {
             self.used_at.plus(self.horizons_ms(IDLE_HORIZONS, round_trip_ms)).max(now.plus(recheck_ms))
         });
-        let again = (!self.waiting.is_empty()).then_some(self.retry_at.max(now.plus(1)));
+        let retry = (!self.waiting.is_empty()).then_some(self.retry_at.max(now.plus(1)));
         let prefetch = self.prefetch_at();
         let owed = self.owed_at.filter(|_| self.has_unleased_spend());
         let ends = tracked.window.map(|_| tracked.handle.balance.until()).filter(|until| *until > now);
         let surplus = (now < self.recalled_until).then(|| now.plus(SURPLUS_CHECK_MS));
-        [over, idle, again, prefetch, owed, ends, surplus].into_iter().flatten().min()
+        [rollover, idle, retry, prefetch, owed, ends, surplus].into_iter().flatten().min()
     }
 }
 

@@ -1,5 +1,5 @@
-//! The part of the wallet that talks to the ledger. It has one owner and at most one batch in flight. A request that
-//! its lease covers never reaches this code.
+//! The reporter: the part of the wallet that talks to the ledger. It has one owner and at most one batch in flight. A
+//! request that the current lease can pay for never reaches this code.
 
 mod allotment_state;
 mod receive;
@@ -38,7 +38,9 @@ pub(super) struct Reporter {
     /// Indexes into `entries`, by bucket name.
     names: BTreeMap<BucketName, u32>,
     entries: Vec<Option<AllotmentState>>,
+    /// Vacant indexes in `entries`.
     unused: Vec<u32>,
+    /// The index that `sweep` checked last.
     swept: usize,
     /// Allotments to include in the next batch without delay.
     urgent: VecDeque<u32>,
@@ -60,10 +62,12 @@ pub(super) struct Reporter {
     /// The number of batch drafts, including empty ones.
     drafts: u64,
     in_flight: Option<InFlightBatch>,
-    /// Leases with a `Changed` notification since the in-flight batch was built. Each denial causes at most one.
+    /// Leases with a `Changed` notification since the in-flight batch was built. The ledger sends at most one such
+    /// notification per denial.
     changed: BTreeSet<LeaseId>,
     max_items: usize,
     round_trip_ms: u64,
+    /// The ledger no longer knows the session.
     is_lost: bool,
     pub(super) heartbeats: Heartbeats,
     waiters: BTreeMap<u64, Waiter>,
@@ -72,6 +76,7 @@ pub(super) struct Reporter {
     timers: BTreeSet<(NodeTime, u32)>,
     /// Indexes into `entries`, by lease.
     leases: BTreeMap<LeaseId, u32>,
+    /// See the fields of `Stats` for these two counters.
     rejected: u64,
     unsure_rows: u64,
 }

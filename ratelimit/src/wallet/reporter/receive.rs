@@ -19,24 +19,27 @@ use crate::wallet::allotment::CONTENDED_TTL_MS;
 use crate::wallet::denial::{DenialQuery, Denied};
 use crate::wallet::shared::SharedState;
 
-/// During a recall, the request is retried after two round trips or this time, whichever is longer.
+/// While the ledger recalls leases from other nodes, the lease request is retried after two round trips or this time,
+/// whichever is longer.
 const MIN_RETRY_MS: u64 = 20;
 
 /// Relates the cluster time of a response to this node's clock.
 #[derive(Clone, Copy)]
 struct Clocks {
+    /// The cluster time at which the ledger applied the batch.
     at: Timestamp,
     sent_at: NodeTime,
     now: NodeTime,
 }
 
 impl Clocks {
-    /// The earliest node time at which cluster time can reach `moment`: if the batch was applied when it was sent.
+    /// The earliest node time at which cluster time can reach `moment`. Assumes that the batch was applied as soon as
+    /// it was sent.
     fn earliest(self, moment: Timestamp) -> NodeTime {
         self.sent_at.plus(moment.since(self.at))
     }
 
-    /// The latest node time at which cluster time can reach `moment`: if the batch was applied just now.
+    /// The latest node time at which cluster time can reach `moment`. Assumes that the batch was applied just now.
     fn latest(self, moment: Timestamp) -> NodeTime {
         self.now.plus(moment.since(self.at))
     }
@@ -79,8 +82,9 @@ impl Reporter {
         if flight.copies == 1 {
             self.round_trip_ms = (3 * self.round_trip_ms + sample_ms).div_ceil(4);
         } else if !fault::planted(PlantedFault::SequenceUnchecked) {
-            // It is unknown which copy got the response (Karn's algorithm), so the timeout doubles until one copy is
-            // enough. The planted fault skips this, because it only shows when batches are resent.
+            // It is unknown which copy got the response (Karn's algorithm), so the timeout doubles until a batch needs
+            // no resend. The `SequenceUnchecked` fault skips this, because that fault only shows when batches are
+            // resent.
             self.round_trip_ms = sample_ms.min(2 * self.round_trip_ms);
         }
         if fault::planted(PlantedFault::RowsSentTwice) && flight.copies > 1 {

@@ -34,6 +34,7 @@ pub(super) struct InFlightBatch {
     /// When the first copy was sent. The ledger applied the batch after this time, whichever copy it received.
     pub(super) sent_at: NodeTime,
     pub(super) resend_at: NodeTime,
+    /// How many times the batch was sent.
     pub(super) copies: u32,
 }
 
@@ -94,7 +95,8 @@ impl Reporter {
         Some(batch)
     }
 
-    /// Collects the hot path's marks: low balances immediately, and spend when a report is due.
+    /// Collects the allotments that requests have marked: those with a low balance immediately, and those with new
+    /// spend when a report is due.
     fn collect_changes(&mut self, now: NodeTime) {
         for index in self.shared.take_low() {
             self.make_urgent(index);

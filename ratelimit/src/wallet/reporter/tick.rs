@@ -25,12 +25,12 @@ impl Reporter {
     fn run_timer(&mut self, index: u32, now: NodeTime) {
         let (round_trip_ms, shared) = (self.round_trip_ms, Arc::clone(&self.shared));
         let Some(entry) = self.entry(index) else { return };
-        let rolled = entry.roll(now);
+        let has_switched_lease = entry.roll(now);
         entry.sample_demand(now);
         let is_used = entry.is_used(now, round_trip_ms);
         let is_idle = entry.is_idle(now, round_trip_ms);
         let is_owed = entry.has_unleased_spend() && entry.owed_at.is_some_and(|at| at <= now);
-        let mut is_urgent = rolled || entry.has_surplus(now);
+        let mut is_urgent = has_switched_lease || entry.has_surplus(now);
         let mut can_wait = false;
         if is_owed {
             entry.owed_at = None; // Set again when the spend is reported.
@@ -43,7 +43,7 @@ impl Reporter {
         }
         if is_idle && entry.can_release() {
             entry.release_lease(&shared);
-            can_wait = true; // Not urgent: if another node needed it, it would have been recalled.
+            can_wait = true; // Not urgent: the ledger recalls a lease that another node needs.
         }
         if is_urgent {
             self.make_urgent(index);

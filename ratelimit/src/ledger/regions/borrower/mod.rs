@@ -1,6 +1,6 @@
-//! The regional side. A regional ledger has ordinary sessions and leases, but its buckets hold what the global ledger
-//! has lent instead of the budget's limit. `notices` applies notices, `report` drafts reports, and `refuse` decides
-//! denials.
+//! The regional group's side of regional quota (see `regions` for the terms). A regional ledger has ordinary sessions
+//! and leases, but its buckets hold what the global ledger has lent instead of the budget's limit. `notices` applies
+//! notices, `report` drafts reports, and `refuse` decides denials.
 
 mod notices;
 mod refuse;
@@ -20,13 +20,14 @@ use crate::time::Timestamp;
 use crate::unit::Amount;
 use crate::window::{Window, rolling};
 
-/// Report intervals: with non-urgent changes, and with no changes.
+/// The interval between reports if there are changes, none of them urgent.
 const REPORT_MS: u64 = 250;
+/// The interval between reports if nothing has changed.
 const HEARTBEAT_MS: u64 = 1_000;
 /// The group is cut off if a report is unconfirmed for this long.
 const CUT_OFF_MS: u64 = 4_000;
 
-/// A regional group's state towards the global ledger.
+/// A regional group's record of its exchange with the global ledger.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Borrower {
     /// The number of notices applied.
@@ -36,12 +37,15 @@ pub struct Borrower {
     /// The number of confirmed reports, and the local time of the last confirmation.
     confirmed_reports: u64,
     confirmed_at: Timestamp,
+    /// When the last report was drafted.
     drafted_at: Timestamp,
+    /// The end of the mandate. Advances apply only to windows that begin before this time.
     until: Timestamp,
     advances: BTreeMap<BudgetId, Advance>,
+    /// The global ledger has told the group to shut down.
     is_closing: bool,
-    /// More notices are pending. No report may be drafted between the recalls that make room for an advance and the
-    /// advance itself.
+    /// More notices are pending. No report is drafted meanwhile, because a report must not come between a larger
+    /// advance and the recalls that make room for it.
     is_behind: bool,
     /// One entry per open bucket.
     buckets: BTreeMap<u32, Borrowed>,
@@ -58,7 +62,7 @@ struct Borrowed {
     /// The initial advance, and the sequence number of the report that claims it.
     advance: Amount,
     claimed_in: Option<u64>,
-    /// Amounts since the last report.
+    /// The amounts that the group has refilled locally, and has returned, since the last report.
     refilled: Amount,
     returned: Amount,
     /// Total returned since the claim.
@@ -102,7 +106,8 @@ impl Borrower {
         self.report.is_some() && now.since(self.drafted_at) >= CUT_OFF_MS
     }
 
-    /// Whether the mandate has expired. Nodes' leases must not be renewed after that.
+    /// Whether the mandate, the group's time-limited permission to grant leases, has expired. Nodes' leases must not be
+    /// renewed after that.
     pub fn has_lapsed(&self, now: Timestamp) -> bool {
         self.until <= now.plus(SKEW_MS)
     }
@@ -190,6 +195,7 @@ impl Ledger {
         self.borrower_mut().urgent.insert(slot);
     }
 
+    /// The part of a bucket that the group holds and has not leased to a node.
     fn unlent(&self, slot: u32) -> Amount {
         Amount::try_from(self.free(slot)).unwrap_or(0)
     }

@@ -1,4 +1,4 @@
-//! Applies the global ledger's notices to a regional ledger, once each and in order.
+//! Applies the global ledger's messages (notices) to a regional ledger, once each and in order.
 
 use std::collections::BTreeSet;
 

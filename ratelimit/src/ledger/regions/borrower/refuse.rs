@@ -1,5 +1,6 @@
-//! Decides a regional group's verdict when it cannot cover a node's need. It uses the last availability from the global
-//! ledger and refreshes it in the background, so a request waits for another region only if that is likely to help.
+//! Decides how a regional group responds when it cannot grant what a node needs. The group uses the last `Availability`
+//! that the global ledger sent, and refreshes it in the background. A request therefore waits for another region only
+//! if that is likely to help.
 
 use crate::ledger::Ledger;
 use crate::ledger::grant::{Decision, GrantRequest, SILENT_RETRY_MS, Shortfall};

@@ -1,5 +1,5 @@
-//! Drafts a group's next report: bucket deltas, requests and rows. The report becomes part of the group's state before
-//! it is sent, so a new leader sends the same one.
+//! Drafts a regional group's next report to the global ledger: bucket deltas, requests and rows. The report becomes
+//! part of the group's state before it is sent, so a new leader sends the same report.
 
 use std::mem::{replace, take};
 
@@ -113,7 +113,7 @@ impl Ledger {
         let (budget, end) = (self.buckets[slot].budget, self.buckets[slot].window.end);
         let missing = self.borrower_mut().advance(budget).amount.saturating_sub(unlent);
         let own = self.borrowed_mut(slot);
-        // Not before its claim is confirmed, because a larger advance may be in transit.
+        // Do not close the bucket before its claim is confirmed, because a larger advance may be in transit.
         if missing == 0 && own.claimed_in.is_some() {
             return BucketRequest::Close;
         }

@@ -1,4 +1,5 @@
-//! Sizes and renews advances, and changes them so that two ledgers can never spend the same amount.
+//! Sizes and renews advances: the amounts that regional groups may spend without asking the global ledger. Advances are
+//! changed in an order that never lets two ledgers spend the same amount.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -15,9 +16,10 @@ use crate::time::Timestamp;
 use crate::unit::Amount;
 use crate::window::Window;
 
-/// The length of a mandate. It bounds how long a disconnected region serves a revoked key.
+/// The length of a mandate, which is a group's time-limited permission to grant leases. It bounds how long a
+/// disconnected region accepts a revoked API key.
 pub const MANDATE_MS: u64 = 75 * 60_000;
-/// Interval between renewals. Each renewal scans all buckets.
+/// Interval between renewals of a mandate. Each renewal scans all buckets.
 const RENEWAL_MS: u64 = 10 * 60_000;
 /// Half of a budget is advanced to regions. The rest is granted on demand, without a recall.
 const ADVANCE_DIVISOR: u64 = 2;
@@ -38,9 +40,9 @@ impl Ledger {
         let bucket = &self.buckets[slot];
         self.groups().iter().filter_map(move |(id, group)| {
             let amount = group.advances.get(&bucket.budget)?.withheld.amount;
-            let stands =
+            let is_unclaimed =
                 amount > 0 && bucket.window.start < group.until && self.lease_of(*id, slot).is_none();
-            stands.then_some((*id, amount))
+            is_unclaimed.then_some((*id, amount))
         })
     }
 
@@ -75,8 +77,8 @@ impl Ledger {
         }
     }
 
-    /// Lowers the withheld amounts. The group has claimed everything that it took before the notices that it has
-    /// confirmed.
+    /// Lowers each withheld amount to the announced advance, if the group has confirmed that advance. By then the group
+    /// has claimed everything that it took under the earlier advance.
     pub(super) fn lower_withheld(&mut self, id: SessionId) {
         let (group, mut is_lowered) = (self.group_mut(id), false);
         for state in group.advances.values_mut().filter(|state| state.notice <= group.confirmed) {
@@ -138,8 +140,9 @@ impl Ledger {
         group.advances.entry(budget_id).and_modify(|state| state.notice = notice);
     }
 
-    /// Makes the group open, with its current advance, each selected bucket that may not fit a larger one. This
-    /// includes claimed buckets, because a report that closes them may be in transit.
+    /// Makes the group open each bucket that matches `filter` and may not have room for a larger advance, so that the
+    /// bucket starts with the current advance. This includes claimed buckets, because a report that closes them may be
+    /// in transit.
     fn recall_for_advance(&mut self, id: SessionId, filter: impl Fn(&Bucket) -> bool) {
         let open = self.buckets.iter().filter(|(_, bucket)| filter(bucket));
         for slot in open.map(|(slot, _)| slot).collect::<Vec<_>>() {
@@ -181,8 +184,8 @@ impl Ledger {
             .max(1)
     }
 
-    /// Runs before each command. Cedes their share of rolling rates to groups that have stopped reporting, effective
-    /// from when they became disconnected.
+    /// Runs before each command. A group that has stopped reporting refills rolling buckets on its own, so this ledger
+    /// stops using that group's share of the refill rate, effective from when the group became disconnected.
     pub(in crate::ledger) fn detect_disconnected(&mut self) {
         let (now, mut since) = (self.now, None);
         for group in self.regions.groups.values_mut() {
@@ -217,6 +220,7 @@ impl Ledger {
         self.budgets.values_mut().zip(all).for_each(|(entry, ceded)| entry.ceded = ceded);
     }
 
+    /// The part of a budget's refill rate that is left to disconnected groups.
     fn ceded(&self, budget: BudgetId) -> Amount {
         let alone = self.groups().values().filter(|group| group.is_alone);
         alone

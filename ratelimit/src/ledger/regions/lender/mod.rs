@@ -1,5 +1,5 @@
-//! The global side: creates, closes and abandons regional groups. `advances` decides what each group may spend without
-//! asking, and `reports` applies what it reports.
+//! The global ledger's side of regional quota (see `regions` for the terms): creates, closes and abandons regional
+//! groups. `advances` decides what each group may spend without asking, and `reports` applies the groups' reports.
 
 mod advances;
 mod reports;
@@ -47,12 +47,13 @@ pub struct Group {
     changed: BTreeSet<BudgetId>,
     /// The region count for which the advances were computed. 0 forces a recomputation.
     regions: usize,
-    /// Notices that the group has not confirmed. `confirmed` counts those before them.
+    /// Notices that the group has not confirmed yet.
     notices: VecDeque<Notice>,
+    /// The number of notices that the group has confirmed.
     confirmed: u64,
-    /// When the last report was applied that the group knows to be applied.
+    /// When this ledger applied the latest report that the group knows was applied.
     confirmed_at: Timestamp,
-    /// Whether the group may be refilling rolling buckets itself.
+    /// Whether the group counts as disconnected, and so may be refilling rolling buckets on its own.
     is_alone: bool,
     /// Buckets that the group was asked to claim.
     pub(super) recalled: BTreeSet<u32>,
@@ -224,7 +225,7 @@ impl Ledger {
         self.regions.groups.get_mut(&id).expect("callers check that the group exists")
     }
 
-    /// A group has at most one lease per bucket.
+    /// The slot of a group's lease on a bucket. A group has at most one lease per bucket.
     fn lease_of(&self, group: SessionId, slot: u32) -> Option<u32> {
         self.bucket_leases(&self.buckets[slot])
             .find(|(_, lease)| lease.session == group)

@@ -1,5 +1,5 @@
-//! Applies a group's report and serves its requests. An amount that a group is waiting for is sent as soon as it is
-//! available, without another request.
+//! Applies a regional group's report to the global ledger and serves the requests in it. An amount that a group is
+//! waiting for is sent as soon as it is available, without another request.
 
 use serde::{Deserialize, Serialize};
 
@@ -15,7 +15,7 @@ use crate::ledger::regions::messages::{
 use crate::ledger::session::SessionStatus;
 use crate::unit::{Amount, MAX_AMOUNT};
 
-/// A region that is using a bucket spends about 1/25 of it before a recall arrives.
+/// A region that is using a bucket is assumed to spend 1/25 of the bucket's capacity before a recall arrives.
 const RECALL_LAG_DIVISOR: u64 = 25;
 
 /// State of a group's lease in addition to its totals.
@@ -23,6 +23,7 @@ const RECALL_LAG_DIVISOR: u64 = 25;
 pub(in crate::ledger::regions) struct GroupLease {
     /// The amount that the group has not leased to a node.
     idle: Amount,
+    /// Whether the group's nodes requested a grant recently.
     is_in_use: bool,
     /// The shortfall of the group's waiting requests: the smallest one, and the total.
     waits: Option<(Amount, Amount)>,
@@ -181,8 +182,8 @@ impl Ledger {
 
     fn lend(&mut self, lease: u32, granted: Amount) {
         self.add_grant(lease, granted);
-        let (availability, held) = (self.availability_for(lease), &self.leases[lease]);
-        let (id, all_covered, bucket) = (held.session, held.covered, &self.buckets[held.bucket]);
+        let (availability, record) = (self.availability_for(lease), &self.leases[lease]);
+        let (id, all_covered, bucket) = (record.session, record.covered, &self.buckets[record.bucket]);
         let (bucket, window) = (bucket.name(), bucket.window);
         let group = self.group_mut(id);
         let lent = group.leases.entry(lease).or_default();
@@ -223,7 +224,7 @@ impl Ledger {
         self.unclaimed(slot).next().is_some() || lent.any(|lent| !lent.is_in_use && lent.idle > 0)
     }
 
-    /// `None` if the lease belongs to a node.
+    /// The group's state for a lease. `None` if the lease belongs to a node.
     fn group_lease(&self, lease: u32) -> Option<&GroupLease> {
         self.groups().get(&self.leases[lease].session)?.leases.get(&lease)
     }
