@@ -37,13 +37,15 @@ impl AwsKey {
             let name = HeaderName::try_from(name).ok()?;
             request.headers.get(name)?.to_str().ok()
         };
-        let sent = header("authorization").ok_or_else(|| forbidden("no authorization"))?;
-        let at = header("x-amz-date").and_then(read_date).ok_or_else(|| forbidden("no x-amz-date"))?;
+        let sent = header("authorization").ok_or_else(|| forbidden("missing Authorization header"))?;
+        let at = header("x-amz-date")
+            .and_then(read_date)
+            .ok_or_else(|| forbidden("missing or invalid x-amz-date header"))?;
         if clock::now().duration_since(at).abs() > MAX_CLOCK_SKEW {
             return Err(forbidden("Signature expired"));
         }
         let (credential, names) = parse_authorization(sent)
-            .ok_or_else(|| forbidden("the authorization is not of AWS4-HMAC-SHA256"))?;
+            .ok_or_else(|| forbidden("the Authorization header is not in AWS4-HMAC-SHA256 format"))?;
         let [_id, _day, region, service, "aws4_request"] = credential[..] else {
             return Err(forbidden("Credential should be scoped to a valid region"));
         };

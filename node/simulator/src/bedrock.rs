@@ -90,7 +90,7 @@ pub(super) fn read(context: &HandlerContext<'_>) -> Result<ModelRequest, ApiErro
     for message in list(body, "messages")? {
         let role = message["role"].as_str();
         if !matches!(role, Some("user" | "assistant")) || role == previous_role {
-            return Err(ApiError::field("messages", "the roles user and assistant in turns"));
+            return Err(ApiError::field("messages", "alternating user and assistant roles"));
         }
         previous_role = role;
         read_message(&mut request, message, &mut open_calls)?;
@@ -104,7 +104,7 @@ pub(super) fn read(context: &HandlerContext<'_>) -> Result<ModelRequest, ApiErro
     request.schema = schema
         .map(serde_json::from_str)
         .transpose()
-        .map_err(|_| ApiError::field("outputConfig", "a schema that is JSON in a text"))?;
+        .map_err(|_| ApiError::field("outputConfig", "a schema as a JSON-encoded string"))?;
     let thinking = &body["additionalModelRequestFields"]["thinking"];
     request.reasoning = match (thinking["type"].as_str(), thinking["budget_tokens"].as_u64()) {
         (Some("enabled"), Some(budget)) => budget.min(THINKING_TOKENS),
@@ -133,7 +133,7 @@ fn read_message(
     results.sort_unstable();
     open_calls.sort_unstable();
     if results != *open_calls {
-        return Err(ApiError::field("messages", "a toolResult for each toolUse of the message before"));
+        return Err(ApiError::field("messages", "a toolResult for each toolUse in the previous message"));
     }
     *open_calls = ids("toolUse");
     let mut texts = Vec::new();
@@ -164,7 +164,7 @@ fn read_block(request: &mut ModelRequest, block: &Value) -> Result<(), ApiError>
         ("reasoningContent", _) => match value["reasoningText"]["signature"].as_str() {
             Some(SIGNATURE) => {}
             other => {
-                let message = format!("one that was given before, not {other:?}");
+                let message = format!("a signature from an earlier response, not {other:?}");
                 return Err(ApiError::field("signature", &message));
             }
         },

@@ -1,5 +1,5 @@
-//! Prebuilt responses for load tests. The regular handlers build them once from a sample request, so they are byte for
-//! byte like generated responses.
+//! Prebuilt responses for load tests. The regular handlers build them once from a sample request, so their format is
+//! exactly that of generated responses.
 //!
 //! The model is always [`MODEL`] and the usage is that of the sample, regardless of the request.
 

@@ -13,12 +13,12 @@ use super::tokens::Prompt;
 
 pub(crate) fn reply(context: &HandlerContext<'_>) -> Result<Reply, ApiError> {
     let body = context.body;
-    let query = body["query"].as_str().ok_or_else(|| ApiError::field("query", "a text"))?;
+    let query = body["query"].as_str().ok_or_else(|| ApiError::field("query", "a string"))?;
     let mut prompt = Prompt::new(context.model);
     let mut scored = Vec::new();
     for (index, document) in list(body, "documents")?.iter().enumerate() {
         let text = document.as_str().or_else(|| document["text"].as_str());
-        let text = text.ok_or_else(|| ApiError::field("documents", "texts"))?;
+        let text = text.ok_or_else(|| ApiError::field("documents", "strings"))?;
         prompt.add_text(query);
         prompt.add_text(text);
         let shared = query.split_whitespace().filter(|word| text.contains(word)).count();

@@ -1,12 +1,13 @@
-//! Adds message content to the prompt. One reader serves all dialects, because no content block type has different
-//! meanings in two dialects.
+//! Adds message content to the prompt. One parser serves all dialects (provider API formats), because no content block
+//! type has different meanings in two dialects.
 
 use serde_json::Value;
 
 use super::error::ApiError;
 use super::tokens::Prompt;
 
-/// Deeper than any dialect nests content. The deepest real case is a tool result inside a message.
+/// Max nesting depth of content, which is more than any dialect uses. The deepest real case is a tool result inside a
+/// message.
 const MAX_DEPTH: u32 = 4;
 
 /// A summary of a message's content.

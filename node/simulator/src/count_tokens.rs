@@ -8,13 +8,13 @@ use super::error::ApiError;
 use super::reply::{HandlerContext, Reply};
 use super::{anthropic, bedrock, gemini};
 
-/// `:countTokens`
+/// Handles Google's `:countTokens`.
 pub(crate) fn google(context: &HandlerContext<'_>) -> Result<Reply, ApiError> {
     let mut body = context.body.clone();
     if let Some(mut request) = body.get_mut("generateContentRequest").map(Value::take) {
         let model = request.as_object_mut().and_then(|request| request.remove("model"));
         if model != Some(format!("models/{}", context.model).into()) {
-            return Err(ApiError::field("generateContentRequest", "the model that the path names"));
+            return Err(ApiError::field("generateContentRequest", "the same model as in the path"));
         }
         body = request;
     }
@@ -22,7 +22,7 @@ pub(crate) fn google(context: &HandlerContext<'_>) -> Result<Reply, ApiError> {
     Ok(Reply::unbilled(&json!({"totalTokens": context.input_tokens(&prompt)})))
 }
 
-/// `/model/{id}/count-tokens`
+/// Handles Bedrock's `/model/{id}/count-tokens`.
 pub(crate) fn amazon(context: &HandlerContext<'_>) -> Result<Reply, ApiError> {
     // Cross-region inference profiles and some models do not support token counting.
     if context.model.starts_with("us.") || context.model.starts_with("amazon.") {
@@ -33,7 +33,7 @@ pub(crate) fn amazon(context: &HandlerContext<'_>) -> Result<Reply, ApiError> {
         let body = BASE64.decode(body).ok().and_then(|body| serde_json::from_slice::<Value>(&body).ok());
         let body = body.ok_or_else(|| ApiError::field("invokeModel", "a body in base64"))?;
         if body["anthropic_version"].is_null() || body["max_tokens"].is_null() || !body["model"].is_null() {
-            return Err(ApiError::field("invokeModel", "a body as InvokeModel takes it"));
+            return Err(ApiError::field("invokeModel", "a valid InvokeModel request body"));
         }
         anthropic::read(&HandlerContext { body: &body, ..*context })?.prompt
     } else {

@@ -47,12 +47,12 @@ pub(crate) fn reply(context: &HandlerContext<'_>, api: EmbeddingApi) -> Result<R
 pub(crate) fn invoke(context: &HandlerContext<'_>) -> Result<Reply, ApiError> {
     if context.model.contains("cohere.embed") {
         if !context.body["model"].is_null() {
-            return Err(ApiError::field("model", "no model: the path names it"));
+            return Err(ApiError::field("model", "no model in the body, because the path has one"));
         }
         return cohere(context);
     }
     check_fields(context.body, &["inputText", "dimensions", "normalize", "embeddingTypes"], "the body")?;
-    let text = context.body["inputText"].as_str().ok_or_else(|| ApiError::field("inputText", "a text"))?;
+    let text = context.body["inputText"].as_str().ok_or_else(|| ApiError::field("inputText", "a string"))?;
     let dimensions = optional_count(context.body, "dimensions")?;
     if !matches!(dimensions, None | Some(256 | 512 | 1024)) {
         return Err(ApiError::field("dimensions", "256, 512 or 1024"));
@@ -68,14 +68,14 @@ fn predict(context: &HandlerContext<'_>) -> Result<Reply, ApiError> {
     let (mut predictions, mut sum) = (Vec::new(), 0);
     for instance in bounded_list(context.body, "instances", max)? {
         check_fields(instance, &["content", "task_type", "title"], "the body")?;
-        let text = instance["content"].as_str().ok_or_else(|| ApiError::field("content", "a text"))?;
+        let text = instance["content"].as_str().ok_or_else(|| ApiError::field("content", "a string"))?;
         let (vector, tokens) = embed(context, text, dimensions);
         let statistics = json!({"truncated": false, "token_count": tokens});
         predictions.push(json!({"embeddings": {"values": vector, "statistics": statistics}}));
         sum += tokens;
     }
     if sum > MAX_PREDICT_TOKENS {
-        return Err(ApiError::field("instances", "at most 20000 tokens in all"));
+        return Err(ApiError::field("instances", "at most 20000 tokens in total"));
     }
     Ok(json_reply(&json!({"predictions": predictions}), sum))
 }
@@ -87,7 +87,7 @@ fn batch(context: &HandlerContext<'_>) -> Result<Reply, ApiError> {
         let allowed = ["model", "content", "taskType", "title", "outputDimensionality"];
         check_fields(request, &allowed, "the body")?;
         if request["model"] != format!("models/{}", context.model) {
-            return Err(ApiError::field("model", "the model that the path names"));
+            return Err(ApiError::field("model", "the same model as in the path"));
         }
         let dimensions = optional_count(request, "outputDimensionality")?;
         let (vector, tokens) = embed(context, content(request)?, dimensions);
@@ -102,12 +102,12 @@ fn cohere(context: &HandlerContext<'_>) -> Result<Reply, ApiError> {
     let allowed = ["model", "texts", "input_type", "embedding_types", "output_dimension", "truncate"];
     check_fields(body, &allowed, "the body")?;
     if !body["input_type"].is_string() || body["embedding_types"] != json!(["float"]) {
-        return Err(ApiError::field("input_type", "what the vectors are for, and embedding_types: float"));
+        return Err(ApiError::field("input_type", "a string, and embedding_types set to [\"float\"]"));
     }
     let dimensions = optional_count(body, "output_dimension")?;
     let (mut vectors, mut sum) = (Vec::new(), 0);
     for text in bounded_list(body, "texts", MAX_COHERE_TEXTS)? {
-        let text = text.as_str().ok_or_else(|| ApiError::field("texts", "texts"))?;
+        let text = text.as_str().ok_or_else(|| ApiError::field("texts", "strings"))?;
         let (vector, tokens) = embed(context, text, dimensions);
         vectors.push(vector);
         sum += tokens;
@@ -131,7 +131,7 @@ fn embed(context: &HandlerContext<'_>, text: &str, dimensions: Option<u64>) -> (
 
 fn content(request: &Value) -> Result<&str, ApiError> {
     let text = request["content"]["parts"][0]["text"].as_str();
-    text.ok_or_else(|| ApiError::field("content", "a part with a text"))
+    text.ok_or_else(|| ApiError::field("content", "a text part"))
 }
 
 fn bounded_list<'a>(body: &'a Value, param: &'static str, max: usize) -> Result<&'a [Value], ApiError> {

@@ -1,4 +1,4 @@
-//! Error responses in each dialect's format.
+//! Error responses in the format of each dialect (provider API).
 
 use bytes::Bytes;
 use http::StatusCode;

@@ -107,7 +107,8 @@ fn read_content(
         Some("user") => request.after_tool_result |= responses > 0,
         Some("model") => {
             check_signatures(model, parts)?;
-            // All user contents after this one form one turn: a reminder may follow the message or the results.
+            // All user contents after this model content form one turn, because a client may add a reminder after the
+            // user's message or after tool results.
             (request.user_message, request.after_tool_result) = (String::new(), false);
         }
         Some(_) | None => return Err(ApiError::field("contents", "the role user or model")),
@@ -140,7 +141,7 @@ fn read_content(
 fn check_signatures(model: &str, parts: &[Value]) -> Result<(), ApiError> {
     let mut signatures = parts.iter().filter_map(|part| part["thoughtSignature"].as_str());
     if let Some(other) = signatures.find(|signature| ![SIGNATURE, SKIP_SIGNATURE].contains(signature)) {
-        let expected = format!("one that was given before, not {other:?}");
+        let expected = format!("a signature from an earlier response, not {other:?}");
         return Err(ApiError::field("thoughtSignature", &expected));
     }
     let first_call = parts.iter().find(|part| part.get("functionCall").is_some());
@@ -170,7 +171,7 @@ fn read_tools(request: &mut ModelRequest, body: &Value) -> Result<(), ApiError> 
         (Some("NONE"), None) => ToolChoice::Never,
         (Some("ANY"), None) => ToolChoice::Any,
         (Some("ANY"), Some(name)) if request.has_tool(name) => ToolChoice::Named(name.to_owned()),
-        _ => return Err(ApiError::field("toolConfig", "AUTO, NONE, or ANY, which may name functions")),
+        _ => return Err(ApiError::field("toolConfig", "AUTO, NONE or ANY; only ANY may name functions")),
     };
     Ok(())
 }

@@ -19,6 +19,7 @@ pub(crate) struct GenerationOptions {
     pub(crate) hidden: HiddenWork,
 }
 
+/// The kind of text that the model generates.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Persona {
     /// Meaningless text of a configured length.
@@ -68,7 +69,7 @@ pub(crate) struct Usage {
     pub(crate) cache_written: u64,
     pub(crate) output: u64,
     pub(crate) reasoning: u64,
-    /// The part of `reasoning` that no dialect shows.
+    /// The part of `reasoning` that is billed but never appears in a response.
     pub(crate) silent: u64,
     /// Web searches, which are billed by the call.
     pub(crate) searches: u64,

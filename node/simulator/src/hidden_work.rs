@@ -49,8 +49,8 @@ impl HiddenWork {
     }
 }
 
-/// Inserts an empty frame for each reasoning token before the first output. Playback then takes the time to generate
-/// them, and bills those that come before a disconnect.
+/// Inserts an empty frame for each reasoning token before the first output. Playback then spends time on these tokens,
+/// and bills the ones generated before a disconnect.
 pub(crate) fn insert_silence(events: &mut Events, reasoning_tokens: u64) {
     if reasoning_tokens == 0 {
         return;
@@ -62,8 +62,8 @@ pub(crate) fn insert_silence(events: &mut Events, reasoning_tokens: u64) {
     events.frames = before.iter().cloned().chain(silence).chain(after.iter().cloned()).collect();
 }
 
-/// Rejects a token count for a conversation whose ID the simulator cannot have issued. It stores no conversations, so
-/// it checks only the form of the ID.
+/// Rejects a token count request if the simulator cannot have issued its conversation ID. The simulator stores no
+/// conversations, so it checks only the form of the ID.
 pub(crate) fn check_conversation(id: &Value) -> Result<(), ApiError> {
     let Some(id) = id.as_str() else { return Ok(()) };
     let digits = id.split_once('_').map_or("", |(_, digits)| digits);

@@ -18,21 +18,22 @@ pub(crate) fn read(headers: &HeaderMap, body: &Bytes) -> Result<Option<Value>, A
     let Some(parameters) = content_type.and_then(|text| text.strip_prefix("multipart/form-data")) else {
         return Ok(None);
     };
-    let invalid = |expected: &str| ApiError::bad_request(format!("the form: expected {expected}"));
+    let invalid =
+        |expected: &str| ApiError::bad_request(format!("invalid multipart form: expected {expected}"));
     let (_, boundary) = parameters.split_once("boundary=").ok_or_else(|| invalid("a boundary"))?;
     let delimiter = format!("\r\n--{}", boundary.trim_matches('"'));
     let mut rest =
-        body.strip_prefix(&delimiter.as_bytes()[2..]).ok_or_else(|| invalid("its boundary first"))?;
+        body.strip_prefix(&delimiter.as_bytes()[2..]).ok_or_else(|| invalid("a boundary at the start"))?;
     let mut fields = Map::new();
     while !rest.starts_with(b"--") {
-        let headers_end = memmem::find(rest, b"\r\n\r\n").ok_or_else(|| invalid("a head for each field"))?;
+        let headers_end = memmem::find(rest, b"\r\n\r\n").ok_or_else(|| invalid("headers for each field"))?;
         let value = &rest[headers_end + 4..];
-        let end = memmem::find(value, delimiter.as_bytes()).ok_or_else(|| invalid("its last boundary"))?;
+        let end = memmem::find(value, delimiter.as_bytes()).ok_or_else(|| invalid("a closing boundary"))?;
         let (name, value) = field(&String::from_utf8_lossy(&rest[..headers_end]), &value[..end])
             .ok_or_else(|| invalid("a name for each field"))?;
         if let Some(list) = name.strip_suffix("[]") {
             let list = fields.entry(list).or_insert_with(|| json!([]));
-            list.as_array_mut().ok_or_else(|| invalid("one field or a list"))?.push(value);
+            list.as_array_mut().ok_or_else(|| invalid("a single field or a list, not both"))?.push(value);
         } else if fields.insert(name, value).is_some() {
             return Err(invalid("each field once"));
         }

@@ -89,7 +89,7 @@ pub struct Options {
     pub(crate) stats: bool,
 }
 
-/// More than any model's maximum output.
+/// Max output tokens that can be configured. This is more than any real model generates.
 pub(crate) const MAX_TOKENS: u64 = 1_000_000;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]

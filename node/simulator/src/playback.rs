@@ -38,14 +38,18 @@ pub(crate) struct PlaybackConfig {
 /// A response body that is paced or has an injected fault.
 pub(crate) struct Playback {
     frames: Arc<[Frame]>,
+    /// The index of the next frame to send.
     next: usize,
     /// The index of the frame before which the fault occurs, and its kind.
     fault: Option<(usize, FaultKind)>,
+    /// The protocol's error event. Empty if the protocol has none.
     error: Bytes,
     config: PlaybackConfig,
+    /// When the frame at index `due_for` is to be sent.
     due: Instant,
     due_for: Option<usize>,
     sleep: Option<Pin<Box<Sleep>>>,
+    /// Bytes that are ready to send, already split as the `bytes=` option requires.
     outbox: VecDeque<Bytes>,
     should_yield: bool,
     stage: Stage,
@@ -62,6 +66,7 @@ enum Stage {
 enum Step {
     Send(Bytes),
     Wait(Instant),
+    /// Send nothing more, but keep the connection open.
     Never,
     Abort,
     End,

@@ -21,7 +21,7 @@ const SCRIPT_HEADER: &str = "x-simulate";
 const SCRIPT_SUFFIX: &str = "+fail:";
 
 pub(crate) enum Prepared {
-    /// A response about models, which is not counted or scripted.
+    /// The response to a model list or model lookup. It is not counted, and the failure script does not apply.
     Models(Bytes),
     Accepted(Box<AcceptedRequest>),
 }
@@ -67,7 +67,7 @@ pub(crate) fn prepare(server: &Server, request: &RecordedRequest) -> Result<Prep
     }
     let named = match (route.deployment.as_ref().or(route.model.as_ref()), body["model"].as_str()) {
         (Some(_), Some(_)) if route.model.is_some() => {
-            return Err(ApiError::field("model", "no model: the path names it"));
+            return Err(ApiError::field("model", "no model in the body, because the path has one"));
         }
         (Some(named), _) => named.as_str(),
         (None, Some(model)) if !model.is_empty() => model,
@@ -115,7 +115,7 @@ fn models_response(server: &Server, route: &Route) -> Result<Option<Bytes>, ApiE
 fn check_model_exists(server: &Server, model: &str) -> Result<(), ApiError> {
     match &server.behaviour.models {
         Some(models) if !models.iter().any(|known| known == model) => {
-            let message = format!("The model {model:?} does not exist, these do: {models:?}");
+            let message = format!("The model {model:?} does not exist. Available models: {models:?}");
             Err(ApiError::new(StatusCode::NOT_FOUND, message).code("model_not_found"))
         }
         Some(_) | None => Ok(()),

@@ -111,7 +111,7 @@ pub(crate) fn check_fields(value: &Value, allowed: &[&str], param: &'static str)
     let mut names = value.as_object().into_iter().flat_map(serde_json::Map::keys);
     match names.find(|name| !allowed.contains(&name.as_str())) {
         None => Ok(()),
-        Some(name) => Err(ApiError::field(param, &format!("no member {name:?}"))),
+        Some(name) => Err(ApiError::field(param, &format!("only known fields, not {name:?}"))),
     }
 }
 

@@ -71,6 +71,7 @@ pub(crate) async fn respond(
     }
 }
 
+/// One request, and the state needed to respond to it.
 struct Exchange<'a> {
     server: &'a Server,
     request: &'a RecordedRequest,

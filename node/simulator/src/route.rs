@@ -7,6 +7,7 @@ use super::embeddings::EmbeddingApi;
 use super::error::ApiError;
 use super::options::Dialects;
 
+/// A provider's API format.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Dialect {
     OpenAi,
@@ -25,9 +26,12 @@ pub(crate) enum Endpoint {
     Embed(EmbeddingApi),
     Responses,
     Messages,
+    /// Anthropic's token counting.
     CountTokens,
     Images,
+    /// OpenAI's token counting.
     InputTokens,
+    /// vLLM's `/tokenize`.
     Tokenize,
     /// Token counting at Google (`CountContents`) and Amazon (`CountConverse`).
     CountContents,
@@ -39,7 +43,9 @@ pub(crate) enum Endpoint {
     Translations,
     ImageEdits,
     ImageVariations,
+    /// TypeSafe's `/v1/systemone`.
     SystemOne,
+    /// Google's `:generateContent` and `:streamGenerateContent`.
     Generate {
         stream: bool,
     },
@@ -106,7 +112,7 @@ pub(crate) fn find(
         return Err(unknown());
     }
     if method != allowed {
-        let message = format!("Method {method} is not allowed here, {allowed} is");
+        let message = format!("Method {method} is not allowed for this path. Use {allowed}");
         return Err(ApiError::new(StatusCode::METHOD_NOT_ALLOWED, message));
     }
     let deployment = deployment(path).map(str::to_owned);

@@ -9,9 +9,9 @@ use serde_json::{Map, Value, json};
 
 use super::request::array_items;
 
-/// Deeper than any real schema. Stops the expansion of recursive schemas.
+/// Max nesting depth, which is more than any real schema needs. Stops the expansion of recursive schemas.
 const MAX_DEPTH: u32 = 24;
-/// The limit on values in one response, because a schema of a few lines can require billions.
+/// Max values in one response, because a schema of a few lines can require billions of values.
 const MAX_VALUES: u32 = 10_000;
 /// The limit on array items and string characters, regardless of the schema.
 const MAX_LENGTH: u64 = 1000;

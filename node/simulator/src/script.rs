@@ -60,7 +60,7 @@ struct RandomStep {
     probability: f64,
 }
 
-/// The action for one request.
+/// The action for one request. The grammar in the module documentation describes each one.
 #[derive(Clone, Debug, PartialEq)]
 pub(crate) enum Action {
     Respond,
@@ -87,6 +87,7 @@ pub(crate) struct BodyFault {
     pub(crate) after_chunks: u64,
 }
 
+/// The kind of fault. The grammar in the module documentation describes each one.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum FaultKind {
     Reset,

@@ -23,7 +23,7 @@ use super::tokens::PrefixCache;
 
 /// The delay after a failed accept (usually caused by a lack of file descriptors), to avoid a busy loop.
 const ACCEPT_BACKOFF: Duration = Duration::from_millis(50);
-/// More streams than any load test opens on one connection.
+/// Max concurrent HTTP/2 streams per connection, which is more than any load test opens.
 const MAX_H2_STREAMS: u32 = 10_000;
 
 /// The state that all requests share.

@@ -15,7 +15,7 @@ use super::reply::TokenCount;
 const MAX_RECORDED_REQUESTS: usize = 100;
 /// A longer body is truncated in `/simulate/requests`.
 const MAX_SHOWN_BODY_BYTES: usize = 1 << 20;
-/// The number of models that are counted separately. Clients choose the names, so a limit is needed.
+/// Max models that are counted separately. Clients choose the names, so a limit is needed.
 const MAX_MODELS: usize = 1000;
 /// The stats key for models beyond that limit.
 const OTHERS: &str = "(others)";

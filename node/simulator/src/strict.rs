@@ -100,7 +100,7 @@ fn anthropic(model: &str, body: &Value) -> Result<(), ApiError> {
     strict.into_iter().map(|tool| &tool["input_schema"]).chain([output_schema]).try_for_each(schema)
 }
 
-/// These rules apply only to strict tools and structured output.
+/// Checks a JSON Schema against Claude's rules, which apply only to strict tools and structured output.
 fn schema(schema: &Value) -> Result<(), ApiError> {
     let Some(members) = schema.as_object() else { return Ok(()) };
     if let Some(keyword) = members.keys().find(|name| UNSUPPORTED_SCHEMA_KEYWORDS.contains(&name.as_str())) {
@@ -190,7 +190,7 @@ fn deepseek(body: &Value) -> Result<(), ApiError> {
     Ok(())
 }
 
-/// The chat template rule of servers for open-weight models.
+/// Servers for open-weight models reject a system message that is not first, because their chat templates do.
 fn check_chat_template(body: &Value) -> Result<(), ApiError> {
     let is_late = array_items(&body["messages"]).skip(1).any(|message| message["role"] == "system");
     if is_late { reject("System message must be at the beginning.") } else { Ok(()) }

@@ -70,7 +70,7 @@ pub(crate) fn prose(seed: u64, tokens: u64) -> Vec<String> {
 
 /// The built-in demo model's reply.
 pub(crate) fn greeting(question: &str) -> String {
-    /// Enough to show that the message arrived.
+    /// Max characters of the user's message to echo, which is enough to show that it arrived.
     const ECHO_CHARS: usize = 300;
     let mut echo: String = question.trim().chars().take(ECHO_CHARS).collect();
     if question.trim().chars().count() > ECHO_CHARS {

@@ -11,13 +11,13 @@ use std::collections::{HashSet, VecDeque};
 
 use super::text::{fingerprint, mix};
 
-/// The overhead of a message's role and delimiters.
+/// The tokens added for each message's role and delimiters.
 pub(crate) const MESSAGE_TOKENS: u64 = 4;
-/// The overhead of starting the response.
+/// The tokens added to each chat prompt for the start of the response.
 pub(crate) const PRIMING_TOKENS: u64 = 3;
-/// The cost of an image or file of any size.
+/// The token count of an image or file of any size.
 pub(crate) const IMAGE_TOKENS: u64 = 85;
-/// The granularity of the cache.
+/// The cache stores prefixes in blocks of this many tokens.
 pub(crate) const BLOCK_TOKENS: u64 = 16;
 /// The cache's capacity: about one million tokens.
 const MAX_CACHED_BLOCKS: usize = 1 << 16;

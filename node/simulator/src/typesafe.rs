@@ -10,10 +10,11 @@ use super::tokens::{Prompt, count};
 pub(crate) fn reply(context: &HandlerContext<'_>) -> Result<Reply, ApiError> {
     let body = context.body;
     if body["state"].is_null() {
-        return Err(ApiError::field("state", "a text, an object or a list"));
+        return Err(ApiError::field("state", "a string, an object or a list"));
     }
     let questions = body["questions"].as_object().filter(|questions| !questions.is_empty());
-    let questions = questions.ok_or_else(|| ApiError::field("questions", "at least one, by name"))?;
+    let questions =
+        questions.ok_or_else(|| ApiError::field("questions", "an object with at least one question"))?;
     let mut prompt = Prompt::new(context.model);
     prompt.add_text(&body["state"].to_string());
     prompt.add_text(&body["questions"].to_string());

@@ -12,7 +12,7 @@ use super::super::tokens;
 
 /// Audio output tokens per text input token.
 const AUDIO_TOKENS_PER_TEXT_TOKEN: u64 = 5;
-/// OpenAI's limit.
+/// OpenAI's limit on the length of the speech input.
 const MAX_TEXT_CHARS: usize = 4096;
 /// The duration of one audio input token.
 const INPUT_TOKEN_MS: u64 = 100;
@@ -21,13 +21,13 @@ pub(crate) fn speech(context: &HandlerContext<'_>) -> Result<Reply, ApiError> {
     let body = context.body;
     let text =
         body["input"].as_str().filter(|text| !text.is_empty() && text.chars().count() <= MAX_TEXT_CHARS);
-    let text = text.ok_or_else(|| ApiError::field("input", "a text of at most 4096 characters"))?;
+    let text = text.ok_or_else(|| ApiError::field("input", "a string of at most 4096 characters"))?;
     if body["voice"].is_null() {
         return Err(ApiError::field("voice", "the name of a voice"));
     }
     let format = AudioFormat::from_name(body["response_format"].as_str().unwrap_or("mp3"));
-    let format =
-        format.ok_or_else(|| ApiError::field("response_format", "mp3, wav or pcm: no other is simulated"))?;
+    let format = format
+        .ok_or_else(|| ApiError::field("response_format", "mp3, wav or pcm (the simulated formats)"))?;
     let words = tokens::split(text);
     let instructions = tokens::count(body["instructions"].as_str().unwrap_or_default());
     let output = words.len() as u64 * AUDIO_TOKENS_PER_TEXT_TOKEN;

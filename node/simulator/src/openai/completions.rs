@@ -7,7 +7,7 @@ use super::super::generate::{Completion, Part};
 use super::super::reply::{Frames, HandlerContext, Payload, Reply, TokenCount, quoted};
 use super::super::request::{ModelRequest, flag, optional_count, strings};
 
-/// The same as OpenAI's limit on the number of prompts.
+/// Max completions per request. The value is the same as OpenAI's limit on the number of prompts.
 const MAX_COMPLETIONS: u64 = 2048;
 
 pub(crate) fn reply(context: &HandlerContext<'_>) -> Result<Reply, ApiError> {
@@ -16,7 +16,7 @@ pub(crate) fn reply(context: &HandlerContext<'_>) -> Result<Reply, ApiError> {
     let choices = super::read_choices(body)?;
     let count = prompts.len() as u64 * choices;
     if count > MAX_COMPLETIONS {
-        return Err(ApiError::field("prompt", "at most 2048 answers, n for each prompt"));
+        return Err(ApiError::field("prompt", "at most 2048 completions (prompts times n)"));
     }
     let mut request = ModelRequest::new(context.model);
     for prompt in &prompts {

@@ -28,7 +28,7 @@ pub(crate) fn tokenize(context: &HandlerContext<'_>) -> Result<Reply, ApiError> 
                 prompt.add_text(&context.body["tools"].to_string());
             }
         }
-        _ => return Err(ApiError::field("prompt", "a text here, or messages")),
+        _ => return Err(ApiError::field("prompt", "either a prompt string or messages")),
     }
     let tokens: Vec<u64> = (1..=prompt.tokens()).collect();
     let body = json!({"count": prompt.tokens(), "max_model_len": 4096, "tokens": tokens, "token_strs": null});

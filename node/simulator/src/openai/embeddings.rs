@@ -13,7 +13,7 @@ use super::super::tokens;
 /// The vector size of OpenAI's small embedding model.
 const DEFAULT_DIMENSIONS: u64 = 1536;
 const MAX_DIMENSIONS: u64 = 8192;
-/// OpenAI's limit.
+/// OpenAI's limit on the number of inputs per request.
 const MAX_INPUTS: usize = 2048;
 
 pub(crate) fn reply(context: &HandlerContext<'_>) -> Result<Reply, ApiError> {

@@ -27,7 +27,7 @@ pub(crate) fn variation(context: &HandlerContext<'_>) -> Result<Reply, ApiError>
 }
 
 fn prompt<'a>(context: &HandlerContext<'a>) -> Result<&'a str, ApiError> {
-    context.body["prompt"].as_str().ok_or_else(|| ApiError::field("prompt", "a text"))
+    context.body["prompt"].as_str().ok_or_else(|| ApiError::field("prompt", "a string"))
 }
 
 /// Returns the input images: one or a list, uploaded as files or referenced by URL in a JSON body.

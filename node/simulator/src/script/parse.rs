@@ -7,7 +7,7 @@ use tollgate_runtime::clock::duration;
 use super::super::options::MAX_TOKENS;
 use super::{Action, BodyFault, FaultKind, RandomStep, Refusal, ResponseOptions, Script, Step};
 
-/// More chunks, tokens or requests than any test needs.
+/// The largest number allowed in a script: more chunks, tokens or requests than any test needs.
 const MAX_NUMBER: u64 = 1_000_000_000;
 
 /// An invalid script item, and what was expected instead.
