@@ -1,4 +1,5 @@
-//! A catalog entry: the prices and limits of a model from one day on. It serializes as a PriceList entry.
+//! A catalog entry: the prices and limits of a model, starting on a given date. It serializes as a PriceList entry, so
+//! `resources/price_list.rs` documents the fields.
 
 use std::collections::BTreeMap;
 
@@ -45,6 +46,7 @@ pub(super) struct TokenPrices {
     pub(super) tiers: Vec<LongInput>,
 }
 
+/// The prices for requests with more than `over_input_tokens` input tokens.
 #[derive(Clone, Debug, PartialEq, Eq, Deserialize, Serialize)]
 #[serde(rename_all = "camelCase")]
 pub(super) struct LongInput {
@@ -68,7 +70,8 @@ pub(super) fn decimal(price: f64) -> Option<String> {
 }
 
 impl TokenPrices {
-    /// Builds the prices from those that change above each input length. Length 0 has the base prices.
+    /// Builds the prices from `steps`, which maps an input length in tokens to the prices that change above that
+    /// length. Length 0 has the base prices.
     pub(super) fn from_steps(mut steps: BTreeMap<u32, PriceMap>) -> Self {
         let per_million_tokens = steps.remove(&0).unwrap_or_default();
         let mut current = per_million_tokens.clone();
@@ -79,6 +82,7 @@ impl TokenPrices {
         Self { tiers: tiers.collect(), per_million_tokens }
     }
 
+    /// Whether both have the same input price and the same output price.
     pub(super) fn agrees_with(&self, other: &Self) -> bool {
         ["input", "output"]
             .into_iter()
@@ -100,7 +104,7 @@ impl TokenPrices {
         }
     }
 
-    /// Takes the prices for long inputs from `old` if there are none, and the base prices have not changed.
+    /// Copies the long-input prices from `old` if `self` has none and the base prices have not changed.
     pub(super) fn keep_long_input_prices(&mut self, old: &Self) {
         if self.tiers.is_empty() && self.agrees_with(old) {
             self.tiers.clone_from(&old.tiers);
@@ -123,7 +127,7 @@ fn fill(prices: &mut PriceMap, other: &PriceMap) {
 }
 
 impl Entry {
-    /// Adds what holds for all models of a vendor, and is missing from both import formats.
+    /// Adds the vendor's disconnect behavior and surcharges, which neither import format provides.
     pub(super) fn for_vendor(mut self, vendor: Vendor, model: &str) -> Self {
         self.on_disconnect = vendor.on_disconnect();
         // Inference in the US only, and at Vertex AI's regional endpoints for Claude Sonnet 4.5 and later, costs 10% more.
@@ -139,7 +143,7 @@ impl Entry {
                 ..ServiceTier::default()
             });
         }
-        // This model searches for every response. https://developers.openai.com/api/docs/pricing
+        // This model runs a web search for every response. https://developers.openai.com/api/docs/pricing
         if model == "gpt-5-search-api" {
             self.per_thousand_calls.entry("webSearch".to_owned()).or_insert_with(|| "10".to_owned());
         }
@@ -147,13 +151,14 @@ impl Entry {
         self
     }
 
-    /// Whether a PriceList accepts this many tiers.
+    /// Whether the number of tiers is within the limit of a PriceList.
     pub(super) fn is_within_limits(&self) -> bool {
         let tiers = self.service_tiers.iter().map(|tier| tier.tokens.tiers.len());
         tiers.chain([self.tokens.tiers.len(), self.service_tiers.len()]).all(|count| count <= MAX_TIERS)
     }
 
-    /// Adds what only `other` knows about the same model. Of two limits, the higher one is safe for a budget.
+    /// Fills in missing values from `other`, an entry for the same model. If both set a token limit, the higher limit
+    /// is kept, because budgets then reserve enough.
     pub(super) fn complete(&mut self, other: &Self) {
         self.context_window = self.context_window.max(other.context_window);
         self.max_output_tokens = self.max_output_tokens.max(other.max_output_tokens);
@@ -169,7 +174,7 @@ impl Entry {
                 None => self.service_tiers.push(tier.clone()),
             }
         }
-        // OpenAI has two names for one tier.
+        // OpenAI's `fast` and `priority` are the same service tier.
         let priority = other.service_tiers.iter().find(|tier| tier.name == "priority");
         if let Some((fast, priority)) =
             self.service_tiers.iter_mut().find(|own| own.name == "fast").zip(priority)

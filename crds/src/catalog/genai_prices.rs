@@ -12,7 +12,7 @@ use super::vendor::Vendor;
 use super::{Import, Model};
 use crate::schema::parse_unix_day;
 
-/// The price keys of genai-prices and of a PriceList.
+/// Pairs of a price key in genai-prices and its name in a PriceList.
 const TOKEN_KEYS: [(&str, &str); 12] = [
     ("input_mtok", "input"),
     ("output_mtok", "output"),
@@ -93,34 +93,39 @@ fn has_started(conditional: &Value, day: &str) -> bool {
     start_date(conditional).is_none_or(|start| start <= day)
 }
 
-/// The last prices that have started on `day`. Where they depend on the time of day, the highest apply all day.
+/// The latest prices that are in effect on `day`. If prices vary by time of day, the highest are used for the whole
+/// day.
 fn prices_on<'a>(prices: &'a Value, day: &str) -> Option<&'a Prices> {
     let Some(all) = prices.as_array() else { return prices.as_object() };
-    let is_daily = |one: &Value| !one["constraint"]["start_time"].is_null();
-    let last = all.iter().rposition(|one| !is_daily(one) && has_started(one, day)).unwrap_or(0);
-    let input = |one: &&Value| number(&one["prices"]["input_mtok"]).unwrap_or(0.0);
-    let candidates = all.get(last).into_iter().chain(all[last..].iter().filter(|one| is_daily(one)));
-    candidates.max_by(|one, other| input(one).total_cmp(&input(other)))?["prices"].as_object()
+    let is_daily = |item: &Value| !item["constraint"]["start_time"].is_null();
+    let last = all.iter().rposition(|item| !is_daily(item) && has_started(item, day)).unwrap_or(0);
+    let input = |item: &&Value| number(&item["prices"]["input_mtok"]).unwrap_or(0.0);
+    let candidates = all.get(last).into_iter().chain(all[last..].iter().filter(|item| is_daily(item)));
+    candidates.max_by(|a, b| input(a).total_cmp(&input(b)))?["prices"].as_object()
 }
 
-/// The service tier of a price variant, if responses report it.
+/// The service tier of a price variant. Returns `None` if the variant depends on something that responses do not
+/// report.
 fn tier_name(variant: &Value) -> Option<&str> {
     let when = variant["when"].as_object().filter(|when| when.len() == 1)?;
     let name = ["service_tier", "speed", "processing"].into_iter().find_map(|key| when.get(key)?.as_str())?;
     super::is_tier_name(name).then_some(name)
 }
 
-/// For each kind of token, the first variant that has started applies.
+/// The prices of the service tier `name` on `day`. Each price comes from the first variant in effect that sets it, or
+/// else from `standard`.
 fn variant_prices(standard: &Prices, variants: &[Value], (name, day): (&str, &str)) -> Prices {
     let mut prices = standard.clone();
-    for variant in variants.iter().rev().filter(|one| tier_name(one) == Some(name) && has_started(one, day)) {
+    for variant in
+        variants.iter().rev().filter(|item| tier_name(item) == Some(name) && has_started(item, day))
+    {
         let own = variant["prices"].as_object().into_iter().flatten().filter(|(_, price)| !price.is_null());
         prices.extend(own.map(|(key, price)| (key.clone(), price.clone())));
     }
     prices
 }
 
-/// Returns `None` for a model that token prices do not cover, because no price is better than a wrong one.
+/// Returns `None` if token prices do not cover the model's full cost. A missing price is safer than a wrong price.
 fn token_prices(vendor: Vendor, id: &str, prices: &Prices) -> Option<TokenPrices> {
     let has = |key: &str| prices.get(key).is_some_and(|price| !price.is_null());
     let mut steps: BTreeMap<u32, PriceMap> = BTreeMap::new();
@@ -158,7 +163,8 @@ fn patterns(clause: &Value) -> Vec<String> {
     let text = operand.as_str().unwrap_or_default();
     match (kind.as_str(), list(operand)) {
         ("or", clauses) => clauses.iter().flat_map(patterns).collect(),
-        // The names that a negative look-ahead excludes have longer patterns of their own.
+        // The negative look-ahead can be ignored: the names that it excludes have longer patterns, which take
+        // precedence.
         ("and", [first, second])
             if second["regex"].as_str().is_some_and(|regex| regex.starts_with("^(?!")) =>
         {
@@ -172,7 +178,8 @@ fn patterns(clause: &Value) -> Vec<String> {
     }
 }
 
-/// Converts a regular expression for a name that ends with a date (`-20*`) or a version such as 001 (`-0*`).
+/// Converts a regular expression to wildcard patterns, if it matches a name followed by a date (`-20*`) or by a version
+/// such as 001 (`-0*`).
 fn dated_patterns(regex: &str) -> Option<Vec<String>> {
     static DATED: LazyLock<Regex> = LazyLock::new(|| {
         let name = r"^\^(?:\([a-z]+/\)\?)?((?:[a-zA-Z0-9_/-]|\\\.)+?)";

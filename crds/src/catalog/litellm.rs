@@ -9,6 +9,7 @@ use super::entry::{Entry, PriceMap, ServiceTier, TokenPrices, decimal};
 use super::vendor::Vendor;
 use super::{Import, Model};
 
+/// The name prefixes of model families that do not support reasoning.
 const NON_REASONING: [&str; 7] = ["gpt-3", "gpt-4", "gpt-audio", "babbage", "davinci", "claude-3", "command"];
 
 /// LiteLLM's providers. If two of them list the same model for a vendor, the first one applies.
@@ -97,9 +98,9 @@ fn read_model(vendor: Vendor, key: &str, model: &Value) -> Option<Model> {
     let tiers =
         tiers.into_iter().map(|(name, tokens)| ServiceTier { name: name.to_owned(), factor: None, tokens });
     let search = model["search_context_cost_per_query"]["search_context_size_medium"].as_f64();
-    let reasons =
+    let can_reason =
         model["supports_reasoning"] == true || model.get("output_cost_per_reasoning_token").is_some();
-    // A missing flag often means that nobody has set it, so it is trusted only for families that never reason.
+    // `supports_reasoning` is often missing by mistake, so its absence is trusted only for `NON_REASONING` families.
     let is_flag_reliable =
         matches!(vendor, Vendor::OpenAi | Vendor::Azure | Vendor::Anthropic | Vendor::Cohere)
             && NON_REASONING.iter().any(|family| name.trim_start_matches("ft:").starts_with(family));
@@ -112,7 +113,7 @@ fn read_model(vendor: Vendor, key: &str, model: &Value) -> Option<Model> {
             .collect(),
         context_window: super::limit(&model["max_input_tokens"]),
         max_output_tokens: super::limit(&model["max_output_tokens"]).filter(|_| is_chat),
-        hidden_reasoning: (is_chat && (reasons || is_flag_reliable)).then_some(reasons),
+        hidden_reasoning: (is_chat && (can_reason || is_flag_reliable)).then_some(can_reason),
         tokens,
         ..Entry::default()
     };
@@ -131,7 +132,7 @@ fn token_prices(model: &Map<String, Value>) -> Option<BTreeMap<&'static str, Tok
     let standard = tiers.get("")?.get(&0)?.clone();
     let tiers = tiers.into_iter().map(|(tier, mut steps)| {
         let base = steps.entry(0).or_default();
-        // A tier must not make free what it does not mention.
+        // If a tier omits an output price, use the standard price. Otherwise that output would be free.
         for kind in ["output", "audioOutput", "imageOutput"] {
             base.extend(
                 standard
@@ -140,7 +141,7 @@ fn token_prices(model: &Map<String, Value>) -> Option<BTreeMap<&'static str, Tok
                     .map(|price| (kind.to_owned(), price.clone())),
             );
         }
-        // Remove prices that repeat their default, so that they also follow it for long inputs.
+        // Remove a price that equals its default, so that the default also applies to long inputs.
         for (kind, default) in [("reasoning", "output"), ("audioInput", "input")] {
             if base.get(kind) == base.get(default) {
                 base.remove(kind);

@@ -27,7 +27,7 @@ pub(crate) use vendor::Vendor;
 pub(crate) const MODELS: &str = include_str!("models.txt");
 pub(crate) const RULES: &str = include_str!("rules.txt");
 
-/// The limits of a PriceList entry.
+/// The max number and length of the model patterns in one PriceList entry.
 const MAX_PATTERNS: usize = 64;
 const MAX_PATTERN_BYTES: usize = 256;
 /// The max number of changed values to list for one model.
@@ -53,9 +53,9 @@ struct Model {
 pub struct Import {
     /// The models that were converted.
     pub catalog: Catalog,
-    /// Models of vendors that the catalog does not have.
+    /// The number of models that were skipped because the catalog does not have their vendor.
     pub other_vendors: usize,
-    /// Models that are billed by something other than tokens, or whose data is invalid.
+    /// The number of models that were skipped because they are not billed by tokens, or their data is invalid.
     pub unsupported: usize,
     seen: BTreeSet<(Vendor, String)>,
 }
@@ -67,7 +67,7 @@ pub struct Changes {
     pub added: Vec<String>,
     /// One line for each model whose prices or limits differ.
     pub changed: Vec<String>,
-    /// The number of other models.
+    /// The number of models whose prices and limits are the same.
     pub unchanged: usize,
 }
 
@@ -92,7 +92,8 @@ impl Import {
 
     fn add(&mut self, vendor: Option<Vendor>, read: impl FnOnce(Vendor) -> Option<Model>) {
         let Some(vendor) = vendor else { return self.other_vendors += 1 };
-        // Whoever serves these open models behind OpenAI's API has other prices, and live sessions are not served.
+        // Skip realtime models, which the gateway does not serve. Also skip OpenAI's open-weight models: other hosts
+        // serve them through the OpenAI API, at their own prices.
         let is_served = |name: &String| {
             let is_session = name.contains("realtime") || name.split(['-', '*']).any(|word| word == "live");
             !(is_session || (vendor == Vendor::OpenAi && name.starts_with("gpt-oss")))
@@ -161,7 +162,8 @@ impl Catalog {
         self.models.iter().map(entries).collect()
     }
 
-    /// Adds limits, capabilities, missing service tiers and OpenAI's long cache price from `other`. All other prices stay.
+    /// Adds limits, capabilities, missing service tiers and OpenAI's `hourCacheInput` price from `other`. All other
+    /// prices are unchanged.
     pub fn supplement(&mut self, mut other: Self) {
         for Model { vendor, entries, .. } in &mut other.models {
             for entry in entries {
@@ -175,7 +177,8 @@ impl Catalog {
         self.models.iter_mut().for_each(|model| model.complete(&other));
     }
 
-    /// Adds the models of `new` that differ from those in effect, which are this catalog's on top of `built_in`.
+    /// Adds the models of `new` that differ from the entries in effect. The entries in effect are those of `self`, then
+    /// those of `built_in`.
     pub fn update(&mut self, new: Self, built_in: &Self) -> Changes {
         let in_effect =
             |own: &Self| Self { models: own.models.iter().chain(&built_in.models).cloned().collect() };
@@ -192,7 +195,7 @@ impl Catalog {
             };
             let lines = if old.is_some() { &mut changes.changed } else { &mut changes.added };
             lines.push(format!("{} {pattern}: {}", model.vendor.name(), model.describe_change(old)));
-            // A source without dates does not cancel an announced change, unless it has other prices.
+            // If the source lists no future prices, keep the announced changes, unless the current price has changed.
             if let ([only], Some([current, announced @ ..])) =
                 (&model.entries[..], old.map(|old| &old.entries[..]))
                 && only.tokens.agrees_with(&current.tokens)
@@ -202,7 +205,8 @@ impl Catalog {
             self.insert(model);
         }
         changes.unchanged = unchanged.len();
-        // A model must keep its price if it had that from a pattern whose price has changed.
+        // An unchanged model may have taken its price from a wildcard pattern that has now changed. Give such a model
+        // its own entry, so that it keeps its price.
         let after = in_effect(self);
         for model in unchanged.into_iter().filter(|model| after.find_difference(model).is_some()) {
             self.insert(model);
@@ -218,7 +222,8 @@ impl Catalog {
         self.models.push(model);
     }
 
-    /// The first name of `model` that this catalog lists differently or not at all, and that listing.
+    /// Returns the first pattern of `model` whose entries are different or missing in this catalog, and this catalog's
+    /// model for that pattern.
     fn find_difference<'m>(&self, model: &'m Model) -> Option<(&'m str, Option<&Model>)> {
         let is_same = |old: &Model| old.entries.starts_with(&model.entries);
         let mut listings =
@@ -226,7 +231,8 @@ impl Catalog {
         listings.find(|(_, old)| !old.is_some_and(is_same))
     }
 
-    /// The model whose pattern is `pattern`, or else the most specific one that covers it. Ties go to the first.
+    /// The model with exactly this pattern, or else the model with the longest wildcard pattern that matches. In a tie,
+    /// the first model wins.
     fn find(&self, vendor: Vendor, pattern: &str) -> Option<&Model> {
         let models = self.models.iter().filter(|model| model.vendor == vendor);
         let patterns = models.flat_map(|model| model.patterns.iter().map(move |own| (own, model)));
@@ -239,7 +245,7 @@ impl Catalog {
 }
 
 impl Model {
-    /// Adds what `other` knows about any of this model's names.
+    /// Fills in missing values from the models in `other` that match any of this model's patterns.
     fn complete(&mut self, other: &Catalog) {
         let find = |pattern: &String| {
             let stem = pattern.trim_end_matches('*');

@@ -123,8 +123,8 @@ fn attach<'a, Spec: Attachable>(
             Err(expected) => refused.push(loaded.problem(&field, excerpt(&parent.name), expected)),
         }
     }
-    // A route with at least one attachment is served. An HTTPRoute has a status per parent, but an AI route has a
-    // single status, so its failed parents must not mark it as rejected.
+    // A route with at least one attachment is served. An HTTPRoute has a status per parent, but an AIGatewayRoute or
+    // MCPRoute has a single status, so its failed parents must not mark it as rejected.
     if Spec::KIND.0 == AI_GROUP && !parents.is_empty() {
         for problem in &mut refused {
             problem.severity = Severity::NotHonoured;

@@ -24,6 +24,7 @@ pub(super) struct PreparedBackend<'a> {
     pub(super) loaded: &'a Loaded,
     backend: Backend,
     edits: Edits,
+    /// Whether the Backend sets `fallback: true`, which lowers its default priority.
     fallback: bool,
 }
 
@@ -32,6 +33,7 @@ pub(super) struct PreparedBackend<'a> {
 pub(super) struct UsableBackend {
     pub(super) backend: Arc<Backend>,
     pub(super) edits: Edits,
+    /// Whether the Backend sets `fallback: true`, which lowers its default priority.
     pub(super) fallback: bool,
 }
 

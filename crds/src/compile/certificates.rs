@@ -128,7 +128,7 @@ pub(super) fn text(
     let Entry { loaded, spec } = secret;
     spec.text(key).map_err(|reason| {
         let expected =
-            format!("a valid value for a key that another resource refers to ({key} {})", reason.expected());
+            format!("a valid value, because another resource needs this key ({key} {})", reason.expected());
         report_invalid(loaded, &spec.field_path(key), expected, problems)
     })
 }
@@ -144,8 +144,8 @@ pub(super) fn parse_text<T>(
         .map_err(|expected| report_invalid(secret.loaded, &secret.spec.field_path(key), expected, problems))
 }
 
-/// Reports invalid content once, on the resource that holds it, so that its last valid version can stay in use.
-/// Returns the `expected` text for the resources that refer to it.
+/// Reports invalid content once, as a problem of the Secret or ConfigMap that holds it, so that the last valid version
+/// of that resource can stay in use. Returns the `expected` text for the resources that refer to it.
 pub(super) fn report_invalid(
     loaded: &Loaded,
     field: &str,
@@ -156,7 +156,8 @@ pub(super) fn report_invalid(
     format!("a valid {} (see the problems reported for {})", loaded.kind, loaded.name)
 }
 
-/// Resolves a Secret reference. A reference to another namespace needs a ReferenceGrant.
+/// Resolves a Secret reference. `from` is the group, kind and namespace of the referring object. A reference to another
+/// namespace needs a ReferenceGrant.
 pub(super) fn secret<'a>(
     index: &Index<'a>,
     from: (&str, &str, &str),

@@ -57,6 +57,7 @@ pub(super) fn merge(route: &Edits, backend: &Edits) -> (HeaderEdits, BodyEdits) 
     (headers, body)
 }
 
+/// The names and values to set, and the names to remove.
 type Level<'a, N, V> = (&'a [(N, V)], &'a [N]);
 
 fn merge_level<N: Clone + PartialEq, V: Clone>(

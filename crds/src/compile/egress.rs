@@ -1,7 +1,9 @@
-//! Resolves forward proxies. A GatewayConfig sets one for all upstreams of its Gateways, and a backend can override it.
+//! Resolves forward proxies. A GatewayConfig sets the proxy for all upstreams of its Gateways, and a backend can
+//! override that proxy.
 //!
-//! Two annotations extend Envoy AI Gateway's resources. One names a Secret, because GatewayConfig has no field for
-//! proxy authentication. The other lets a backend, such as one in the local network, bypass the Gateway's proxy.
+//! Two annotations extend Envoy AI Gateway's resources. `SECRET_ANNOTATION` names a Secret, because GatewayConfig has
+//! no field for proxy authentication. `PROXY_ANNOTATION` lets a backend bypass the Gateway's proxy, for example if the
+//! backend is in the local network.
 
 use std::collections::BTreeMap;
 

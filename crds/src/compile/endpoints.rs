@@ -22,7 +22,9 @@ pub(super) struct Upstream {
     pub(super) endpoints: Vec<Endpoint>,
     pub(super) localities: Vec<Locality>,
     pub(super) tls: Option<UpstreamTls>,
+    /// Use HTTP/2 without negotiation.
     pub(super) h2: bool,
+    /// Whether the Backend sets `fallback: true`, which lowers its default priority.
     pub(super) fallback: bool,
     pub(super) load_balancing: LoadBalancing,
 }
@@ -150,8 +152,8 @@ impl<'a, 'i> UpstreamResolver<'a, 'i> {
         }
     }
 
-    /// Resolves a Backend and applies its BackendTLSPolicy. A Backend's sections are its ports, and a policy with a
-    /// `sectionName` must cover all endpoints. Otherwise it cannot be applied, and the Backend is not used.
+    /// Resolves a Backend and applies its BackendTLSPolicy. For a Backend, a policy's `sectionName` is a port number.
+    /// If some endpoints use another port, the policy cannot be applied, and the Backend is not used.
     fn resolve_backend(&self, name: &ResourceName) -> Result<Upstream, String> {
         let upstream = match self.backends.get(name) {
             None => return Err(self.index.missing("Backend", name)),
@@ -161,7 +163,7 @@ impl<'a, 'i> UpstreamResolver<'a, 'i> {
         let first: Target = ("Backend", name.clone(), None);
         let policies = self.policies.range(first..);
         let policies = policies.take_while(|((kind, target, _), _)| *kind == "Backend" && target == name);
-        // A policy without a section sorts first, so one with a section overrides it.
+        // A policy without a `sectionName` sorts first, so a policy with a `sectionName` overrides it.
         let mut outcome = None;
         for ((_, _, section), tls) in policies {
             if let Some(section) = section

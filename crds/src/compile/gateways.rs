@@ -18,7 +18,8 @@ use crate::snapshot::{Cost, HostPattern, Listener, ListenerId, Protocol, Proxy, 
 /// The annotation by which a Gateway names its GatewayConfig.
 const CONFIG_ANNOTATION: &str = "aigateway.envoyproxy.io/gateway-config";
 
-/// The Gateway API value of a route's `useDefaultGateways` and a Gateway's `defaultScope` that enables defaulting.
+/// The value of a route's `useDefaultGateways` and a Gateway's `defaultScope` that lets the route attach without naming
+/// the Gateway.
 pub(super) const ALL: &str = "All";
 
 /// A valid Gateway.
@@ -186,8 +187,8 @@ fn compile_gateway(
     Some(CompiledGateway { name: loaded.name.clone(), is_default, entries, costs, forward_proxy })
 }
 
-/// Returns the name in `parametersRef` if the API server has no such object. Files are not checked: they often omit the
-/// object, and it has no effect.
+/// Returns the name in `parametersRef` if the API server has no such object. Gateways from files are not checked,
+/// because files often omit the object and Tollgate ignores its content.
 fn missing_parameters(index: &Index<'_>, loaded: &Loaded, reference: &serde_json::Value) -> Option<String> {
     let name = reference["name"].as_str().filter(|_| loaded.is_from_api_server())?;
     let target = ResourceName::new(&*loaded.name.namespace, name);
@@ -312,8 +313,8 @@ fn parse_selector(
     }
 }
 
-/// Detects listener conflicts across all Gateways: a port has one protocol, and a port and hostname have one listener.
-/// The node derives Gateway status conditions from the first and last words of these problem texts.
+/// Detects listener conflicts across all Gateways. Listeners on the same port must have the same protocol and different
+/// hostnames. The node derives Gateway status conditions from the first and last words of these problem texts.
 #[derive(Default)]
 struct PortClaims {
     protocols: BTreeMap<u16, Protocol>,
@@ -332,8 +333,9 @@ impl PortClaims {
         }
         if let Some(other) = self.hosts.get(&(*port, hostname.clone())) {
             let owner = if *other == loaded.name { String::new() } else { format!(" of Gateway {other}") };
-            let expected =
-                format!("another port or hostname than an earlier listener{owner} uses, for listener {name}");
+            let expected = format!(
+                "another port or hostname because an earlier listener{owner} uses the same port and hostname as listener {name}"
+            );
             problems.push(loaded.problem("spec.listeners", format!("port {port}"), expected));
             return false;
         }

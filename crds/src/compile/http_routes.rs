@@ -41,12 +41,12 @@ pub(super) struct HttpTableBuilder {
 }
 
 impl HttpTableBuilder {
-    /// Adds an entry for another route kind.
+    /// Adds an entry for an MCPRoute.
     pub(super) fn add(&mut self, entry: NewHttpEntry) {
         self.entries.push(entry);
     }
 
-    /// Returns a candidate for the backend. The first backend with a name is shared by all later ones.
+    /// Returns a candidate for the backend. Candidates with the same backend name share the first `Backend` value.
     pub(super) fn candidate(&mut self, backend: Backend, weight: u32) -> Candidate {
         let backend = self.backends.entry(backend.name.clone()).or_insert_with(|| Arc::new(backend));
         Candidate {
@@ -86,9 +86,9 @@ pub(super) fn compile(
             problems.push(loaded.not_honoured(&format!("{path}.{field}"), expected));
         }
         let conditions = read_matches(loaded, (&path, matches), problems);
-        let read = Filters::read(loaded, (&path, filters), problems);
+        let rule_filters = Filters::read(loaded, (&path, filters), problems);
         let (mut candidates, mut candidate_changes, mut invalid_weight) = (Vec::new(), Vec::new(), 0);
-        for (number, reference) in backend_refs.iter().enumerate().filter(|_| read.is_some()) {
+        for (number, reference) in backend_refs.iter().enumerate().filter(|_| rule_filters.is_some()) {
             let path = format!("{path}.backendRefs[{number}]");
             if let Some((candidate, changes)) = candidate(context, loaded, (&path, reference), http, problems)
             {
@@ -102,7 +102,7 @@ pub(super) fn compile(
             Some(timeouts) => read_timeouts(loaded, &path, timeouts, problems),
             None => (None, None),
         };
-        let Filters { changes, host, path, redirect } = read.unwrap_or_default();
+        let Filters { changes, host, path, redirect } = rule_filters.unwrap_or_default();
         for parent in &route.parents {
             for (access, attachments) in
                 context.access_policies.group_by_policy((&loaded.name, name.as_deref()), parent)
@@ -212,7 +212,7 @@ fn read_match(spec: &HttpRouteMatch) -> Result<HttpMatch, FieldError> {
     for (i, header) in headers.iter().enumerate() {
         let condition = read_header(header)
             .map_err(|(name, expected)| (format!("headers[{i}].{name}"), header.value.clone(), expected))?;
-        // Gateway API: only the first entry of an equivalent name counts.
+        // Gateway API: if a header name is repeated, only its first entry applies.
         if conditions.iter().all(|known: &HeaderMatch| known.name != condition.name) {
             conditions.push(condition);
         }

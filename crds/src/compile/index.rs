@@ -16,7 +16,7 @@ use crate::resources::{
 };
 use crate::snapshot::{ReferenceSet, ResourceName, labels_match};
 
-/// A resource and its content.
+/// A resource and its typed spec.
 #[derive(Debug)]
 pub(super) struct Entry<'a, T> {
     pub(super) loaded: &'a Loaded,
@@ -59,7 +59,7 @@ pub(super) struct Index<'a> {
     namespaces: Entries<'a, NamespaceContent>,
     pods: Entries<'a, PodContent>,
     /// The Secrets, ConfigMaps, Services, slices, namespaces and pods that were looked up.
-    referred: RefCell<ReferenceSet>,
+    references: RefCell<ReferenceSet>,
     pub(super) pools: Entries<'a, InferencePoolSpec>,
     pub(super) traffic_policies: Entries<'a, BackendTrafficPolicySpec>,
     pub(super) client_policies: Entries<'a, ClientTrafficPolicySpec>,
@@ -169,7 +169,7 @@ impl<'a> Index<'a> {
         Some((service, self.slices.get(name).map_or(&[], Vec::as_slice)))
     }
 
-    /// Whether Services are visible, judged by `default/kubernetes`, which every API server has.
+    /// Whether the node can see the cluster's Services. It tests for `default/kubernetes`, which every cluster has.
     pub(super) fn can_list_services(&self) -> bool {
         self.service(&ResourceName::new("default", "kubernetes")).is_some()
     }
@@ -190,7 +190,7 @@ impl<'a> Index<'a> {
         namespace: &str,
         labels: &BTreeMap<String, String>,
     ) -> Vec<(&'a str, &'a BTreeMap<String, String>)> {
-        self.referred.borrow_mut().record_pods(namespace, labels);
+        self.references.borrow_mut().record_pods(namespace, labels);
         let matching = self.pods.iter().filter(|pod| {
             pod.loaded.name.namespace == namespace && labels_match(labels, &pod.loaded.metadata.labels)
         });
@@ -213,7 +213,7 @@ impl<'a> Index<'a> {
     }
 
     fn record_lookup(&self, kind: &'static str, name: &ResourceName) {
-        self.referred.borrow_mut().record(kind, name);
+        self.references.borrow_mut().record(kind, name);
     }
 
     /// Indexes a slice by its Service. The slice's own name is not used, so it never conflicts.
@@ -225,9 +225,9 @@ impl<'a> Index<'a> {
         true
     }
 
-    /// The lookups of kinds that matter only when another resource refers to them.
-    pub(super) fn into_referred(self) -> ReferenceSet {
-        self.referred.into_inner()
+    /// Returns the objects that were looked up, for the kinds that matter only when another resource refers to them.
+    pub(super) fn into_references(self) -> ReferenceSet {
+        self.references.into_inner()
     }
 
     /// The `expected` text for a reference to a resource that is missing or was rejected.
@@ -281,7 +281,8 @@ impl<'a> Index<'a> {
 /// The label that Kubernetes sets to the name of each namespace.
 const NAME_LABEL: &str = "kubernetes.io/metadata.name";
 
-/// Backends that a node creates when a file refers to them without defining them, and the variable that each needs.
+/// The backends that a node creates if a file refers to them without defining them, each with the environment variable
+/// that must hold its API key.
 const PROVIDERS: [(&str, &str); 4] = [
     ("openai", "OPENAI_API_KEY"),
     ("azure-openai", "AZURE_OPENAI_API_KEY"),

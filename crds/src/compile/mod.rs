@@ -118,7 +118,7 @@ pub fn compile<L: Borrow<Loaded>>(resources: &[L]) -> (Snapshot, Vec<Problem>) {
         routes: table,
         http,
         quota,
-        references: index.into_referred(),
+        references: index.into_references(),
     };
     (snapshot, problems)
 }

@@ -154,7 +154,7 @@ fn read_matches(
             let field = format!("{path}.matches[{i}].headers[{number}]");
             match read_header(header) {
                 Ok(condition) if conditions.iter().any(|other| other.name == condition.name) => {
-                    // Gateway API: only the first entry of an equivalent name counts.
+                    // Gateway API: if a header name is repeated, only its first entry applies.
                     let expected = "each header name once, ignoring case (the first entry applies)";
                     problems.push(route.loaded.not_honoured(&format!("{field}.name"), expected));
                 }
@@ -166,7 +166,7 @@ fn read_matches(
                 }
             }
         }
-        // Without one of its conditions, the match would accept too many requests.
+        // Skip the whole match if a condition is invalid. Dropping only that condition would accept too many requests.
         if is_valid {
             all.push(conditions);
         }

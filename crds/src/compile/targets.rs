@@ -35,7 +35,7 @@ impl Target {
         if reference.is_gateway() { Self::Gateway(name, section) } else { Self::Route(name, section) }
     }
 
-    /// Resolves a reference to an existing Gateway or route. The caller checks the section.
+    /// Resolves a reference to an existing Gateway or route. The caller checks `sectionName`.
     pub(super) fn resolve(
         index: &Index<'_>,
         policy: &Loaded,

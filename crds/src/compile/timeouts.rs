@@ -1,5 +1,5 @@
-//! Resolves the timeouts of an AIGatewayRoute rule: its own, then its policy's, then defaults suited to language
-//! models.
+//! Resolves the timeouts of an AIGatewayRoute rule. The rule's own settings take precedence, then those of its
+//! BackendTrafficPolicy, then defaults suited to language models.
 
 use std::time::Duration;
 
@@ -9,7 +9,8 @@ use crate::resources::{GatewayDuration, RouteRule};
 
 /// The default attempt and idle timeout. It equals `DEFAULT_TIMEOUT` in the Python SDKs of OpenAI and Anthropic.
 const DEFAULT_TIMEOUT: Duration = Duration::from_mins(10);
-/// The initial timeout for response headers of a non-reasoning request while a fallback is available.
+/// The default timeout for response headers. It applies only if the headers normally arrive before the output is
+/// generated, as for a stream, and another backend is available for failover.
 const DEFAULT_HEADERS_TIMEOUT: Duration = Duration::from_mins(1);
 
 /// The resolved timeouts. `None` means no limit.

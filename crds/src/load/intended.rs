@@ -7,7 +7,8 @@ use strsim::osa_distance;
 
 use crate::resources::{Kind, TOLLGATE_GROUP, kinds};
 
-/// Real kinds in one group can be only two edits apart, such as `HTTPRoute` and `TCPRoute`.
+/// The max edit distance for a typo in `kind`. It is 1 because real kinds can be two edits apart, such as `HTTPRoute`
+/// and `TCPRoute`.
 const MAX_KIND_EDITS: usize = 1;
 const MAX_GROUP_EDITS: usize = 2;
 
@@ -33,6 +34,7 @@ pub(super) fn group(object: &Value) -> Option<&str> {
     object["apiVersion"].as_str().map(|version| version.rsplit_once('/').map_or("", |(group, _)| group))
 }
 
+/// Guesses the kind from fields that only one kind has.
 fn by_fields(spec: &Value) -> Option<&'static str> {
     let has = |field: &str| spec.get(field).is_some();
     if has("limit") && has("window") { Some("Budget") } else { has("apiKeys").then_some("Consumer") }

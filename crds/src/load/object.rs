@@ -22,7 +22,7 @@ use crate::schema::{SchemaError, Shape, check, summarize};
 #[derive(Clone, Debug)]
 pub(super) struct Origin<'a> {
     pub(super) label: String,
-    /// False if a variable could not be substituted. That is already reported, so the object only loads as a
+    /// False if a variable could not be substituted. That error is already reported, and the object loads only as a
     /// placeholder.
     pub(super) is_complete: bool,
     /// The source of the whole document.

@@ -1,6 +1,6 @@
-//! Builds placeholders for rejected documents that are unsafe to drop. A policy still disables its targets, a Budget
-//! refuses the requests that it covers, a route keeps its models from broader rules, and a Consumer keeps
-//! authentication mandatory.
+//! Builds placeholders for rejected documents that are unsafe to drop. Through its placeholder, a policy still disables
+//! its targets, a Budget refuses the requests that it covers, a route stops broader rules from serving its models, and
+//! a Consumer keeps authentication mandatory.
 //!
 //! Such a document is recognized from whatever is still readable. It may have a wrong version or no name, or be invalid
 //! YAML because the file was only partly written.

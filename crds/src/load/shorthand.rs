@@ -42,7 +42,7 @@ pub(super) fn expand(object: &mut Value, lines: &Lines) {
 
 /// The names in each rule's `models`. Call it before `expand`, which replaces the field.
 pub(super) fn models(object: &Value) -> Vec<Vec<String>> {
-    // A misspelled field rejects the route, and its models must still be kept from broader rules.
+    // Also accept misspellings of `models`. The route is then rejected, but broader rules must not serve its models.
     let is_models = |field: &str| ["models", "model"].iter().any(|name| field.eq_ignore_ascii_case(name));
     let names = |rule: &Value| {
         let fields = rule.as_object().into_iter().flatten().filter(|(field, _)| is_models(field));

@@ -1,7 +1,8 @@
-//! The source of a resource: its text and the values of its variables, so that it can be stored and loaded on another
-//! node.
+//! The source of a resource: its text and the values of its variables. With these, the resource can be stored and
+//! loaded again on another node.
 //!
-//! Loading it again gives the same resource and problems, with the same line numbers. Secrets are redacted for display.
+//! Loading a source again gives the same resource and problems, with the same line numbers. Secrets are redacted for
+//! display.
 
 use std::collections::BTreeMap;
 
@@ -38,7 +39,7 @@ pub struct ResourceSource {
 pub(super) struct ListItem {
     /// Variables were substituted in the list, so any value may be secret.
     pub(super) hidden: bool,
-    /// All variables in the list were set.
+    /// True if every variable in the list could be substituted.
     pub(super) sound: bool,
 }
 

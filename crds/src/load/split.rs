@@ -11,8 +11,8 @@ pub(super) struct Document<'a> {
     pub(super) first_line: usize,
 }
 
-/// Windows editors start files with it, so concatenated files can have it before any document (YAML 1.2.2, section
-/// 5.2).
+/// Windows editors start files with a byte order mark, so in concatenated files it can appear before any document (YAML
+/// 1.2.2, section 5.2).
 const BYTE_ORDER_MARK: char = '\u{feff}';
 
 /// Returns the documents that contain more than comments and directives.

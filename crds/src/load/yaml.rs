@@ -63,6 +63,7 @@ struct Reader<'v> {
     first_line: usize,
     variables: Variables<'v>,
     open: Vec<OpenCollection>,
+    /// The value and node count of each anchor, by anchor ID.
     anchors: HashMap<usize, (Tree, usize)>,
     nodes: usize,
     root: Option<Tree>,
@@ -71,8 +72,10 @@ struct Reader<'v> {
 
 /// A collection that is still being parsed.
 struct OpenCollection {
+    /// The anchor ID, or 0 if the collection has no anchor.
     anchor: usize,
     line: usize,
+    /// The document's node count before this collection started.
     nodes_before: usize,
     kind: OpenKind,
 }
@@ -82,7 +85,9 @@ enum OpenKind {
     Map {
         fields: Map<String, Value>,
         lines: Vec<(String, Lines)>,
+        /// The key that is waiting for its value, and the key's line.
         key: Option<(String, usize)>,
+        /// The values of merge keys (`<<`).
         merged: Vec<Tree>,
     },
 }

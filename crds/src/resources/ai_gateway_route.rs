@@ -26,8 +26,8 @@ pub struct AiGatewayRouteSpec {
     #[serde(default)]
     #[schemars(length(max = 16))]
     pub(crate) hostnames: Vec<Hostname>,
-    /// The routing rules. If several rules match, the most specific name in `models` wins. Among `matches`, the one
-    /// with the most headers wins, then the first one. At most 15.
+    /// The routing rules. If several rules match, the most specific name in `models` wins. Among rules with `matches`,
+    /// the match with the most headers wins, then the first rule. At most 15.
     #[schemars(length(max = 15), extend("x-kubernetes-validations" = [{
         "rule": "self.all(a, !has(a.name) || self.exists_one(b, has(b.name) && b.name == a.name))",
         "message": "rule names must be unique",
@@ -149,7 +149,8 @@ pub(crate) struct BackendRef {
     /// Backends with a lower number are tried first. Defaults to 0, or to 1 if the Backend sets `fallback`.
     #[schemars(range(min = 0, max = 4_294_967_295_u32))]
     pub(crate) priority: Option<u32>,
-    /// If true, this backend is used only after another one has rejected the prompt as too long for its context window.
+    /// If true, this backend is used only after another backend has rejected the prompt as too long for its context
+    /// window.
     pub(crate) context_window_fallback: Option<bool>,
 }
 

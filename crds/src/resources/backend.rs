@@ -20,7 +20,7 @@ pub struct BackendSpec {
     /// The source of the addresses. Only Endpoints, the default, is supported.
     #[serde(default, rename = "type")]
     pub(crate) backend_type: BackendType,
-    /// The upstream's addresses, from 1 to 64.
+    /// The upstream's addresses. From 1 to 64 entries.
     #[schemars(length(min = 1, max = 64))]
     #[serde(default)]
     pub(crate) endpoints: Option<Vec<BackendEndpoint>>,

@@ -25,13 +25,14 @@ pub struct BudgetSpec {
     /// The unit to count: requests, inputTokens, outputTokens, totalTokens, cachedInputTokens, reasoningTokens, cost,
     /// or {cel: expression}. An expression has the same variables as an AIGatewayRoute's llmRequestCosts.
     pub(crate) unit: Untyped,
-    /// The limit of each bucket: an integer with an optional suffix k, M or G, or for cost an amount such as `250.00
-    /// USD`.
+    /// The limit of each bucket: an integer with an optional suffix k, M or G. For the unit cost, an amount of money
+    /// such as `250.00 USD`.
     pub(crate) limit: AmountText,
     /// When the budget resets. Exactly one of `every`, `rolling` and `lifetime` must be set.
     pub(crate) window: BudgetWindow,
-    /// The part of each bucket that only one region may spend, keyed by the nodes' --region. The amounts have the
-    /// format of `limit`, and their sum must not exceed it. Not supported for rolling windows. At most 64 regions.
+    /// The part of each bucket that only one region may spend, keyed by region name (the --region flag of the nodes).
+    /// The amounts have the same format as `limit`, and their sum must not exceed `limit`. Not supported for rolling
+    /// windows. At most 64 regions.
     #[serde(default)]
     // Omits the CEL rule of `AmountText`: for 64 entries it exceeds the API server's cost limit.
     #[schemars(extend("maxProperties" = 64, "additionalProperties" = {"x-kubernetes-int-or-string": true}))]
@@ -40,8 +41,9 @@ pub struct BudgetSpec {
     /// {perNode: amount}}` lets each node exceed the limit by that amount. `shadow` only counts.
     #[serde(default)]
     pub(crate) enforcement: Option<Untyped>,
-    /// How much a request reserves. Adaptive, the default, estimates closely when little budget remains. Full always
-    /// reserves the worst case, so that the provider's bill cannot exceed the reservation.
+    /// How much a request reserves. With Adaptive, the default, a request reserves an estimate of its usage when little
+    /// budget remains. With Full, it always reserves the worst case, so that the provider's bill cannot exceed the
+    /// reservation.
     #[serde(default)]
     pub(crate) reservation: ReservationSpec,
     /// The action for a request that exceeds the budget. Refuse, the default, refuses it. NextPriority sends it to the
@@ -78,7 +80,7 @@ pub(crate) struct BudgetMatch {
     #[serde(default)]
     #[schemars(length(max = 256))]
     pub(crate) routes: Vec<Pattern>,
-    /// The selected AIServiceBackend must match one of these, named like `routes`. At most 256.
+    /// The selected AIServiceBackend must match one of these, in the same format as `routes`. At most 256.
     #[serde(default)]
     #[schemars(length(max = 256))]
     pub(crate) backends: Vec<Pattern>,
@@ -106,8 +108,8 @@ pub(crate) struct HeaderPattern {
         "rule": "[has(self.every), has(self.rolling), has(self.lifetime)].filter(present, present).size() == 1",
         "message": "must have exactly one of every, rolling, lifetime",
     },
-    {"rule": "!has(self.timeZone) || has(self.every)", "message": "timeZone requires every"},
-    {"rule": "!has(self.burst) || has(self.rolling)", "message": "burst requires rolling"},
+    {"rule": "!has(self.timeZone) || has(self.every)", "message": "timeZone requires the field 'every'"},
+    {"rule": "!has(self.burst) || has(self.rolling)", "message": "burst requires the field 'rolling'"},
     {
         "rule": "!has(self.hour) || has(self.every) && self.every in ['day', 'week', 'month', 'year']",
         "message": "hour requires every: day, week, month or year",
@@ -182,7 +184,7 @@ pub(crate) enum OnExhaustedSpec {
 /// How much of a budget a request reserves.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Deserialize, serde::Serialize, JsonSchema)]
 pub(crate) enum ReservationSpec {
-    /// A close estimate when little budget remains.
+    /// An estimate of the usage when little budget remains.
     #[default]
     Adaptive,
     /// Always the worst case.

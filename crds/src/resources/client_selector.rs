@@ -41,8 +41,8 @@ pub(crate) struct HeaderSelector {
     /// The value or regular expression to match. Omit for Distinct. At most 1024 characters.
     #[schemars(length(max = 1024))]
     pub(crate) value: Option<String>,
-    /// If true, the condition matches when the value does not. It also matches when the header is missing, so that
-    /// clients cannot avoid a limit by omitting the header.
+    /// If true, the condition matches when the header does not match `value`. It also matches when the header is
+    /// missing, so that clients cannot avoid a limit by omitting the header.
     #[serde(default)]
     pub(crate) invert: bool,
 }

@@ -53,7 +53,7 @@ pub(crate) struct LimitedTo {
     #[serde(default)]
     #[schemars(length(max = 256))]
     pub(crate) routes: Vec<Pattern>,
-    /// The allowed Gateways, named like `routes`. If empty, all are allowed. At most 64.
+    /// The allowed Gateways, in the same format as `routes`. If empty, all are allowed. At most 64.
     #[serde(default)]
     #[schemars(length(max = 64))]
     pub(crate) gateways: Vec<Pattern>,

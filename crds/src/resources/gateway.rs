@@ -16,7 +16,7 @@ use super::{GATEWAY_GROUP, Resource};
 pub struct GatewaySpec {
     /// Name of the GatewayClass.
     pub(crate) gateway_class_name: ObjectName,
-    /// The listeners, from 1 to 64.
+    /// The listeners. From 1 to 64 entries.
     #[schemars(length(min = 1, max = 64), extend("x-kubernetes-list-type" = "map", "x-kubernetes-list-map-keys" = ["name"]))]
     #[schemars(extend("x-kubernetes-validations" = [{
         "rule": "self.all(l, !(l.protocol in ['HTTP', 'TCP', 'UDP']) || !has(l.tls))",

@@ -15,7 +15,7 @@ use super::{POOL_GROUP, Resource};
 pub struct InferencePoolSpec {
     /// Selects the pods, in the pool's namespace.
     pub(crate) selector: PodSelector,
-    /// The ports that the pods listen on, from 1 to 8. Each port of a pod is a separate endpoint.
+    /// The ports that the pods listen on. Each port of a pod is a separate endpoint. From 1 to 8 entries.
     #[schemars(length(min = 1, max = 8), extend("x-kubernetes-validations" = [{
         "rule": "self.all(one, self.exists_one(other, other.number == one.number))",
         "message": "port numbers must be unique",

@@ -147,8 +147,8 @@ pub(crate) struct McpApiKey {
     /// The query parameter that carries the key. Mutually exclusive with `header`.
     #[schemars(length(min = 1))]
     pub(crate) query_param: Option<String>,
-    /// Always, the default, replaces a key that the client sends. IfNotPresent adds the key only if the client sends
-    /// none.
+    /// With Always, the default, the configured key replaces a key that the client sends. With IfNotPresent, it is
+    /// added only if the client sends no key.
     pub(crate) injection_policy: Option<InjectionPolicy>,
 }
 

@@ -32,7 +32,7 @@ pub struct McpRouteSpec {
     #[serde(default)]
     #[schemars(length(max = 16))]
     pub(crate) hostnames: Vec<Hostname>,
-    /// The MCP servers, from 1 to 256. Their names must be unique.
+    /// The MCP servers. Their names must be unique. From 1 to 256 entries.
     #[schemars(length(min = 1, max = 256), extend("x-kubernetes-validations" = [
         {"rule": "self.all(a, self.exists_one(b, b.name == a.name))", "message": "backend names must be unique"},
     ]))]

@@ -9,25 +9,25 @@ use super::text::{DateText, Pattern, PriceText};
 use super::{Resource, TOLLGATE_GROUP};
 use crate::catalog::{OnDisconnect, Vendor};
 
-/// Model prices, limits and capabilities. The most specific entry in effect applies: an entry for a backend, then one for
-/// a vendor, then one for a provider, then a general one. Within each, an exact model name beats a pattern, and a longer pattern beats
-/// a shorter one.
+/// Model prices, limits and capabilities. The most specific entry in effect applies: first an entry that sets
+/// `backends`, then `vendor`, then `provider`, then none of these. At each level, an exact model name takes precedence
+/// over a pattern, and a longer pattern over a shorter pattern.
 #[derive(Clone, Debug, Deserialize, JsonSchema)]
 #[serde(rename_all = "camelCase", deny_unknown_fields)]
 pub struct PriceListSpec {
     /// The currency of all prices. Only USD, the default, is supported.
     #[serde(default)]
     pub(crate) currency: Currency,
-    /// Whether the built-in prices apply to models that no PriceList covers. Drop in any PriceList disables them
-    /// everywhere. Defaults to Keep.
+    /// Whether the built-in prices apply to models that no PriceList covers. If any PriceList sets Drop, the built-in
+    /// prices are disabled for all models. Defaults to Keep.
     #[serde(default)]
     pub(crate) built_in: BuiltInPrices,
-    /// The list's precedence. Override, the default, beats the model catalog. Catalog extends the built-in catalog, and is
-    /// what `tollgate prices import` writes. Fallback prices the models that have no other price, and marks their ledger
-    /// rows as provisional.
+    /// The list's precedence. An Override list, the default, takes precedence over the model catalog. A Catalog list
+    /// extends the built-in catalog, and is written by `tollgate prices import`. A Fallback list applies to models that
+    /// have no other price, and their ledger rows are marked as provisional.
     #[serde(default)]
     pub(crate) layer: PriceLayer,
-    /// The price entries, from 1 to 1024. Each price is a decimal string, such as `"1.25"`.
+    /// The price entries. Each price is a decimal string, such as `"1.25"`. From 1 to 1024 entries.
     #[schemars(length(min = 1, max = 1024))]
     pub(crate) prices: Vec<PriceEntry>,
 }
@@ -54,7 +54,7 @@ pub(crate) enum BuiltInPrices {
 /// The precedence of a PriceList.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Deserialize, serde::Serialize, JsonSchema)]
 pub(crate) enum PriceLayer {
-    /// Beats the model catalog.
+    /// Takes precedence over the model catalog.
     #[default]
     Override,
     /// Extends the built-in catalog.
@@ -69,7 +69,7 @@ pub(crate) enum PriceLayer {
 #[serde(rename_all = "camelCase", deny_unknown_fields)]
 #[schemars(extend("x-kubernetes-validations" = [
     {"rule": "!(has(self.backends) && has(self.provider))", "message": "backends and provider are mutually exclusive"},
-    {"rule": "!has(self.vendor) || !(has(self.backends) || has(self.provider))", "message": "vendor excludes backends and provider"},
+    {"rule": "!has(self.vendor) || !(has(self.backends) || has(self.provider))", "message": "vendor cannot be combined with backends or provider"},
     {
         "rule": "has(self.perMillionTokens) || has(self.perRequest) || !has(self.perThousandCalls) && (has(self.contextWindow) || has(self.maxOutputTokens) || has(self.hiddenReasoning) || has(self.onDisconnect) || has(self.imageTokens))",
         "message": "perMillionTokens or perRequest is required",
@@ -116,9 +116,9 @@ pub(crate) struct PriceEntry {
     pub(crate) max_output_tokens: Option<u32>,
     /// Whether the model can bill reasoning that it does not stream. Defaults to true.
     pub(crate) hidden_reasoning: Option<bool>,
-    /// What the provider does after a disconnect. With Stops and no hidden reasoning, a reservation can start small and
-    /// grow. With Continues, Tollgate reads the rest of an abandoned response to record its usage. If not set, it does so
-    /// when a budget limits the output.
+    /// Whether the provider keeps generating and billing after the gateway disconnects. With Stops and no hidden
+    /// reasoning, a reservation can start small and grow. With Continues, Tollgate reads the rest of an abandoned
+    /// response to record its usage. If not set, Tollgate reads the rest when a budget limits the output.
     pub(crate) on_disconnect: Option<OnDisconnect>,
     /// How many tokens an input image costs.
     pub(crate) image_tokens: Option<ImageTokens>,
@@ -149,8 +149,8 @@ pub(crate) struct ImageTokens {
     {"rule": "!has(self.tiers) || has(self.perMillionTokens)", "message": "tiers requires perMillionTokens"},
 ]))]
 pub(crate) struct ServiceTier {
-    /// The tier's name in the provider's responses: priority, flex, fast or batch, or us for Anthropic's US-only
-    /// inference.
+    /// The tier's name in the provider's responses: `priority`, `flex`, `fast` or `batch`. For Anthropic's US-only
+    /// inference, `us`.
     #[schemars(length(min = 1, max = 15), regex(pattern = r"^[a-z0-9_-]+$"))]
     pub(crate) name: String,
     /// A multiplier for the standard token prices, such as 0.5. Exactly one of `factor` and `perMillionTokens` must be

@@ -68,7 +68,7 @@ pub(crate) struct Jwt {
     /// If true, requests without a token are allowed. An invalid token is always refused.
     #[serde(default)]
     pub(crate) optional: bool,
-    /// The accepted token providers, from 1 to 4.
+    /// The accepted token providers. From 1 to 4 entries.
     #[schemars(length(min = 1, max = 4))]
     pub(crate) providers: Vec<JwtProvider>,
 }
@@ -212,8 +212,8 @@ pub(crate) struct ApiKeyAuth {
     /// From 1 to 64.
     #[schemars(length(min = 1, max = 64))]
     pub(crate) credential_refs: Vec<SecretReference>,
-    /// Where to look for the API key. The first location that has one is used. Each item sets exactly one field. From 1
-    /// to 16.
+    /// Where to look for the API key. The first location that contains a key is used. Each item sets exactly one field.
+    /// From 1 to 16 entries.
     #[schemars(length(min = 1, max = 16))]
     pub(crate) extract_from: Vec<ExtractFrom>,
     /// Name of a header in which to send the client ID to the upstream.

@@ -22,13 +22,14 @@ pub(crate) struct SchemaError {
 
 static ENVIRONMENT: LazyLock<Arc<Env>> = LazyLock::new(|| Arc::new(Env::stdlib()));
 
-/// Returns the source text at a field path, if that text was parsed as something other than a string.
+/// Returns the original text of the value at a field path, if it came from a variable and YAML may have parsed it as
+/// something other than a string.
 pub(crate) type SourceTexts<'a> = &'a dyn Fn(&str) -> Option<&'a str>;
 
 /// Validates `value` and applies its defaults. `path` is its location in the document.
 ///
-/// Where the schema expects a string and `texts` has one, that string replaces the value: a substituted variable may
-/// look like a number or null.
+/// If the schema expects a string and `texts` has the original text, that text replaces the value. This is needed
+/// because a substituted variable may look like a number or null.
 pub(crate) fn check(
     value: &mut Value,
     shape: &Shape,
@@ -161,7 +162,8 @@ impl Checker<'_> {
         let mut context = Context::with_env(Arc::clone(&ENVIRONMENT));
         context.add_variable_from_value("self", cel_value);
         for rule in rules {
-            // The message is written for API servers. This makes it follow the word "expected".
+            // The rule's message is a full sentence, written for API servers. The prefix lets it follow the word
+            // "expected".
             let expected = || format!("this rule to be met: {}", rule.message);
             let expected = match (rule.program.execute(&context), &rule.field) {
                 (Ok(cel::Value::Bool(true)), _) => continue,

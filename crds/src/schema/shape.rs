@@ -56,7 +56,9 @@ pub(crate) struct ListShape {
 #[derive(Debug)]
 pub(crate) enum Uniqueness {
     None,
+    /// Whole items must be unique.
     Items,
+    /// The combination of these fields must be unique.
     ByKeys(Vec<String>),
 }
 

@@ -48,7 +48,8 @@ pub struct Backend {
 }
 
 impl Backend {
-    /// Returns the location of the backend's models if it affects the price, and otherwise an empty word.
+    /// Returns `regional` if the backend pays the surcharge for a regional Vertex AI endpoint, and otherwise an empty
+    /// value.
     pub fn pricing_location(&self) -> TermValue {
         let is_regional = |google: &Google| google.region != "global";
         let has_surcharge =
@@ -105,7 +106,7 @@ pub enum LoadBalancing {
     /// The next healthy endpoint in turn.
     #[default]
     RoundRobin,
-    /// By load, and by which endpoint has seen the prompt's prefix.
+    /// By load, with a preference for an endpoint that has already seen the prompt's prefix.
     ByLoad,
     /// An external endpoint picker decides.
     External(Picker),
@@ -116,7 +117,7 @@ pub enum LoadBalancing {
 pub struct Picker {
     /// The picker's addresses.
     pub endpoints: Vec<Endpoint>,
-    /// How the picker's certificate is verified. If `None`, it may use a self-signed certificate or plaintext.
+    /// How the picker's certificate is verified. If `None`, the picker may use a self-signed certificate or plaintext.
     pub tls: Option<UpstreamTls>,
     /// The behavior when the picker does not respond.
     pub failure_mode: PickerFailureMode,
@@ -189,7 +190,7 @@ pub enum CredentialKind {
 pub struct CredentialOverride {
     /// The header that carries the credential. For AWS keys, the common prefix of the header names.
     pub header: HeaderName,
-    /// If the client supplies no credential, use the configured one. Otherwise such a request gets a 401.
+    /// If true, a request without its own credential uses the configured credential. If false, it gets a 401.
     pub fall_back: bool,
 }
 

@@ -1,7 +1,7 @@
 //! The cost of a completed request: a token count, or a CEL expression over the token counts.
 //!
 //! Expressions are compiled once. Their length is limited and comprehensions are rejected, so an evaluation visits each
-//! node at most once.
+//! node of the syntax tree at most once.
 
 use std::sync::{Arc, LazyLock};
 
@@ -240,8 +240,8 @@ fn check_complexity(text: &str) -> Result<(), String> {
     if text.len() > MAX_EXPRESSION_BYTES {
         return Err(format!("the expression has {} bytes, the limit is {MAX_EXPRESSION_BYTES}", text.len()));
     }
-    // String literals are skipped only if quotes are unambiguous: no escapes or triple quotes. Otherwise they count
-    // too.
+    // String literals are skipped only if their quotes are unambiguous: no escapes or triple quotes. Otherwise the
+    // characters inside literals also count as operators and brackets.
     let simple = !text.contains('\\') && !text.contains("\"\"\"") && !text.contains("'''");
     let (mut depth, mut max_depth, mut operators) = (0_usize, 0, 0_usize);
     let (mut quote, mut previous) = (None, b' ');

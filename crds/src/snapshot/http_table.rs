@@ -24,7 +24,8 @@ pub struct HttpTable {
 /// One rule of an HTTPRoute.
 #[derive(Debug)]
 pub struct HttpRule {
-    /// The part shared with model rules. It has one candidate for each backend, in order.
+    /// The settings that HTTPRoute rules have in common with AIGatewayRoute rules. It has one candidate for each
+    /// backend, in order.
     pub rule: Arc<Rule>,
     /// The header changes of each candidate, in addition to the rule's.
     pub candidate_changes: Vec<HttpChanges>,

@@ -17,8 +17,8 @@ pub struct InboundPort {
     pub port: u16,
     /// The protocol of the connection.
     pub protocol: Protocol,
-    /// Whether this is the node's own listen address. If no listener uses its port, that address serves the listeners
-    /// of all ports. Among listeners with the same hostname, it serves the first.
+    /// Whether the client connected to the node's own listen address. If no listener uses that port, the address serves
+    /// the listeners of all ports. If several of those have the same hostname, the first listener is used.
     pub is_node_address: bool,
 }
 

@@ -81,7 +81,7 @@ pub struct Snapshot {
     pub listeners: Vec<Listener>,
     /// An index of the listeners by port and host.
     pub listener_table: ListenerTable,
-    /// The distinct backends of all rules, sorted by name.
+    /// The distinct backends: those for model requests, then those of HTTPRoutes and MCPRoutes, each sorted by name.
     pub backends: Vec<Arc<Backend>>,
     /// The rules for model requests.
     pub routes: RouteTable,

@@ -1,7 +1,8 @@
 //! Precedence among matches whose only condition is the model.
 //!
-//! Gateway API orders header matches by position. A rule written with `models` is ordered by specificity instead: against
-//! other such rules, and against header matches on the model.
+//! Gateway API ranks header matches by their order in the route. A rule that uses the `models` shorthand is instead
+//! ranked by how specific its model pattern is. It is compared in this way with other `models` rules, and with header
+//! matches on the model.
 
 use std::cmp::Reverse;
 
@@ -58,7 +59,7 @@ impl Specificity {
         self.syntax == MatchSyntax::Models && matches!(self.shape, Shape::Wildcard(0, _))
     }
 
-    /// Whether this match takes precedence over one that is ranked before it.
+    /// Whether this match takes precedence over `earlier`, which comes first in Gateway API's order.
     pub(super) fn overrides(self, earlier: Self) -> bool {
         let is_narrower = match (self.shape, earlier.shape) {
             (Shape::Wildcard(literals, stars), Shape::Wildcard(other_literals, other_stars)) => {

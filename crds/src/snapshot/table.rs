@@ -38,6 +38,7 @@ pub struct RouteTable {
 #[derive(Debug, Default)]
 struct HostTable {
     by_model: HashMap<String, Vec<Entry>>,
+    /// The entries without an exact model.
     other: Vec<Entry>,
     listed: Vec<ModelListEntry>,
 }
@@ -45,6 +46,7 @@ struct HostTable {
 /// One match of one rule. An exact model is the index key, and is not repeated in `headers`.
 #[derive(Clone, Debug)]
 struct Entry {
+    /// The position in precedence order. Lower ranks are tried first.
     rank: usize,
     specificity: Option<Specificity>,
     listener_ids: Arc<[ListenerId]>,

@@ -30,6 +30,7 @@ const ISSUER_METADATA: &str = "/.well-known/oauth-authorization-server";
 struct RouteSettings<'a> {
     path: String,
     conditions: Vec<HeaderMatch>,
+    /// Selects the MCP servers that a client can see.
     selector: Option<Arc<Permissions>>,
     authorization: Option<Arc<Permissions>>,
     oauth: Option<&'a McpOauth>,
@@ -93,7 +94,7 @@ fn read<'a>(
     })
 }
 
-/// Adds the route's rules and paths for some listeners of a Gateway.
+/// Adds the route's rules and paths for the listeners in `attachments`, which share one access policy.
 fn add_entries(
     context: &Context<'_, '_>,
     (route, parent): (&AttachedRoute<'_, McpRouteSpec>, &AttachedParent<'_>),

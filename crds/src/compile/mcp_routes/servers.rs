@@ -44,12 +44,12 @@ pub(super) fn compile(
             }
         }
     }
-    // A tool's name alone must identify its server.
+    // Without a prefix, the tool name alone must identify the server.
     let is_ambiguous =
         |entry: &&ServerEntry| !entry.server.is_prefixed && !entry.server.tools.is_explicit_list();
     if servers.iter().filter(is_ambiguous).count() > 1 {
         let expected =
-            "toolSelector.include on all unprefixed servers but one (otherwise tool names are ambiguous)";
+            "at most one unprefixed server without toolSelector.include (otherwise tool names are ambiguous)";
         report_once(problems, loaded.problem("spec.prefixMode", "Never", expected));
         return Vec::new();
     }

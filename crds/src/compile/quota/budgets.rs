@@ -32,7 +32,7 @@ use crate::snapshot::{
 /// The inputs for compiling budgets.
 pub(super) struct Context<'a, 'i> {
     pub(super) index: &'i Index<'a>,
-    pub(super) routed: Routing<'i>,
+    pub(super) routing: Routing<'i>,
     pub(super) consumers: &'i ConsumerTable,
     pub(super) prices: &'i PriceTable,
 }
@@ -63,8 +63,8 @@ pub(super) fn compile(context: &Context<'_, '_>, budgets: &mut BudgetBuilder, pr
     }
 }
 
-/// Builds a placeholder that refuses the requests an invalid Budget matches, or all requests if `match` is invalid too.
-/// Returns `None` for a shadow budget, which never refuses.
+/// Builds a placeholder for an invalid Budget. It refuses the requests that the Budget matches, or all requests if
+/// `match` is invalid too. Returns `None` for a shadow budget, which never refuses.
 fn placeholder(context: &Context<'_, '_>, loaded: &Loaded) -> Option<CompiledBudget> {
     let spec = &loaded.json["spec"];
     let covers = spec.get("match").cloned().map(serde_json::from_value::<BudgetMatch>);
@@ -307,9 +307,9 @@ fn report_unpriced(
     if compiled.budget.unit != Unit::Cost {
         return;
     }
-    for reached in reach::covered_candidates(context.routed, compiled) {
-        let backend = &reached.candidate.backend;
-        for model in reach::models(reached, compiled) {
+    for covered in reach::covered_candidates(context.routing, compiled) {
+        let backend = &covered.candidate.backend;
+        for model in reach::models(covered, compiled) {
             if !context.prices.has_price(backend, &model) {
                 let expected = format!(
                     "a price for every matched model ({model} at {} has none, so its requests are refused; see `tollgate prices --help`)",
@@ -321,7 +321,7 @@ fn report_unpriced(
     }
 }
 
-/// Reports `NextPriority` on rules whose backends all have the same priority.
+/// Reports `NextPriority` as a problem if all backends of a matched rule have the same priority.
 fn report_single_priority(
     context: &Context<'_, '_>,
     loaded: &Loaded,
@@ -331,14 +331,14 @@ fn report_single_priority(
     if compiled.budget.on_exhausted != OnExhausted::NextPriority {
         return;
     }
-    for reach::CoveredCandidate { rule, .. } in reach::covered_candidates(context.routed, compiled) {
+    for reach::CoveredCandidate { rule, .. } in reach::covered_candidates(context.routing, compiled) {
         let regular = rule.candidates.iter().filter(|candidate| !candidate.is_context_fallback);
         let mut priorities = regular.map(|candidate| candidate.priority);
         let first = priorities.next();
         if priorities.all(|priority| Some(priority) == first) {
-            let name = rule.name.as_ref().map(|name| format!(" {name}")).unwrap_or_default();
+            let name = rule.name.as_ref().map(|name| format!(", rule {name},")).unwrap_or_default();
             let expected = format!(
-                "rules with more than one backend priority ({}{name} has only one, so it refuses instead)",
+                "rules with more than one backend priority (route {}{name} has a single priority, so requests over the budget are refused)",
                 rule.route
             );
             report_once(problems, loaded.problem("spec.onExhausted", "NextPriority", expected));

@@ -1,4 +1,5 @@
-//! Compiles the built-in model catalog. A node parses only the vendors that its backends use, once for all snapshots.
+//! Compiles the built-in model catalog. A node parses the entries of a vendor only when a backend needs them, and all
+//! snapshots share the result.
 
 use std::sync::OnceLock;
 

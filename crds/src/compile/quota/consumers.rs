@@ -70,7 +70,7 @@ pub(super) fn compile(
                     .map(Arc::new),
             };
             if let Err(DuplicateCredential { owner }) = table.add_key(digest, record) {
-                let expected = format!("a unique key ({owner} already uses this key and keeps it)");
+                let expected = format!("a unique key (this key already belongs to {owner})");
                 problems.push(loaded.problem(&field, excerpt(&key.name), expected));
             }
         }
@@ -81,7 +81,7 @@ pub(super) fn compile(
             problems.push(loaded.problem("spec.jwt.issuer", excerpt(issuer), expected));
         }
         if let Err(DuplicateCredential { owner }) = table.add_subject((issuer, subject), &consumer) {
-            let expected = format!("a unique subject ({owner} already uses this subject and keeps it)");
+            let expected = format!("a unique subject (this subject already belongs to {owner})");
             problems.push(loaded.problem("spec.jwt.subject", excerpt(subject), expected));
         }
     }

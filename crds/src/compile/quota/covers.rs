@@ -63,7 +63,7 @@ pub(super) fn dimensions(per: &[DimensionSpec]) -> Vec<Dimension> {
     per.iter().filter_map(|DimensionSpec(text)| parse_dimension(text)).collect()
 }
 
-/// Prefixes a name or pattern with `namespace`, unless it already has one.
+/// Prefixes a name or pattern with `namespace`, unless it already includes a namespace.
 pub(super) fn qualified(namespace: &str, name: &str) -> String {
     if name.contains('/') { name.to_owned() } else { format!("{namespace}/{name}") }
 }
@@ -72,7 +72,7 @@ fn matcher(dimension: Dimension, patterns: Vec<String>) -> Matcher {
     Matcher { dimension, patterns }
 }
 
-/// The dimension of a header. The model header stands for the model.
+/// The dimension for a header name. `x-ai-eg-model` maps to the model dimension.
 pub(super) fn header(name: &str) -> Dimension {
     let name = name.to_ascii_lowercase();
     if name == MODEL_HEADER { Dimension::Model } else { Dimension::Header(name) }

@@ -42,7 +42,7 @@ pub(super) struct Routing<'r> {
 /// Compiles the consumer, issuer, price and budget tables.
 pub(super) fn compile(
     index: &Index<'_>,
-    routed: Routing<'_>,
+    routing: Routing<'_>,
     issuers: Vec<Arc<Issuer>>,
     problems: &mut Vec<Problem>,
 ) -> Quota {
@@ -50,14 +50,14 @@ pub(super) fn compile(
     let consumers = consumers::compile(index, &issuers, problems);
     let prices = prices::compile(index, problems);
     let mut budgets = BudgetBuilder::default();
-    let context = budgets::Context { index, routed, consumers: &consumers, prices: &prices };
+    let context = budgets::Context { index, routing, consumers: &consumers, prices: &prices };
     budgets::compile(&context, &mut budgets, problems);
     consumers::concurrency_limits(&context, &mut budgets, problems);
     traffic::compile(&context, &mut budgets, problems);
     quota_policies::compile(&context, &mut budgets, problems);
     let budgets = budgets.build(
-        routed.rules.iter().map(|rule| &rule.route),
-        routed.backends.iter().map(|backend| &backend.name),
+        routing.rules.iter().map(|rule| &rule.route),
+        routing.backends.iter().map(|backend| &backend.name),
     );
     Quota { consumers, issuers, budgets, prices }
 }

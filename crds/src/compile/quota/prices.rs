@@ -48,7 +48,8 @@ pub(super) fn compile(index: &Index<'_>, problems: &mut Vec<Problem>) -> PriceTa
     PriceTable { overrides, imported, built_in: Some(built_in::rows), drops_built_in_prices, fallback }
 }
 
-/// Compiles one entry. `backends` are its resolved backend patterns, and `version` names its prices, given their content.
+/// Compiles one entry. `backends` are its resolved backend patterns. `version` builds the price version from a function
+/// that returns the text to hash.
 pub(super) fn read(
     entry: &PriceEntry,
     backends: Option<Vec<(String, String)>>,
@@ -188,13 +189,13 @@ fn service_tier(
 ) -> Result<(TermValue, PriceOverride), FieldError> {
     let ServiceTier { name, factor, per_million_tokens, tiers } = tier;
     let path = format!(".serviceTiers[{i}]");
-    let word = TermValue::new(name);
-    if word.is_empty() {
+    let term = TermValue::new(name);
+    if term.is_empty() {
         let expected =
             "a non-default service tier (the entry's own prices apply to the default tier)".to_owned();
         return Err((format!("{path}.name"), excerpt(name), expected));
     }
-    let other = match (factor, per_million_tokens) {
+    let price = match (factor, per_million_tokens) {
         (Some(factor), _) => PriceOverride::Times(nano_usd(&format!("{path}.factor"), factor)?),
         (None, Some(own)) => {
             let prices = Prices {
@@ -207,7 +208,7 @@ fn service_tier(
         }
         (None, None) => return Err((path, String::new(), "either factor or perMillionTokens".to_owned())),
     };
-    Ok((word, other))
+    Ok((term, price))
 }
 
 /// Compiles the rates for long inputs.

@@ -23,7 +23,7 @@ use crate::snapshot::{BudgetBuilder, CompiledBudget, Condition, MissingDimension
 
 /// The cost expression of a policy that sets none.
 const DEFAULT_EXPRESSION: &str = "total_tokens";
-/// The model name that stands for the `serviceQuota`, which covers all models of a backend.
+/// The placeholder model name for `serviceQuota`, which covers all models of a backend.
 const ALL_MODELS: &str = "";
 
 /// A policy and one of its target backends.
@@ -34,14 +34,16 @@ struct QuotaTarget<'s> {
 
 /// A QuotaPolicy bucket, from which one budget is built.
 struct Bucket<'b> {
-    /// The bucket's field in the policy. `name` is the last part of the budget's name.
+    /// The bucket's field path in the policy.
     path: &'b str,
+    /// The last part of the budget's name.
     name: String,
     value: &'b QuotaValue,
     cost_unit: CostUnit,
     model: Option<&'b str>,
     selected: Selection,
     enforcement: Enforcement,
+    /// See `CompiledBudget::alternative_group`.
     alternatives: Option<u32>,
 }
 
@@ -83,6 +85,7 @@ pub(super) fn compile(context: &Context<'_, '_>, budgets: &mut BudgetBuilder, pr
     }
 }
 
+/// Records that this policy sets the quota for `model` at its backend. Returns false if that quota is already set.
 fn claim(
     owners: &mut BTreeMap<(ResourceName, String), ResourceName>,
     scope: &QuotaTarget<'_>,
@@ -92,7 +95,7 @@ fn claim(
     let key = (scope.backend.clone(), model.to_owned());
     if let Some(first) = owners.get(&key) {
         let expected = format!(
-            "one quota per model and backend ({first} already sets this quota for {} and applies)",
+            "one quota per model and backend ({first} already sets this quota for {}, so this entry is ignored)",
             scope.backend
         );
         problems.push(scope.loaded.problem(path, excerpt(model), expected));
@@ -109,7 +112,7 @@ fn report_unused_model(
     (path, model): (&str, &str),
     problems: &mut Vec<Problem>,
 ) {
-    let requested = context.routed.rules.iter().any(|rule| {
+    let requested = context.routing.rules.iter().any(|rule| {
         let mut candidates =
             rule.candidates.iter().filter(|candidate| candidate.backend.name == scope.backend);
         candidates.any(|candidate| match candidate.fixed_model() {
@@ -138,12 +141,12 @@ fn add_service_quota(
     (budgets, problems): (&mut BudgetBuilder, &mut Vec<Problem>),
 ) {
     let path = "spec.serviceQuota";
-    let Some(counted) = cost_unit(scope, (path, cost_expression.as_deref()), problems) else { return };
+    let Some(unit) = cost_unit(scope, (path, cost_expression.as_deref()), problems) else { return };
     let bucket = Bucket {
         path,
         name: "service".to_owned(),
         value: quota,
-        cost_unit: counted,
+        cost_unit: unit,
         model: None,
         selected: Selection::default(),
         enforcement: Enforcement::Strict,
@@ -160,7 +163,7 @@ fn add_model_quota(
 ) {
     let ModelQuota { cost_expression, mode: QuotaMode::Shared, default_bucket, bucket_rules } = quota;
     let path = format!("{path}.quota");
-    let Some(counted) = cost_unit(scope, (&path, cost_expression.as_deref()), problems) else { return };
+    let Some(unit) = cost_unit(scope, (&path, cost_expression.as_deref()), problems) else { return };
     if default_bucket.is_none() && bucket_rules.is_empty() {
         problems.push(scope.loaded.problem(&path, "", "defaultBucket or bucketRules"));
     }
@@ -176,7 +179,7 @@ fn add_model_quota(
             path: &format!("{path}.defaultBucket"),
             name: format!("{model}/default"),
             value,
-            cost_unit: counted.clone(),
+            cost_unit: unit.clone(),
             model: Some(model),
             selected: Selection::default(),
             enforcement: Enforcement::Strict,
@@ -193,7 +196,7 @@ fn add_model_quota(
             path: &path,
             name: format!("{model}/{number}"),
             value: quota,
-            cost_unit: counted.clone(),
+            cost_unit: unit.clone(),
             model: Some(model),
             selected,
             enforcement: if *shadow_mode { Enforcement::Shadow } else { Enforcement::Strict },

@@ -18,12 +18,12 @@ pub(super) struct CoveredCandidate<'r> {
 
 /// Every rule and candidate whose requests the budget can cover.
 pub(super) fn covered_candidates<'r>(
-    routed: Routing<'r>,
+    routing: Routing<'r>,
     budget: &CompiledBudget,
 ) -> Vec<CoveredCandidate<'r>> {
     let covers = &budget.budget.covers;
     let mut all = Vec::new();
-    for rule in routed.rules {
+    for rule in routing.rules {
         let in_scope = budget.rules.as_ref().is_none_or(|rules| rules.binary_search(&rule.index).is_ok());
         if !in_scope || !can_match(covers, &Dimension::Route, &rule.route.to_string()) {
             continue;
@@ -59,7 +59,7 @@ pub(in crate::compile) fn exact_models(conditions: &[Vec<HeaderMatch>]) -> Vec<S
     names.into_iter().map(str::to_owned).collect()
 }
 
-/// Whether any match accepts models other than an exact name.
+/// Whether any of the matches is not restricted to an exact model name.
 pub(in crate::compile) fn matches_any_model(conditions: &[Vec<HeaderMatch>]) -> bool {
     conditions.iter().any(|headers| headers.iter().all(|header| header.exact_model().is_none()))
 }

@@ -1,4 +1,5 @@
-//! Compiles client selectors into budget matchers, and into conditions for what matchers cannot express.
+//! Compiles Envoy Gateway's `clientSelectors`. Exact header values become the rate limiter's `Matcher`s. Everything
+//! that a `Matcher` cannot express, such as a regular expression or a path, becomes a `Condition`.
 
 use http::{HeaderName, Method};
 use tollgate_ratelimit::selector::{Dimension, Matcher};

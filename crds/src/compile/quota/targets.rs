@@ -12,7 +12,7 @@ use crate::problem::{Problem, excerpt};
 use crate::resources::PolicyTarget;
 use crate::snapshot::{ResourceName, Rule};
 
-/// One target of one policy, and the rules for which that target wins.
+/// One target of one policy, and the route rules for which it is the most specific target.
 #[derive(Debug)]
 pub(super) struct Claim {
     pub(super) policy: ResourceName,
@@ -44,7 +44,7 @@ pub(super) fn claim(context: &Context<'_, '_>, problems: &mut Vec<Problem>) -> V
         }
     }
     let to_claim = |(policy, target): (ResourceName, Target)| {
-        let rules = context.routed.rules.iter().filter(|rule| owner(&claimed, rule) == Some(&target));
+        let rules = context.routing.rules.iter().filter(|rule| owner(&claimed, rule) == Some(&target));
         Claim { policy, label: target_label(&target), rules: rules.map(|rule| rule.index).collect() }
     };
     targets.into_iter().map(to_claim).collect()
@@ -62,7 +62,7 @@ fn resolve(context: &Context<'_, '_>, loaded: &Loaded, target: &PolicyTarget) ->
     }
     let target = Target::resolve(context.index, loaded, target)?;
     if let Target::Route(name, section @ Some(_)) = &target
-        && !context.routed.rules.iter().any(|rule| rule.route == *name && rule.name == *section)
+        && !context.routing.rules.iter().any(|rule| rule.route == *name && rule.name == *section)
     {
         return Err((".sectionName", format!("the name of an active rule of {name}")));
     }

@@ -33,10 +33,11 @@ const COST_NAMESPACE: &str = "io.envoy.ai_gateway";
 /// The cost of a request if `cost.request` is not set.
 const DEFAULT_REQUEST_COST: u64 = 1;
 
-/// The rules of one target that have the same cost expression.
+/// The route rules of one target that have the same cost expression.
 struct CostGroup {
     label: String,
     rules: Vec<usize>,
+    /// The cost, as a CEL expression.
     source: String,
 }
 
@@ -216,19 +217,19 @@ fn source(
             return Err(("cost.request.from", "Metadata".to_owned(), expected));
         }
     };
-    let counted = match response {
+    let response_metadata = match response {
         None => None,
         Some(CostSpecifier { from: CostFrom::Number, number, metadata: _ }) => {
             return constant(on_request.saturating_add(number.unwrap_or(0)));
         }
         Some(CostSpecifier { from: CostFrom::Metadata, metadata, number: _ }) => metadata.as_ref(),
     };
-    let Some(CostMetadata { namespace, key }) = counted else { return constant(on_request) };
+    let Some(CostMetadata { namespace, key }) = response_metadata else { return constant(on_request) };
     if namespace != COST_NAMESPACE {
         let expected = format!("{COST_NAMESPACE} (other metadata namespaces are not supported)");
         return Err(("cost.response.metadata.namespace", excerpt(namespace), expected));
     }
-    let route_rule = &context.routed.rules[rule];
+    let route_rule = &context.routing.rules[rule];
     let Some(cost) = route_rule.costs.iter().find(|cost| cost.metadata_key == *key) else {
         let expected =
             format!("a metadataKey from the llmRequestCosts of {} or its Gateway", route_rule.route);
@@ -236,7 +237,7 @@ fn source(
     };
     Ok(match on_request {
         0 => measures::source(cost).to_owned(),
-        more => format!("({}) + {more}u", measures::source(cost)),
+        fixed => format!("({}) + {fixed}u", measures::source(cost)),
     })
 }
 
@@ -256,8 +257,8 @@ fn rule_budget(
     let CostGroup { label, rules, source } = group;
     let RateLimitValue { requests, unit: window, from_metadata: _ } = limit;
     let (unit, expression) = measures::from_source(&source)?;
-    // A constant cost is reserved in full. A cost that is known only after the response admits the request that crosses
-    // the limit.
+    // A constant cost is reserved in full. If the cost is known only after the response, a request is admitted while
+    // any balance remains, so the last request may cross the limit.
     let is_known = source.trim_end_matches('u').parse::<u64>().is_ok();
     let reservation_mode = if is_known { ReservationMode::MaxCost } else { ReservationMode::OneUnit };
     let every = match window {

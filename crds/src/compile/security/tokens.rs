@@ -19,8 +19,8 @@ const TOKEN_PARAMETER: &str = "access_token";
 /// The ConfigMap key that holds a JWKS.
 const JWKS_KEY: &str = "jwks";
 
-/// Compiles the issuers of a policy. Invalid ones are skipped, which admits no extra clients. Returns `None` if none is
-/// valid.
+/// Compiles the issuers of a policy. An invalid issuer is skipped, which is safe because its tokens are then refused.
+/// Returns `None` if no issuer is valid.
 pub(super) fn compile(
     index: &Index<'_>,
     loaded: &Loaded,

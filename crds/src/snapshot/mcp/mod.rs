@@ -21,7 +21,7 @@ pub enum McpEndpoint {
     Servers(Arc<McpRoute>),
     /// The protected resource metadata, as JSON (RFC 9728).
     ResourceMetadata(String),
-    /// The authorization server's metadata (RFC 8414), located through its key set.
+    /// The authorization server's metadata (RFC 8414). The `Jwks` value holds the URLs to fetch it from.
     IssuerMetadata(Jwks),
 }
 

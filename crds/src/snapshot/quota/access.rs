@@ -37,7 +37,7 @@ pub struct JwtAccess {
 pub struct ApiKeyAccess {
     /// The policy's clients. Each is a consumer whose `user` is the client ID.
     pub clients: ConsumerTable,
-    /// Where to look for the key. The first location that has one is used.
+    /// Where to look for the key. The first location that contains a key is used.
     pub sources: Vec<KeySource>,
     /// The header in which the client ID is sent to the upstream.
     pub client_header: Option<HeaderName>,
@@ -114,9 +114,9 @@ pub struct IssuerTable {
 impl IssuerTable {
     pub(crate) fn new(all: Vec<Arc<Issuer>>) -> Self {
         let mut by_issuer: HashMap<String, Vec<Arc<Issuer>>> = HashMap::new();
-        for one in &all {
-            if let Some(name) = &one.issuer {
-                by_issuer.entry(name.clone()).or_default().push(Arc::clone(one));
+        for provider in &all {
+            if let Some(name) = &provider.issuer {
+                by_issuer.entry(name.clone()).or_default().push(Arc::clone(provider));
             }
         }
         Self { all, by_issuer }

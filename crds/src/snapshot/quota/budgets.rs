@@ -20,14 +20,14 @@ use crate::snapshot::{Cost, ResourceName};
 pub struct CompiledBudget {
     /// The kind and name of the source resource, such as `Budget default/acme-monthly`.
     pub resource: String,
-    /// The budget in the rate limiter's form, without calendar boundaries: see `definition`. Its name is unique, and
-    /// stable as long as the resource is unchanged.
+    /// The budget in the rate limiter's form. `definition` adds the calendar boundaries, which are omitted here. The
+    /// budget's name is unique, and stable as long as the resource is unchanged.
     pub budget: Budget,
-    /// Calculates a request's amount if the unit is an expression. Its key is the expression's source text.
+    /// Calculates a request's amount if the unit is an expression. Its `metadata_key` is the expression's source text.
     pub expression: Option<Cost>,
-    /// Budgets with the same group number are alternatives: a request needs only one of them to cover its full
-    /// reservation. It is charged to each one that can, and the others are skipped. If `None`, this budget is always
-    /// required.
+    /// Budgets with the same group number are alternatives: a request is admitted if at least one of them can cover its
+    /// full reservation. Every budget of the group that can cover it is charged, and the others are skipped. If `None`,
+    /// this budget is always required.
     pub alternative_group: Option<u32>,
     /// Whether the budget depends on the backend, and must be looked up again on failover.
     pub depends_on_backend: bool,
@@ -68,8 +68,11 @@ pub(crate) enum MissingDimension {
 #[derive(Debug, Default)]
 pub struct BudgetTable {
     all: Vec<CompiledBudget>,
-    /// Invalid budgets that would refuse requests. The balance for the requests that they match is unknown.
+    /// Invalid budgets, except for shadow budgets. Requests that they match are refused, because the balance is
+    /// unknown.
     invalid: Vec<CompiledBudget>,
+    /// Indexes into `all`. A budget is in `by_value` if it has a matcher, else in `by_rule` if it is limited to some
+    /// rules, else in `unconditional`.
     by_value: Vec<(Dimension, PatternIndex<IndexEntry>)>,
     by_rule: HashMap<usize, Vec<u32>>,
     unconditional: Vec<u32>,
@@ -111,12 +114,12 @@ impl BudgetTable {
     ) {
         let address = AddressText::new(request.source);
         let (label, header) = (|name: &str| request.label(name), |name: &str| request.header(name));
-        let facts = to_limiter_attributes(request, self.names(request, &address), (&label, &header));
+        let attributes = to_limiter_attributes(request, self.names(request, &address), (&label, &header));
         let mut check = |budget: &CompiledBudget| {
             #[cfg(test)]
             self.checked_count.fetch_add(1, std::sync::atomic::Ordering::Relaxed);
-            if budget.covers(request, &facts)
-                && let Some(key) = budget.key(&facts, buffer)
+            if budget.covers(request, &attributes)
+                && let Some(key) = budget.key(&attributes, buffer)
             {
                 visit(budget, key);
             }
@@ -126,7 +129,7 @@ impl BudgetTable {
             check(&self.all[*at as usize]);
         }
         for (dimension, index) in &self.by_value {
-            let Some(value) = facts.value(dimension) else { continue };
+            let Some(value) = attributes.value(dimension) else { continue };
             index.for_each_match(value, |entry: IndexEntry| {
                 let budget = &self.all[entry.budget as usize];
                 if budget.is_first_match(entry, value) {
@@ -143,8 +146,8 @@ impl BudgetTable {
         }
         let address = AddressText::new(request.source);
         let (label, header) = (|name: &str| request.label(name), |name: &str| request.header(name));
-        let facts = to_limiter_attributes(request, self.names(request, &address), (&label, &header));
-        self.invalid.iter().find(|budget| budget.covers(request, &facts)).map(|budget| &*budget.resource)
+        let attributes = to_limiter_attributes(request, self.names(request, &address), (&label, &header));
+        self.invalid.iter().find(|budget| budget.covers(request, &attributes)).map(|budget| &*budget.resource)
     }
 
     /// Whether any budget depends on a request's headers, source address, method or path. If none does, requests with
@@ -173,8 +176,9 @@ impl BudgetTable {
 }
 
 impl CompiledBudget {
-    /// Returns the budget with its calendar window boundaries, starting at the window that contains `at`. Used to
-    /// propose or extend a budget. Fails for an unknown time zone, which `compile` has already reported.
+    /// Returns the budget with the given number of calendar window boundaries, starting at the window that contains
+    /// `at`. Used to register or extend the budget in the ledger. Fails for an unknown time zone, which `compile` has
+    /// already reported.
     pub fn definition(&self, at: Timestamp, boundaries: usize) -> Result<Budget, window::UnknownZone> {
         let mut budget = self.budget.clone();
         if let Window::Fixed(Fixed { every, zone, boundaries: known }) = &mut budget.window {
@@ -196,40 +200,40 @@ impl CompiledBudget {
                 .any(|dimension| matches!(dimension, Dimension::Header(_) | Dimension::Source))
     }
 
-    fn covers(&self, request: &BudgetRequest<'_>, facts: &RequestAttributes<'_>) -> bool {
+    fn covers(&self, request: &BudgetRequest<'_>, attributes: &RequestAttributes<'_>) -> bool {
         let rule_matches =
             self.rules.as_ref().is_none_or(|rules| rules.binary_search(&request.rule.index).is_ok());
         rule_matches
-            && self.budget.covers.matches(facts)
+            && self.budget.covers.matches(attributes)
             && self.conditions.iter().all(|condition| condition.matches(request))
     }
 
     /// Returns the request's bucket key, or `None` if the budget does not apply because a dimension is missing.
     fn key<'b>(
         &self,
-        facts: &RequestAttributes<'_>,
+        attributes: &RequestAttributes<'_>,
         buffer: &'b mut String,
     ) -> Option<Result<&'b str, KeyTooLong>> {
         match self.missing_dimension {
-            MissingDimension::Skip => Key::write(&self.budget.per, facts, buffer).transpose(),
+            MissingDimension::Skip => Key::write(&self.budget.per, attributes, buffer).transpose(),
             MissingDimension::SharedBucket => {
-                let (label, header) = (facts.label, facts.header);
+                let (label, header) = (attributes.label, attributes.header);
                 let empty = Some("");
-                let facts = RequestAttributes {
-                    organization: facts.organization.or(empty),
-                    team: facts.team.or(empty),
-                    user: facts.user.or(empty),
-                    consumer: facts.consumer.or(empty),
-                    source: facts.source.or(empty),
-                    end_user: facts.end_user.or(empty),
-                    api_key: facts.api_key.or(empty),
-                    model: facts.model.or(empty),
-                    route: facts.route.or(empty),
-                    backend: facts.backend.or(empty),
+                let attributes = RequestAttributes {
+                    organization: attributes.organization.or(empty),
+                    team: attributes.team.or(empty),
+                    user: attributes.user.or(empty),
+                    consumer: attributes.consumer.or(empty),
+                    source: attributes.source.or(empty),
+                    end_user: attributes.end_user.or(empty),
+                    api_key: attributes.api_key.or(empty),
+                    model: attributes.model.or(empty),
+                    route: attributes.route.or(empty),
+                    backend: attributes.backend.or(empty),
                     label: &|name| label(name).or(empty),
                     header: &|name| header(name).or(empty),
                 };
-                Key::write(&self.budget.per, &facts, buffer).transpose()
+                Key::write(&self.budget.per, &attributes, buffer).transpose()
             }
         }
     }

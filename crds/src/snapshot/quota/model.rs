@@ -1,4 +1,5 @@
-//! What the catalog knows about a model besides its price. Each unknown fact has a default that is safe for budgets.
+//! The limits and capabilities of a model, from the catalog and PriceLists. Each unknown value has a default that is
+//! safe for budgets.
 
 use tollgate_api::bound::ImageRule;
 
@@ -26,8 +27,8 @@ impl ModelFacts {
         self.context_window.unwrap_or(DEFAULT_CONTEXT_WINDOW)
     }
 
-    /// The size above which the provider rejects a prompt. Only an operator's limit counts, because providers offer
-    /// larger context windows than the catalog lists.
+    /// The number of input tokens above which the provider rejects a prompt. Only a limit that the operator set is
+    /// used, because providers may offer larger context windows than the catalog lists.
     pub fn max_prompt(&self) -> u64 {
         self.max_prompt.unwrap_or(u64::MAX)
     }
@@ -62,7 +63,7 @@ impl ModelFacts {
         self.images.unwrap_or(ImageRule::UNKNOWN)
     }
 
-    /// Takes the facts that are unknown here from `other`.
+    /// Fills in unknown values from `other`.
     pub(super) fn or(self, other: Self) -> Self {
         Self {
             context_window: self.context_window.or(other.context_window),

@@ -1,5 +1,5 @@
 //! An index of wildcard patterns. Exact patterns are keyed by their text, and the others by the prefix before their
-//! first `*`. A lookup costs one probe for each distinct prefix length, not one for each pattern.
+//! first `*`. A lookup costs one hash map access for each distinct prefix length, not for each pattern.
 
 use foldhash::fast::FixedState;
 use tollgate_ratelimit::selector;

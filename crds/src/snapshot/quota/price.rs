@@ -34,7 +34,7 @@ impl Price {
         term.is_empty() || self.overrides.iter().any(|(known, _)| *known == term)
     }
 
-    /// The service tiers that have their own price, and the default.
+    /// Returns the service tiers and locations that have their own price, followed by the default (empty) term.
     pub fn terms(&self) -> impl Iterator<Item = TermValue> + Clone {
         self.overrides.iter().map(|(term, _)| *term).chain([TermValue::default()])
     }
@@ -42,8 +42,8 @@ impl Price {
     /// Returns the prices for a request that is billed under `terms`.
     pub fn for_terms(&self, terms: BillingTerms) -> Cow<'_, Prices> {
         let mut prices = Cow::Borrowed(&self.prices);
-        for word in [terms.tier, terms.geo].into_iter().filter(|word| !word.is_empty()) {
-            match self.overrides.iter().find(|(term, _)| *term == word) {
+        for billed in [terms.tier, terms.geo].into_iter().filter(|billed| !billed.is_empty()) {
+            match self.overrides.iter().find(|(term, _)| *term == billed) {
                 Some((_, PriceOverride::Prices(replacement))) => prices = Cow::Borrowed(&**replacement),
                 Some((_, PriceOverride::Times(factor))) => prices = Cow::Owned(prices.times(*factor)),
                 None => {}

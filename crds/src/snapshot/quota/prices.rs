@@ -1,7 +1,7 @@
 //! Finds the price, limits and capabilities of a model at a backend. There are three layers:
 //!
 //! 1. The operator's entries. The most specific one in effect applies.
-//! 2. The catalog: imported entries and built-in ones. The most specific name applies, and ties go to the import.
+//! 2. The catalog: imported and built-in entries. The most specific name applies. In a tie, the imported entry wins.
 //! 3. The operator's fallback prices.
 
 use std::cmp::Reverse;
@@ -17,7 +17,7 @@ use super::vendors;
 use crate::catalog::Vendor;
 use crate::snapshot::{Backend, ResourceName};
 
-/// The vendors whose limits also hold for their models at other backends.
+/// The vendors that create models. Their token limits also apply when another vendor resells the model.
 const MAKERS: [Vendor; 3] = [Vendor::OpenAi, Vendor::Anthropic, Vendor::Google];
 
 /// All prices, limits and capabilities.
@@ -40,7 +40,7 @@ pub(crate) struct PriceRows {
     by_model: PatternIndex<usize>,
 }
 
-/// The price and facts for one model pattern.
+/// The price, limits and capabilities for one model pattern.
 #[derive(Clone, Debug)]
 pub(crate) struct PriceRow {
     pub(crate) model: String,
@@ -80,8 +80,8 @@ impl PriceTable {
         self.find_any(backend, &[model], &[model], Some(day))
     }
 
-    /// Like `find`, but also tries the model name from the response. A deployment name or an unknown alias does not
-    /// identify the model.
+    /// Like `find`, but also tries the model name from the response, because the requested name may be a deployment
+    /// name or an unknown alias.
     pub fn find_for_response(
         &self,
         backend: &Backend,
@@ -110,7 +110,7 @@ impl PriceTable {
             self.overrides.matching(query.own_vendor()).chain(self.in_catalog(query).map(|(row, _)| row));
         let facts = own.chain(self.fallback.matching(query.own_vendor())).fold(ModelFacts::default(), merge);
         let name = vendors::makers_name(model);
-        // Every maker's model name starts like this, and other names should not load the makers' rows.
+        // All models of `MAKERS` have one of these prefixes. For other names, avoid parsing those vendors' rows.
         let makers = if ["gpt-", "claude-", "gemini-", "o"].iter().any(|start| name.starts_with(start)) {
             &MAKERS[..]
         } else {
@@ -120,7 +120,8 @@ impl PriceTable {
         facts.or(ModelFacts { on_disconnect: None, ..at_maker.fold(ModelFacts::default(), merge) })
     }
 
-    /// Tries each name in each layer.
+    /// Returns the first price found, trying each layer in order. The catalog is searched with `catalog_names`, and the
+    /// other layers with `names`.
     fn find_any(
         &self,
         backend: &Backend,
@@ -176,7 +177,8 @@ impl PriceTable {
 }
 
 impl Query<'_> {
-    /// An operator's entry for a vendor does not apply to those that resell its models.
+    /// Keeps only the backend's own vendor. An operator's entry for a vendor does not apply to resellers of that
+    /// vendor's models.
     fn own_vendor(self) -> Self {
         Self { vendors: &self.vendors[..1], ..self }
     }

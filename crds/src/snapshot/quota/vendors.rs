@@ -1,11 +1,14 @@
-//! Decides whose catalog entries apply to a backend, and under which names a model is listed there.
+//! Decides which vendors' catalog entries apply to a backend, and under which names to look up a model.
+//!
+//! A maker is the vendor that created a model. A reseller, such as Azure, serves the models of other makers.
 
 use tollgate_api::endpoint::Schema;
 
 use crate::catalog::Vendor;
 use crate::snapshot::{Backend, Endpoint};
 
-/// The vendors whose prices apply to `backend`. The first is its own, and the others make models that it resells.
+/// The vendors whose prices apply to `backend`: first the backend's own vendor, then the makers whose models it
+/// resells.
 pub(super) fn of(backend: &Backend) -> &'static [Vendor] {
     match (backend.schema, recognize(backend)) {
         (Schema::AwsBedrock | Schema::AwsAnthropic | Schema::AwsOpenAi, _) => &[Vendor::Aws],
@@ -19,20 +22,20 @@ pub(super) fn of(backend: &Backend) -> &'static [Vendor] {
         }
         (_, Some(vendor)) => std::slice::from_ref(vendor),
         (Schema::Anthropic, None) => &[Vendor::Anthropic],
-        // An unknown host that serves a maker's model under the maker's name is taken for a proxy.
+        // Assume that an unknown host is a proxy for the maker, so that the maker's model names get the maker's prices.
         (Schema::OpenAi, None) => &[Vendor::OpenAi, Vendor::Xai, Vendor::DeepSeek, Vendor::Mistral],
     }
 }
 
-/// The maker whose prices apply to its own model names if the backend's vendor does not list them.
+/// The maker that defined the API schema. Its prices apply to its models if the backend's vendor has no price for them.
 pub(super) fn of_schema(schema: Schema) -> &'static [Vendor] {
     let makers: [(_, &[_]); 2] =
         [(Schema::OpenAi, &[Vendor::OpenAi]), (Schema::Anthropic, &[Vendor::Anthropic])];
     makers.into_iter().find(|(own, _)| *own == schema).map_or(&[], |(_, maker)| maker)
 }
 
-/// Recognizes a vendor by the backend's host. Behind a proxy, those that have no schema of their own are recognized by
-/// the backend's name.
+/// Recognizes a vendor by the backend's host. If the host is unknown, such as a proxy, the backend's name is compared
+/// with the vendors that have no API schema of their own: `Xai` and the later variants.
 fn recognize(backend: &Backend) -> Option<&'static Vendor> {
     static VENDORS: [(Vendor, &str, &[&str]); Vendor::ALL.len()] = Vendor::ALL;
     let hosts = backend.endpoints.iter().take(1).filter_map(|endpoint| match endpoint {
@@ -62,7 +65,7 @@ pub(super) fn names<'a>(vendors: &[Vendor], model: &'a str) -> impl Iterator<Ite
     std::iter::successors(Some(model), move |name| shorter(name).map(|(_, rest)| rest))
 }
 
-/// A model's name at its maker, without the prefixes that resellers add: `us.anthropic.claude-…`, `openai/gpt-…`.
+/// The name that the maker uses for a model, without reseller prefixes as in `us.anthropic.claude-…` or `openai/gpt-…`.
 pub(super) fn makers_name(model: &str) -> &str {
     let name = model.rsplit('/').next().unwrap_or(model);
     ["anthropic.", "openai."]
