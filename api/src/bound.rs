@@ -38,7 +38,7 @@ pub use tools::{DEFAULT_FALLBACK, HostedTool, ToolKind};
 const REQUEST_TOKENS: u64 = 8;
 /// Tokens for a message's role and delimiters: four or five in ChatML, five in Llama 3.
 const MESSAGE_TOKENS: u64 = 6;
-/// Tokens of the system prompt that providers add for tool use: up to 804 at Anthropic.
+/// Tokens of the system prompt that providers add when a request has tools. Anthropic adds up to 804.
 /// <https://platform.claude.com/docs/en/agents-and-tools/tool-use/overview>
 const TOOLS_TOKENS: u64 = 804;
 /// Output tokens of an image at the largest size and best quality. gpt-image-1 reports 6,240.
@@ -66,7 +66,7 @@ pub struct Bound {
     pub is_thread: bool,
     /// The request may produce billed output that is not streamed as text.
     pub has_hidden_output: bool,
-    /// The work that the provider may do besides the one model call. It is not included in the other fields.
+    /// Work that the provider may do besides the main model call. The other fields do not include its cost.
     pub hosted: Vec<HostedTool>,
 }
 
@@ -96,7 +96,7 @@ pub fn previous_response(body: &[u8]) -> Option<String> {
     slice::string(id?.take_raw()).map(Cow::into_owned)
 }
 
-/// Bounds a JSON or multipart body, depending on what `peek` found.
+/// Computes the bound of a JSON or multipart body. `peek` shows which of the two the body is.
 pub fn bound_peeked(endpoint: Endpoint, peek: &Peek, body: &[u8], images: ImageRule) -> Bound {
     match &peek.form {
         Some(form) => MediaRequest::from_form(endpoint, form, body).bound(),

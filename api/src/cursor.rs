@@ -61,7 +61,8 @@ impl<'a> JsonCursor<'a> {
         self.peek_byte() == Some(b'n')
     }
 
-    /// Finds a member that is not null, if the next value is an object. Of duplicates the last wins, as in most parsers.
+    /// If the next value is an object, finds its member `wanted`, unless that member is null. If the name is repeated,
+    /// the last member is used, as in most parsers.
     pub(crate) fn member(mut self, wanted: &str) -> Option<Self> {
         let mut found = None;
         if self.peek_byte() == Some(b'{') {

@@ -151,8 +151,9 @@ fn parse_headers(
     Ok((disposition, start + length + 4))
 }
 
-/// Finds the end of the value that starts at `from`, which is the CRLF before the next boundary. A boundary after a
-/// lone CR or LF is refused: some parsers would start a new field there, while others would treat it as file content.
+/// Finds the end of the value that starts at `from`. The value ends at the CRLF before the next boundary. A boundary
+/// after a lone CR or LF is refused: some parsers would start a new field there, while others would treat it as file
+/// content.
 fn value_end(body: &[u8], from: usize, next: &memmem::Finder<'_>) -> Result<Option<usize>, Malformed> {
     for at in next.find_iter(&body[from..]).map(|at| from + at) {
         if body[from..at].ends_with(b"\r\n") {

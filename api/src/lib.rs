@@ -5,8 +5,8 @@
 //! client      ◀─ ResponseProcessor ◀────────(node reads)───┘      ResponseStats: usage, model, progress
 //! ```
 //!
-//! If the client and the upstream use the same dialect, only the fields that must change are edited. Otherwise the
-//! request and the response are translated through the canonical model.
+//! If the client and the upstream use the same dialect (API format), only the fields that must change are edited.
+//! Otherwise the request and the response are translated through a format-neutral data model, `canonical`.
 //!
 //! Start with `endpoint`, `peek` and `exchange`. `providers` describes each upstream API, `dialects` translates between
 //! formats, and `passthrough` meters responses that need no translation.

@@ -1,6 +1,6 @@
 //! Reads audio and image token counts from a response's usage, because they are priced differently from text. The
-//! upstream's format is parsed, regardless of the client's dialect. Without such tokens, the cost is one or two
-//! substring searches.
+//! upstream's format is parsed, regardless of the client's dialect. A response without such tokens is not parsed; it
+//! takes only one or two substring searches.
 //!
 //! | Provider | Location |
 //! | --- | --- |

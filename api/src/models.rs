@@ -22,7 +22,7 @@ pub struct ListedModel {
 /// `limit`, `before_id` and `after_id` in `query`.
 pub fn list(dialect: Dialect, models: &[ListedModel], query: &str) -> Result<Bytes, ApiError> {
     let response = match dialect {
-        // The gateway serves no model list in Cohere's format.
+        // Cohere clients get OpenAI's format, because the gateway has no model list in Cohere's format.
         Dialect::OpenAi | Dialect::Cohere => {
             json!({"object": "list", "data": models.iter().map(openai).collect::<Vec<_>>()})
         }

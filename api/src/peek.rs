@@ -1,9 +1,9 @@
-//! Extracts the request fields that routing and admission need.
+//! Extracts the request fields that routing and admission need, without decoding the rest of the body.
 //!
 //! The whole body is validated as JSON here, so later steps never see invalid JSON. Only the relevant fields are
 //! parsed, in place. Input that parsers could interpret differently is refused, so that a request cannot be billed as
-//! one model and served as another. This covers duplicate fields and fields that differ only in letter case, which some
-//! servers ignore.
+//! one model and served as another. This covers duplicate fields, and field names that differ only in letter case,
+//! because some servers ignore case.
 
 mod end_user;
 pub(crate) mod gemini;
@@ -240,7 +240,7 @@ impl<'a> Fields<'a> {
         match self.read::<String>("model", "a string")? {
             Some(model) if !model.is_empty() => Ok(model),
             Some(_) => Err(Malformed::at("model", "`model` must not be empty")),
-            None => Err(Malformed::at("model", "`model` is required: the name of a model")),
+            None => Err(Malformed::at("model", "`model` is required: set it to the name of a model")),
         }
     }
 

@@ -1,5 +1,6 @@
 //! Counts the searches that a provider ran for a response, which are billed separately from tokens. The upstream's
-//! format is parsed, regardless of the client's dialect. Without searches, the cost is one substring search.
+//! format is parsed, regardless of the client's dialect. A response without searches is not parsed; it takes only one
+//! substring search.
 //!
 //! | Provider | Location | Billed |
 //! | --- | --- | --- |

@@ -1,7 +1,7 @@
-//! Reads what a response's usage reports beyond its token totals: the work of other models, the service tier, and fields
-//! that the gateway does not know. The upstream's format is parsed, regardless of the client's dialect.
+//! Reads what a response's usage reports beyond its token totals: the work of other models, the service tier, and
+//! fields that the gateway does not know. The upstream's format is parsed, regardless of the client's dialect.
 //!
-//! The field names are those of the `openai`, `anthropic` and `google-genai` SDKs. A test compares them.
+//! The field names are those of the `openai`, `anthropic` and `google-genai` SDKs. A test compares them with the SDKs.
 
 use std::borrow::Cow;
 use std::sync::LazyLock;
@@ -18,7 +18,7 @@ use crate::stats::ResponseStats;
 use crate::terms::TermValue;
 use crate::wire::Wire;
 
-/// Limits for one response, because the upstream chooses its usage object.
+/// Limits on the unknown fields recorded for one response, because the upstream controls the size of its usage object.
 const MAX_UNKNOWN_FIELDS: usize = 8;
 const MAX_PATH_BYTES: usize = 100;
 
@@ -27,9 +27,11 @@ const MAX_PATH_BYTES: usize = 100;
 pub struct UsageDetails {
     /// Model calls that the provider bills separately.
     pub calls: Vec<CallUsage>,
-    /// `calls` includes the main call, so the response's own usage must not be added to them.
+    /// Whether `calls` includes the main call. If so, the response's own usage must not be added to the usage in
+    /// `calls`.
     pub includes_main_call: bool,
-    /// The paths of unknown fields with a non-zero count. They may be billed, but the ledger does not have them.
+    /// The paths of unknown fields with a non-zero count. The provider may bill them, but the ledger does not record
+    /// them.
     pub unknown_fields: Vec<String>,
 }
 
@@ -119,7 +121,7 @@ pub(crate) fn record(wire: Wire, data: &[u8], stats: &mut ResponseStats) {
     else {
         return;
     };
-    let whole = response;
+    let full_response = response;
     response.members(|name, value| {
         let lookahead = *value;
         match name {
@@ -132,7 +134,7 @@ pub(crate) fn record(wire: Wire, data: &[u8], stats: &mut ResponseStats) {
         match name {
             "usage" if wire == Wire::Messages => record_iterations(lookahead, &mut stats.details),
             "usageMetadata" => stats.record_tier(gemini_tier(lookahead)),
-            "tool_usage" => record_tools(lookahead, whole, stats),
+            "tool_usage" => record_tools(lookahead, full_response, stats),
             "service_tier" => {
                 stats.record_tier(slice::string({ lookahead }.take_raw()).map(|tier| TermValue::new(&tier)));
             }
@@ -168,8 +170,8 @@ fn find_unknown(value: &mut JsonCursor<'_>, path: &mut String, unknown: &mut Vec
     }
 }
 
-/// Anthropic's totals cover only the iterations of type `message`. After a fallback they cover only the model that
-/// responded, so every iteration is billed by itself.
+/// Records `usage.iterations`. Anthropic's totals cover only the iterations of type `message`. After a fallback,
+/// they cover only the model that responded, so each iteration is billed separately.
 fn record_iterations(usage: JsonCursor<'_>, details: &mut UsageDetails) {
     let Some(iterations) = usage.member("iterations") else { return };
     let mut all = Vec::new();

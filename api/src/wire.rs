@@ -10,7 +10,7 @@ use Wire::{
 use crate::dialects::{self, Codec, embeddings};
 use crate::endpoint::{Dialect, Endpoint};
 
-/// A format of requests, responses and events.
+/// A format of requests, responses and events. A variant with the name of an [`Endpoint`] is that endpoint's format.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Wire {
     ChatCompletions,

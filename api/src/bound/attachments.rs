@@ -9,27 +9,29 @@ use super::{TYPICAL_BYTES_PER_TOKEN, length, pdf};
 
 /// Base64 characters to decode for a file's header. A JPEG can have large metadata before its dimensions.
 const HEADER_CHARS: [usize; 2] = [1_024, 256 * 1_024];
-/// Gemini's rate, which is above OpenAI's 10. <https://ai.google.dev/gemini-api/docs/tokens>
+/// Tokens per second of input audio. This is Gemini's rate; OpenAI's is lower (10 per second).
+/// <https://ai.google.dev/gemini-api/docs/tokens>
 const AUDIO_TOKENS_PER_SECOND: u64 = 32;
-/// A page is billed as its text, usually up to 3,000 tokens, and as an image of up to 4,784.
+/// The max tokens of a PDF page. A page is billed both as text (usually up to 3,000 tokens) and as an image (up to
+/// 4,784).
 /// <https://platform.claude.com/docs/en/build-with-claude/pdf-support>
 const PAGE_TOKENS: u64 = 3_000 + 4_784;
 const TYPICAL_PAGE_TOKENS: u64 = 2_300;
-/// For estimating the pages of a document that was not opened.
+/// The typical size of a page, used to estimate the page count of a document whose pages were not counted.
 const TYPICAL_PAGE_BYTES: u64 = 200_000;
-/// The estimate for an image whose dimensions are unknown.
+/// The width and height assumed for an image whose dimensions are unknown.
 const TYPICAL_IMAGE_PIXELS: u64 = 1_024;
 
 /// The input of a request that is not text.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Attachments {
-    /// The max tokens. Content of unknown size is not included.
+    /// The upper bound on tokens. Content of unknown size is not included.
     pub tokens: u64,
     /// The likely tokens, for when the provider reports no usage.
     pub typical_tokens: u64,
-    /// The bytes that it occupies in the body.
+    /// The bytes that the attachments occupy in the request body.
     pub bytes: u64,
-    /// Some documents are bounded by their number of pages, which is far above their usual cost.
+    /// Whether there is a PDF. A PDF's bound comes from its page count, and is far above its usual cost.
     pub has_documents: bool,
 }
 
@@ -114,7 +116,8 @@ impl TextCounter<'_> {
         self.found.attachments.add(max.unwrap_or(0), typical, data);
     }
 
-    /// Records encrypted reasoning. It is billed as the text that it hides, which has far fewer tokens than its base64.
+    /// Records encrypted reasoning. It is billed as the decrypted text, which has far fewer tokens than the base64
+    /// form.
     pub(super) fn add_encrypted(&mut self, json: &str) {
         let bytes = length(json.as_bytes());
         let max = if matches!(self.measure, Measure::Bytes) { bytes } else { bytes / 2 };

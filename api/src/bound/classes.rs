@@ -1,5 +1,5 @@
 //! Classifies request fields, content types and tools by how they are billed. A name that is not listed here is
-//! unknown, and gets the safe reservation. A test compares these lists with the types of the official SDKs.
+//! unknown, so budgets reserve for the worst case. A test compares these lists with the types of the official SDKs.
 
 /// How a top-level request field affects the bill.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -21,7 +21,7 @@ pub enum ContentClass {
     Image,
     /// By its duration.
     Audio,
-    /// By its pages, or as its media type requires.
+    /// By its pages if it is a PDF, and otherwise according to its media type.
     File,
     /// As content that the provider stores.
     Reference,
@@ -101,7 +101,7 @@ const GEMINI_TEXT_MEMBERS: [&str; 16] = [
     "audio_transcription",
 ];
 
-/// Tools by their type without its date, or by their member name in Gemini's format.
+/// The tools of each class, named by their `type` without the date suffix, or by their member name in Gemini's format.
 #[rustfmt::skip]
 const TOOLS: [(ToolClass, &[&str]); 8] = [
     (ToolClass::Client, &[
@@ -165,7 +165,7 @@ fn find<T: Copy>(table: &[(T, &[&str])], name: &str) -> Option<T> {
     by(&|known| known == name).or_else(|| by(&|known| is_named(name, known))).map(|(class, _)| *class)
 }
 
-/// Whether `name` is `snake_case` or its camel case form. Google accepts both.
+/// Whether `name` equals the argument `snake_case`, written in either snake case or camel case. Google accepts both.
 pub(super) fn is_named(name: &str, snake_case: &str) -> bool {
     fn letters(name: &str) -> impl Iterator<Item = u8> {
         name.bytes().filter(|byte| *byte != b'_').map(|byte| byte.to_ascii_lowercase())

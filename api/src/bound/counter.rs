@@ -27,7 +27,7 @@ impl Template {
     pub(super) const OPENAI_CHAT: Self = Self { request: 3, message: 4 };
 }
 
-/// Measures the text of a request, and collects everything else that it costs.
+/// Measures the text of a request, and collects the request's other costs, such as attachments and hosted tools.
 pub(super) struct TextCounter<'a> {
     pub(super) measure: Measure<'a>,
     pub(super) images: ImageRule,

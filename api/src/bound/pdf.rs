@@ -1,4 +1,4 @@
-//! Counts the pages of a PDF without parsing its structure. Revised pages count twice, which is on the safe side.
+//! Counts the pages of a PDF without parsing its structure. A revised page counts twice, which only raises the bound.
 //!
 //! A page is a dictionary with `/Type /Page`. Since PDF 1.5 it may be inside a compressed object stream (ISO 32000-1,
 //! sections 7.7.3.3 and 7.5.7).

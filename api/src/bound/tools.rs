@@ -1,4 +1,5 @@
-//! Finds the work that a request lets the provider do besides one model call: hosted tools, fallbacks and compaction.
+//! Finds extra work that a request allows the provider to do and bill: hosted tools, model fallbacks and context
+//! compaction.
 //!
 //! The field names are those of the `openai`, `anthropic` and `google-genai` SDKs.
 
@@ -9,12 +10,13 @@ use crate::cursor::JsonCursor;
 
 /// The model of OpenAI's `image_generation` tool if the request names none.
 pub(crate) const DEFAULT_IMAGE_MODEL: &str = "gpt-image-1";
-/// With this in place of a model, Anthropic chooses the fallback model.
+/// The fallback value that lets Anthropic choose the fallback model.
 pub const DEFAULT_FALLBACK: &str = "default";
 /// Assumed tokens that a provider adds to the prompt for one predefined tool, and for a set of them.
 const PREDEFINED_TOOL_TOKENS: u64 = 2_000;
 const TOOLSET_TOKENS: u64 = 8_000;
-/// The max number of different tools to track. Any more count as a model that has no price and is never allowed.
+/// The max number of different tools to track. Further tools are recorded as calls to the placeholder model
+/// `TOO_MANY_MODELS`, which has no price and is never allowed.
 const MAX_TOOLS: usize = 32;
 const TOO_MANY_MODELS: &str = "(too many hosted tools)";
 
@@ -70,7 +72,7 @@ impl ToolKind {
 pub(super) fn read(tools: JsonCursor<'_>, hosted: &mut Vec<HostedTool>) -> u64 {
     let mut tokens = 0;
     tools.for_each_object(|tool| {
-        // A tool that Anthropic adds during a conversation is wrapped.
+        // A tool that is added during an Anthropic conversation is nested in a `definition` member.
         let is_wrapped = tool.member_text("type").is_some_and(|kind| kind.ends_with("definition"));
         let mut tool = tool.member("definition").filter(|_| is_wrapped).unwrap_or(tool);
         if let Some(kind) = tool.member_text("type") {
@@ -105,7 +107,7 @@ fn read_tool(name: &str, tool: JsonCursor<'_>, hosted: &mut Vec<HostedTool>) -> 
         }
         Some(ToolClass::Predefined | ToolClass::Hosted) | None => ToolKind::Other,
     };
-    // Only Anthropic's tools, whose types are dated, have this limit.
+    // Only Anthropic's tools have `max_uses`. Their type names end with a date.
     add(hosted, kind, number(tool, "max_uses").filter(|_| name.contains("_20")));
     0
 }

@@ -8,7 +8,7 @@ pub(crate) struct VendorExtension {
     pub(crate) vendor: Vendor,
     pub(crate) kind: ExtensionKind,
     pub(crate) value: Json,
-    /// The client's field, for refusals.
+    /// The path of the field in the client's request, for error messages.
     pub(crate) path: JsonPath,
     /// Whether dropping the extension would change the response.
     pub(crate) is_required: bool,

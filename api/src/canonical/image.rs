@@ -9,7 +9,7 @@ const MARKDOWN_START: &str = "![generated image](data:";
 pub(crate) struct ImageOutput {
     /// Such as `3:2`; `None` leaves it to the model.
     pub(crate) aspect_ratio: Option<&'static str>,
-    /// The client's field, for errors.
+    /// The path of the field in the client's request, for error messages.
     pub(crate) path: JsonPath,
 }
 

@@ -22,7 +22,8 @@ impl Serialize for Json {
     }
 }
 
-/// Most paths fit in this many bytes. Every part has a path that only refusals read, so it should not allocate.
+/// Most paths fit in this many bytes. Every content part has a path, but only error messages use it, so building a path
+/// should not allocate.
 const INLINE_BYTES: usize = 32;
 
 /// The path to a value in the client's request, such as `messages[2].content[0]`. It does not affect the request's

@@ -7,7 +7,7 @@ use super::JsonPath;
 pub(crate) struct LogprobsRequest {
     /// The number of alternatives to report for each output token.
     pub(crate) top_count: u64,
-    /// The client's field, for refusals.
+    /// The path of the field in the client's request, for error messages.
     pub(crate) path: JsonPath,
 }
 

@@ -77,7 +77,7 @@ pub(crate) struct Part {
     pub(crate) content: Content,
     /// Anthropic's `cache_control`, unparsed.
     pub(crate) cache: Option<Json>,
-    /// The part's location in the client's request, for refusals.
+    /// The part's path in the client's request, for error messages.
     pub(crate) path: JsonPath,
 }
 

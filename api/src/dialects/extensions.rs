@@ -133,7 +133,8 @@ fn is_dated(kind: &str) -> bool {
     })
 }
 
-/// Returns the extensions that `wire` supports. Any other extension is dropped, or refused if it affects the response.
+/// Returns the extensions that the upstream format `wire` supports. Any other extension is dropped, or refused if it
+/// affects the response.
 pub(crate) fn supported(
     extensions: &[VendorExtension],
     wire: Wire,
@@ -149,7 +150,8 @@ pub(crate) fn supported(
     match foreign.iter().find(|entry| entry.is_required) {
         None => Ok(accepted),
         Some(VendorExtension { vendor, path, .. }) => {
-            Err(Untranslatable::unsupported(path, &format!("only {}'s API supports it.", vendor.name())))
+            let reason = format!("only {}'s API supports this feature.", vendor.name());
+            Err(Untranslatable::unsupported(path, &reason))
         }
     }
 }

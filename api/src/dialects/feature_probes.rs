@@ -1,4 +1,4 @@
-//! The test cases behind the feature table: a sample request or response for each feature.
+//! The test cases that generate the feature table in `api/FEATURES.md`: a sample request or response for each feature.
 
 use super::{
     Codec, anthropic_messages, bedrock_converse, cohere_chat, gemini, openai_chat, openai_responses,
@@ -369,10 +369,10 @@ const USAGE: Usage = Usage {
 };
 
 fn chosen() -> Vec<ChosenToken> {
-    let likely = |text: &str, logprob| TokenLogprob { text: text.to_owned(), logprob };
+    let token_logprob = |text: &str, logprob| TokenLogprob { text: text.to_owned(), logprob };
     vec![ChosenToken {
-        token: likely("PROBE", -0.5),
-        alternatives: vec![likely("PROBE", -0.5), likely("x", -2.0)],
+        token: token_logprob("PROBE", -0.5),
+        alternatives: vec![token_logprob("PROBE", -0.5), token_logprob("x", -2.0)],
     }]
 }
 

@@ -222,7 +222,9 @@ impl<'a> Fields<'a> {
         match self.remaining.iter().find(|(_, json)| *json != "null") {
             None => Ok(()),
             Some((name, _)) => {
-                Err(self.refuse(name, "its API has no such field, and dropping it could change the output."))
+                let reason =
+                    "the model's API has no such field, and dropping the field could change the output.";
+                Err(self.refuse(name, reason))
             }
         }
     }

@@ -1,4 +1,4 @@
-//! Reads a request for image output, and rejects it before the upstream is called if the model has none.
+//! Reads a request for image output. If the model cannot generate images, the request is rejected before it is sent.
 
 use super::fields::Fields;
 use crate::canonical::{ImageOutput, Request};
@@ -23,5 +23,5 @@ pub(super) fn from_modalities(
 /// Rejects a request for image output.
 pub(super) fn refuse(request: &Request) -> Result<(), Untranslatable> {
     let Some(ImageOutput { path, .. }) = &request.image_output else { return Ok(()) };
-    Err(Untranslatable::unsupported(path, "it returns only text."))
+    Err(Untranslatable::unsupported(path, "the model returns only text."))
 }

@@ -1,4 +1,4 @@
-//! Logprobs in the format that both OpenAI APIs share, and the refusal for APIs that have none.
+//! Log probabilities (logprobs) in the format of both OpenAI APIs, and the error for APIs that do not support them.
 
 use serde::{Deserialize, Serialize};
 

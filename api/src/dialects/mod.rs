@@ -10,6 +10,9 @@
 //! module does no I/O and reads no clock. Names and message orders that the upstream would reject are repaired before
 //! encoding, in `exchange/adapt.rs`.
 //!
+//! In the tables below, "the same" means that the feature is passed on in the upstream's equivalent field. Some rows
+//! list several cases, separated by semicolons, in the same order in both cells.
+//!
 //! # Chat client, Anthropic upstream
 //!
 //! | client sends | upstream receives |
@@ -44,7 +47,7 @@
 //! | `max_tokens` | `max_completion_tokens` |
 //! | `thinking` with a budget | a `reasoning_effort` that the model supports (`openai_chat/models.rs`): low up to 4,096, medium up to 16,384, high above; `disabled` is `none`, `adaptive` uses the model's default; always `none` for gpt-5.4 and later with tools, because chat completions rejects tools with reasoning |
 //! | `output_config.effort`, `output_config.format` (or `output_format`) | `reasoning_effort`, a `json_schema` named `response`; strict if every object requires all its properties and forbids others |
-//! | `temperature`, `top_p`; `stop_sequences` | dropped; refused. Both apply only while an OpenAI model reasons |
+//! | `temperature`, `top_p`; `stop_sequences` | while an OpenAI model reasons, the first two are dropped and `stop_sequences` is refused |
 //! | thinking from earlier turns | `reasoning_content` for models that expect it (`ReasoningReplay`), otherwise dropped |
 //! | cache markers, `context_management`, `diagnostics`, tool hints | dropped: only Anthropic's servers use them |
 //! | `metadata.user_id` | `user`, unless it exceeds OpenAI's limit of 64 bytes |

@@ -7,6 +7,7 @@ use crate::canonical::{Event, ToolsCalled};
 /// The tool calls that have started but not ended.
 #[derive(Default)]
 pub(super) struct OpenCalls {
+    /// The number of calls that have started, including those that have ended.
     started: usize,
     open: BTreeMap<u64, OpenCall>,
 }

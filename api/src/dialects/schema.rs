@@ -39,8 +39,8 @@ pub(super) fn with_properties(schema: &Json) -> Cow<'_, Json> {
     }
 }
 
-/// The output format for a client whose API always enforces the schema. Other providers reject strict mode unless the
-/// schema is closed.
+/// The output format for a client whose API always enforces the schema. It is strict only if the schema is closed (see
+/// `is_closed`), because other providers reject strict mode otherwise.
 pub(super) fn output_format(schema: Json) -> OutputFormat {
     let strict = Some(is_closed(&schema));
     OutputFormat::JsonSchema(JsonSchema { name: None, description: None, schema, strict })

@@ -7,9 +7,9 @@
 //! | Google | `google:<signature>` |
 //! | OpenAI | `openai:<reasoning ID>:<encrypted content>` |
 //!
-//! All vendors' signatures are base64, so they never contain a colon. Where an API has only a field for its own
-//! vendor's bytes, other signatures are wrapped in an envelope: a `tollgate:` prefix and the signature, encoded as
-//! base64.
+//! All vendors' signatures are base64, so they never contain a colon. Some APIs have a signature field that accepts
+//! only base64. In that field, another vendor's signature is wrapped in an envelope: the base64 encoding of a
+//! `tollgate:` prefix followed by the signature.
 
 use base64::Engine;
 use base64::prelude::{BASE64_STANDARD, BASE64_URL_SAFE};
@@ -46,7 +46,7 @@ pub(super) fn wrap_redacted(data: &str) -> String {
     BASE64_STANDARD.encode(format!("{REDACTED_PREFIX}{data}"))
 }
 
-/// Whether the signature has no vendor prefix. Anthropic rejects all others.
+/// Whether the signature is Anthropic's, that is, it has no vendor prefix. Anthropic rejects all other signatures.
 pub(super) fn is_anthropic_signature(signature: &str) -> bool {
     !signature.contains(':')
 }

@@ -32,20 +32,20 @@ pub(super) fn write_event(name: &str, data: &impl Serialize, out: &mut Vec<u8>) 
     out.extend_from_slice(b"\n\n");
 }
 
-/// The fast path for a field that can be a long string: `#[serde(serialize_with = "long")]`. The field is passed as
-/// bytes, and only [`write`] outputs it as a string.
-pub(super) fn long<S: Serializer>(text: &impl AsRef<str>, serializer: S) -> Result<S::Ok, S::Error> {
+/// The fast path for a field that can be a long string: `#[serde(serialize_with = "long_string")]`. The field is passed
+/// to the serializer as bytes. [`write`] outputs these bytes as a string; other serializers do not.
+pub(super) fn long_string<S: Serializer>(text: &impl AsRef<str>, serializer: S) -> Result<S::Ok, S::Error> {
     serializer.serialize_bytes(text.as_ref().as_bytes())
 }
 
-/// Like [`long`], for optional fields.
+/// Like [`long_string`], for optional fields.
 #[expect(clippy::ref_option, reason = "serde passes a reference to the field")]
-pub(super) fn long_if_any<S: Serializer>(
+pub(super) fn optional_long_string<S: Serializer>(
     text: &Option<Cow<'_, str>>,
     serializer: S,
 ) -> Result<S::Ok, S::Error> {
     match text {
-        Some(text) => long(text, serializer),
+        Some(text) => long_string(text, serializer),
         None => serializer.serialize_none(),
     }
 }
@@ -101,7 +101,7 @@ mod tests {
     use super::*;
 
     #[derive(Serialize)]
-    struct Long<'a>(#[serde(serialize_with = "long")] &'a str);
+    struct Long<'a>(#[serde(serialize_with = "long_string")] &'a str);
 
     #[test]
     fn long_strings_serialize_like_serde_json() {

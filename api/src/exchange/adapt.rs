@@ -11,7 +11,7 @@
 //! | system messages after the first message | Gemini, Bedrock, older Claude models, chat templates such as Qwen's |
 //! | a final assistant message | Claude 4.6 and later |
 //! | some features of output schemas and strict tool schemas | Claude |
-//! | strict tools whose schema is not closed | OpenAI |
+//! | strict tools whose schema is not closed (see `is_closed`) | OpenAI |
 //! | JSON output that the prompt does not mention | none, but Cohere's models may never stop generating |
 //! | tool calls and results in a request without tools | Bedrock's Converse |
 //!
@@ -33,11 +33,11 @@ use crate::wire::Wire;
 /// The max length of a tool name: `FunctionObject` at OpenAI, `ToolName` at Bedrock.
 const MAX_TOOL_NAME_BYTES: usize = 64;
 
-/// The minimum of `max_output_tokens` in OpenAI's API description. Clients probe a model with `max_tokens: 1`.
+/// The minimum of `max_output_tokens` in OpenAI's API description. Lower limits are raised to it, because some clients
+/// probe a model with `max_tokens: 1`.
 const MIN_RESPONSES_OUTPUT_TOKENS: u64 = 16;
 
-/// The ID format that a target accepts. An invalid ID is replaced by as much of its start as fits, followed by its
-/// hash.
+/// The ID format that a target accepts. An invalid ID is replaced by a prefix of the ID followed by a hash of the ID.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum IdFormat {
     /// Letters, digits, `_` and `-`.
@@ -198,11 +198,11 @@ fn rename_tools(request: &mut Request, max_len: usize) {
     request.echo.original_names = originals;
 }
 
-/// Adds an instruction to generate JSON. "Otherwise the model may end up getting stuck", according to the `cohere`
-/// package's documentation of `response_format`.
+/// Adds an instruction to generate JSON, unless the prompt already mentions JSON. "Otherwise the model may end up
+/// getting stuck", according to the `cohere` package's documentation of `response_format`.
 fn add_json_instruction(turns: &mut Vec<Turn>) {
     let mentions_json = |part: &Part| matches!(&part.content, Content::Text(text) if text.contains("JSON") || text.contains("json"));
-    // Only the opening turns decide, so that a later one does not change the cached prefix.
+    // Only the turns before the first assistant turn are checked, so that later turns cannot change the cached prefix.
     let opening = turns.iter().take_while(|turn| turn.role != Role::Assistant);
     if !opening.flat_map(|turn| &turn.parts).any(mentions_json) {
         let first = turns.iter().take_while(|turn| turn.role == Role::System).count();

@@ -68,7 +68,7 @@ impl Additions {
     /// The fields of this set that an upstream's error response mentions.
     #[must_use]
     pub fn named_in(self, status: StatusCode, body: &[u8]) -> Self {
-        // A backend that rejects the value of a cap does support its field.
+        // If the backend rejects only the value of the output cap, it does support the field.
         if !matches!(status.as_u16(), 400 | 422) || super::is_cap_too_large(status, body) {
             return Self::default();
         }
@@ -77,7 +77,7 @@ impl Additions {
             stream_options: self.stream_options && mentions("stream_options"),
             max_completion_tokens: self.max_completion_tokens && mentions("max_completion_tokens"),
             max_tokens: self.max_tokens && mentions("max_tokens"),
-            // DeepSeek also mentions this field when it is missing.
+            // DeepSeek also mentions this field when it is missing, in an error that contains "passed back".
             reasoning_content: self.reasoning_content
                 && mentions("reasoning_content")
                 && !mentions("passed back"),

@@ -1,8 +1,8 @@
 //! Removes the billing line that Claude Code puts at the start of its system prompt.
 //!
-//! The line has a hash that changes with each request, so it invalidates the prompt cache everywhere but at Anthropic.
-//! Bedrock has also rejected it: "x-anthropic-billing-header is a reserved keyword and may not be used in the system
-//! prompt".
+//! The line has a hash that changes with each request, so it invalidates the prompt cache at every provider except
+//! Anthropic. Bedrock has also rejected the line: "x-anthropic-billing-header is a reserved keyword and may not be used
+//! in the system prompt".
 
 use bytes::Bytes;
 use memchr::memmem;

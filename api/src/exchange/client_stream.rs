@@ -13,7 +13,7 @@ use crate::wire::Wire;
 #[derive(Clone, Copy, Debug)]
 pub struct ClientStream {
     pub(super) wire: Wire,
-    /// One JSON list instead of server-sent events.
+    /// Whether the stream is one JSON array instead of server-sent events.
     pub(super) as_list: bool,
 }
 
@@ -40,7 +40,8 @@ impl ClientStream {
         })
     }
 
-    /// Google's SDK parses every line that is neither empty nor `data:` as JSON (`_iter_response_stream` in `google-genai`).
+    /// Whether the stream may contain SSE comments. A Gemini stream may not, because Google's SDK parses every line
+    /// that is neither empty nor `data:` as JSON (`_iter_response_stream` in `google-genai`).
     pub fn allows_comments(self) -> bool {
         self.wire != Wire::GenerateContent
     }

@@ -26,6 +26,7 @@ pub(super) struct Envelope {
     wrap_chat: fn(&Draft, &Target<'_>) -> Bytes,
     /// The response field that contains the token count.
     count_field: &'static str,
+    /// Builds the response body for a token count.
     pub(super) write: fn(u64) -> Value,
 }
 

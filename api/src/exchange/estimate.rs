@@ -18,7 +18,7 @@ const MESSAGE_TOKENS: u64 = 4;
 const PRIMING_TOKENS: u64 = 3;
 /// Overhead of a tool definition or tool call.
 const TOOL_TOKENS: u64 = 8;
-/// A typical high-detail image. Any file that is not text counts as one image.
+/// The tokens of a typical high-detail image. Any file that is not text counts as one image.
 const IMAGE_TOKENS: u64 = 765;
 
 /// Builds the response to a token counting request from a local estimate for `model`.
@@ -85,8 +85,8 @@ fn parts(parts: &[Part], count: &impl Fn(&str) -> u64) -> u64 {
     parts.iter().map(part).sum()
 }
 
-/// Whether an upstream's error means that it cannot count tokens, in general or for this model, and not that the
-/// request is invalid. `body` is in the client's dialect.
+/// Whether an upstream's error means that the upstream cannot count tokens, in general or for this model. False if the
+/// error means that the request is invalid. `body` is in the client's dialect.
 pub fn cannot_count(status: http::StatusCode, body: &[u8], model: &str) -> bool {
     let response: Value = serde_json::from_slice(body).unwrap_or_default();
     let message = response["error"]["message"].as_str().unwrap_or_default();

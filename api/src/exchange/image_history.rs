@@ -1,7 +1,8 @@
-//! Generated images that a client sends back in its history.
+//! Handles generated images that a client sends back in the conversation history.
 //!
-//! Only Gemini accepts an image in an assistant turn. Other models with known image input get it in the next user turn.
-//! The rest get a note, so that a conversation can continue on a text-only model.
+//! Only Gemini accepts an image in an assistant turn. For other models that are known to accept images, the image is
+//! moved to the next user turn. For all remaining models, it is replaced by a note, so that a conversation can continue
+//! on a text-only model.
 
 use crate::canonical::{Content, Image, Part, Role, Source, Turn};
 use crate::wire::Wire;
@@ -12,7 +13,7 @@ const OMITTED: &str = "[A generated image is omitted here.]";
 /// The image types that OpenAI, Anthropic and Google all accept.
 const COMMON_TYPES: [&str; 3] = ["image/png", "image/jpeg", "image/webp"];
 
-/// Anthropic's error: "image exceeds 5 MB maximum". It counts the base64.
+/// Above this size, Anthropic returns "image exceeds 5 MB maximum". The limit applies to the base64 text.
 const MAX_CLAUDE_IMAGE_BYTES: usize = 5_000_000;
 
 /// Puts the images of assistant turns where `model` accepts them.
@@ -41,7 +42,8 @@ pub(super) fn relocate_images(turns: &mut Vec<Turn>, wire: Wire, model: &str) {
     }
 }
 
-/// Restores images that were delivered as Markdown: as text, one would fill the context window.
+/// Converts images that were delivered as Markdown back to image parts. As text, an image would fill the context
+/// window.
 fn parse_markdown(parts: &mut Vec<Part>) {
     for mut part in std::mem::take(parts) {
         if let Content::Text(text) = &mut part.content {

@@ -20,7 +20,8 @@ use crate::error::{Malformed, Untranslatable};
 use crate::providers::{gcp_vertex_ai, provider};
 use crate::wire::Wire;
 
-/// OpenAI's max number of inputs per request, in case each input needs its own upstream call.
+/// The max number of upstream calls for one request. It equals OpenAI's max number of inputs per request, because each
+/// input may need its own call.
 const MAX_PARTS: usize = 2_048;
 
 const BYTES_PER_TOKEN: usize = 2;

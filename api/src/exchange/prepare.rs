@@ -44,14 +44,15 @@ pub struct Target<'a> {
     pub output_cap: Option<u64>,
     /// Which OpenAI APIs the upstream is known to support.
     pub api_support: ApiSupport,
-    /// The added fields that the upstream is known to reject.
+    /// The fields that the gateway would add, but that the upstream is known to reject.
     pub rejected_fields: Additions,
-    /// Request a stream and aggregate it if the client wants an unstreamed response, so that it can be truncated.
+    /// If the client wants an unstreamed response, request a stream anyway and aggregate ("gather") its events, so that
+    /// the response can be truncated.
     pub gathers: bool,
 }
 
-/// Which APIs an OpenAI-compatible upstream supports. Many have only Chat Completions, which can be detected only by
-/// trying.
+/// Which APIs an OpenAI-compatible upstream supports. Many support only Chat Completions, and the only way to find out
+/// is to send a Responses request.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub enum ApiSupport {
     /// The Responses API is assumed to be supported.
@@ -77,7 +78,8 @@ pub struct UpstreamRequest {
     pub response_context: ResponseContext,
     /// If the upstream reports that the path does not exist, prepare the request again with `ApiSupport::ChatOnly`.
     pub may_fall_back_to_chat: bool,
-    /// The fields that the gateway added. If the upstream rejects one, prepare the request again without it.
+    /// The fields that the gateway added. If the upstream rejects one of them, prepare the request again without that
+    /// field.
     pub added: Additions,
 }
 
@@ -97,7 +99,7 @@ pub fn enforced_client_cap(endpoint: Endpoint, peek: &Peek, target: &Target<'_>)
     peek.output_cap.filter(|_| !is_ignored)
 }
 
-/// Removes the fields that require the given Anthropic betas, for a backend that must not receive those betas.
+/// Removes the fields that require the given Anthropic beta features, for a backend that must not receive those betas.
 pub fn without_betas<'a>(body: &Bytes, betas: impl Iterator<Item = &'a str>) -> Bytes {
     let mut draft = Draft::read(body.clone());
     betas.for_each(|beta| providers::anthropic::remove_beta_field(&mut draft, beta));
@@ -186,7 +188,8 @@ pub fn prepare(
     })
 }
 
-/// Removes from a passthrough messages request what was meant for another vendor.
+/// Repairs a passthrough Messages request. For Claude, removes other vendors' thinking and fixes tool call IDs. Unless
+/// the target is Claude at Anthropic, removes Claude Code's billing line.
 fn clean_messages(draft: &mut Draft, body: &[u8], target: &Target<'_>) {
     let is_claude = target.model.contains("claude");
     if is_claude {

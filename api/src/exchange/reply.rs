@@ -38,7 +38,9 @@ const MAX_BUFFERED_BYTES: usize = 64 * 1024 * 1024;
 pub struct ResponseContext {
     client: Wire,
     upstream: Wire,
+    /// The client requested the usage chunk.
     wants_usage: bool,
+    /// The creation time to use if the upstream reports none, in Unix seconds.
     now_s: u64,
     /// The response ID and model to use if the upstream reports none.
     id: String,
@@ -50,6 +52,7 @@ pub struct ResponseContext {
     /// The input token count from the response headers.
     input_tokens: Option<u64>,
     estimate: Option<MediaEstimate>,
+    /// The client wants the stream as one JSON array.
     as_list: bool,
     /// Stream events are aggregated, because the client wants an unstreamed response.
     gathers: bool,
@@ -292,8 +295,8 @@ impl ResponseProcessor {
     }
 
     /// Ends a started stream with an error event in the client's protocol. Pushes nothing if the stream has already
-    /// ended or the response is not streamed. In that case, use `ApiError::render` if nothing has been sent, and abort
-    /// a partly sent body.
+    /// ended or the response is not streamed. For an unstreamed response, the caller must use `ApiError::render` if
+    /// nothing has been sent, or else abort the partly sent body.
     pub fn fail(&mut self, error: &ApiError, request_id: &str, out: &mut Vec<Bytes>) {
         self.end_early(out, |processor, out| processor.fail_events(error, request_id, out));
     }

@@ -4,22 +4,22 @@
 
 use crate::canonical::{Content, Part, Role, Turn};
 
-/// Puts all results of a turn's tool calls in one turn right after it; reminders in between come next. OpenAI's error:
-/// "An assistant message with 'tool_calls' must be followed by tool messages". Gemini needs as many responses in one
-/// content as there were calls.
+/// Puts all results of a turn's tool calls in one turn directly after it. Any messages that came in between, such as
+/// system reminders, are moved after the results. Otherwise OpenAI returns "An assistant message with 'tool_calls' must
+/// be followed by tool messages". Gemini needs as many responses in one content as there were calls.
 pub(super) fn group_tool_results(turns: &mut Vec<Turn>) {
     let is_call = |part: &Part| matches!(part.content, Content::ToolCall { .. });
     let is_result = |part: &Part| matches!(part.content, Content::ToolResult { .. });
     let mut ordered: Vec<Turn> = Vec::with_capacity(turns.len());
-    // The last assistant turn, if it called tools, and whether only system turns came since.
-    let (mut caller, mut only_reminders) = (None::<usize>, false);
+    // The index of the last assistant turn, if it called tools, and whether only system turns have followed it.
+    let (mut caller, mut only_system_since) = (None::<usize>, false);
     for mut turn in std::mem::take(turns) {
-        only_reminders &= turn.role != Role::User;
+        only_system_since &= turn.role != Role::User;
         match (turn.role, caller) {
-            (Role::Assistant, Some(at)) if only_reminders => ordered[at].parts.append(&mut turn.parts),
+            (Role::Assistant, Some(at)) if only_system_since => ordered[at].parts.append(&mut turn.parts),
             (Role::Assistant, _) => {
                 caller = turn.parts.iter().any(is_call).then_some(ordered.len());
-                only_reminders = true;
+                only_system_since = true;
                 ordered.push(turn);
             }
             (Role::User, Some(at)) if turn.parts.iter().any(is_result) => {
@@ -48,9 +48,9 @@ pub(super) fn lift_result_images(turns: &mut [Turn]) {
     }
 }
 
-/// Turns later system messages into user messages in place: adding them to the system prompt would invalidate the
-/// cache. Gemini's `Content.role` has no system role, and Claude before Opus 4.8 returns "role 'system' is not supported
-/// on this model".
+/// Converts system messages that follow the start of the conversation to user messages, in place. Adding them to the
+/// system prompt would invalidate the cache. They cannot stay: Gemini's `Content.role` has no system role, and Claude
+/// before Opus 4.8 returns "role 'system' is not supported on this model".
 pub(super) fn demote_later_system(turns: &mut [Turn]) {
     let later = turns.iter_mut().skip_while(|turn| turn.role == Role::System);
     later.filter(|turn| turn.role == Role::System).for_each(|turn| turn.role = Role::User);

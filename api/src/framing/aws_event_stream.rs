@@ -1,11 +1,11 @@
 //! Amazon's event stream encoding (`application/vnd.amazon.eventstream`): binary frames, each with two checksums.
 //!
 //! ```text
-//! total length u32 │ headers length u32 │ CRC-32 of both │ headers │ payload │ CRC-32 of all before
-//! header:  name length u8 │ name │ type u8 │ value (of a text: length u16 │ bytes)
+//! total length u32 │ headers length u32 │ CRC-32 of both lengths │ headers │ payload │ CRC-32 of all preceding bytes
+//! header:  name length u8 │ name │ type u8 │ value (for a string: length u16 │ bytes)
 //! ```
 //!
-//! All numbers are big-endian. The checksummed prelude is used to check a frame's size before the frame is buffered.
+//! All numbers are big-endian. The prelude (both lengths and their checksum) is checked before the frame is buffered.
 //! Any failed check fails the stream, because the start of the next frame is then unknown.
 
 use crate::error::Malformed;
@@ -32,7 +32,7 @@ pub(crate) struct Message<'a> {
 pub(crate) enum Kind<'a> {
     /// `:event-type`
     Event(&'a str),
-    /// `:exception-type`: a modelled error, described in the payload.
+    /// `:exception-type`: an error that the API defines, described in the payload.
     Exception(&'a str),
     /// `:error-code` and `:error-message`: any other error.
     Error { code: &'a str, message: &'a str },
@@ -153,6 +153,7 @@ fn header<'a>(headers: &mut &'a [u8]) -> Option<(&'a [u8], &'a str)> {
     Some((name, ""))
 }
 
+// The type codes of header values.
 const TRUE: u8 = 0;
 const FALSE: u8 = 1;
 const BYTE: u8 = 2;

@@ -84,12 +84,12 @@ impl Splitter {
     /// The offset of the first block in a new chunk: 1 if the chunk starts with the LF of a CRLF that ended the
     /// previous block, otherwise 0.
     pub(crate) fn block_start(&mut self, chunk: &[u8]) -> usize {
-        let cut =
+        let is_split_crlf =
             self.scan.after_carriage_return && self.is_between_blocks() && chunk.first() == Some(&b'\n');
-        if cut {
+        if is_split_crlf {
             self.scan.after_carriage_return = false;
         }
-        usize::from(cut)
+        usize::from(is_split_crlf)
     }
 
     /// Whether no partial block is buffered.

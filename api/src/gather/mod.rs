@@ -96,8 +96,9 @@ impl Gather {
         }
         stats.complete = true;
         let partial = std::mem::replace(&mut self.response, PartialResponse::Response(None));
-        let complete =
-            partial.finish().ok_or_else(|| Malformed::new("the upstream's stream has no response"))?;
+        let complete = partial
+            .finish()
+            .ok_or_else(|| Malformed::new("the upstream's stream ended without any response content"))?;
         Ok(Bytes::from(complete.to_string()))
     }
 }

@@ -23,7 +23,7 @@ pub struct JsonRpcError {
     pub status: StatusCode,
     /// The JSON-RPC error code.
     pub code: i64,
-    /// A description for people and models.
+    /// A description of the error, which a person or a language model may read.
     pub message: String,
     /// Machine-readable details.
     pub data: Option<Value>,

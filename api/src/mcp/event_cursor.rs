@@ -17,6 +17,7 @@ impl EventCursor {
     /// Parses an event ID that `encode` produced.
     pub fn decode(text: &str) -> Option<Self> {
         let (kind, rest) = text.split_at_checked(1)?;
+        // The first letter is `a` for a response stream, and `s` for any other stream.
         let is_response = match kind {
             "a" => true,
             "s" => false,

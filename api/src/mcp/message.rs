@@ -75,7 +75,7 @@ impl Message {
             Some(_) | None => Fields::default(),
         };
         if let Some(name) = fields.names().chain(params.names()).find(|name| has_wrong_case(name)) {
-            return Err(JsonRpcError::invalid(format!("`{name}` has the wrong letter case")));
+            return Err(JsonRpcError::invalid(format!("the key `{name}` has the wrong letter case")));
         }
         Ok(Self { fields, kind })
     }

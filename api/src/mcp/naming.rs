@@ -74,8 +74,8 @@ impl Subject {
 }
 
 impl Naming {
-    /// Converts a client-facing subject to the server's form. Returns `None` if it belongs to another server. A server
-    /// without a prefix can own any tool.
+    /// Converts a client-facing subject to the server's form. Returns `None` if the subject belongs to another server.
+    /// If this server uses no prefix, any tool name is accepted.
     pub fn server_subject(&self, subject: &Subject) -> Option<Subject> {
         if self.is_passthrough {
             return Some(subject.clone());

@@ -89,7 +89,7 @@ pub struct Relay {
     naming: Naming,
     /// The method and ID of the request that the stream responds to, or `None` for a server-initiated stream.
     request: Option<(String, Box<RawValue>)>,
-    /// The client is stateless, but the server uses sessions.
+    /// Whether the client is stateless while the server uses sessions, so that results must be converted.
     becomes_stateless: bool,
     /// The client wants the server's log notifications.
     wants_logs: bool,
@@ -167,7 +167,8 @@ impl Relay {
         }
         if request_method == LISTEN && (*message.kind() == Kind::Response || message.method() == ACKNOWLEDGED)
         {
-            // The subscription spans several servers: it is already acknowledged, and outlives this stream.
+            // The subscription spans several servers. The gateway has already acknowledged it, and it outlives this
+            // stream.
             return None;
         }
         if self.becomes_stateless && !self.wants_logs && message.method() == "notifications/message" {

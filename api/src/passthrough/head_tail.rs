@@ -18,7 +18,8 @@ use crate::wire::Wire;
 
 /// Shorter bodies are parsed in full, because there is little to skip.
 const MIN_BODY_BYTES: usize = 256;
-/// A detailed usage object is a few hundred bytes, and the members after it are short too.
+/// How many bytes at the end of a body are searched for the usage. A detailed usage object is a few hundred bytes, and
+/// the members after it are short too.
 pub(crate) const MAX_TAIL_BYTES: usize = 8 * 1024;
 
 /// Records the model and usage of `body`. Returns false, without recording anything, if a full parse is needed.
@@ -45,7 +46,8 @@ pub(crate) fn record_tail(wire: Wire, tail: &[u8], stats: &mut ResponseStats) {
     stats.complete = true;
 }
 
-/// The members from the last `usage` or `usageMetadata` on, as an object. It is valid JSON only if they are top-level members.
+/// Builds an object from the last `usage` or `usageMetadata` member and the members that follow it. The result is valid
+/// JSON only if these are top-level members.
 fn usage_object(body: &[u8]) -> Option<Vec<u8>> {
     let tail = &body[body.len().saturating_sub(MAX_TAIL_BYTES)..];
     let at = memmem::rfind(tail, b"\"usage\"").or_else(|| memmem::rfind(tail, b"\"usageMetadata\""))?;

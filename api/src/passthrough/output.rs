@@ -1,5 +1,5 @@
 //! Accumulates the output of a Responses API stream. The terminal event repeats the whole output, so the gateway needs
-//! it to truncate the stream.
+//! a copy of the output to write that event when it truncates the stream.
 
 use bytes::Bytes;
 use serde_json::value::RawValue;
@@ -17,6 +17,7 @@ pub(super) struct Output {
     current: Option<Bytes>,
     /// The text of that item, JSON-escaped and without quotes.
     text: String,
+    /// The total bytes seen, for comparison with `MAX_RETAINED_OUTPUT_BYTES`.
     length: usize,
 }
 

@@ -20,7 +20,8 @@ use crate::terms::TermValue;
 use crate::usage_details;
 use crate::wire::Wire;
 
-/// The response object repeats the request's instructions and tools. A larger one is not retained.
+/// The max size of a response object that is retained. It can be large, because it repeats the request's instructions
+/// and tools.
 const MAX_RETAINED_RESPONSE_BYTES: usize = 256 * 1024;
 
 /// Observes a Responses API stream.
@@ -132,7 +133,8 @@ struct StreamEvent<'a> {
 }
 
 impl StreamEvent<'_> {
-    /// Messages and reasoning items open empty; any other item is a call, which may have side effects.
+    /// Whether the event has output other than text: audio, or an item that is neither a message nor reasoning.
+    /// Messages and reasoning items start empty. Any other item is a call, which may have side effects.
     fn has_other_output(&self) -> bool {
         let item = self.item.and_then(|item| serde_json::from_str::<Typed<'_>>(item.get()).ok());
         &*self.r#type == "response.audio.delta"

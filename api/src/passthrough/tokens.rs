@@ -66,7 +66,7 @@ impl OpenAiTokens {
             first([input_details.cached_tokens, self.prompt_cache_hit_tokens, self.cached_tokens]);
         let sum = input.saturating_add(reported.unwrap_or(0));
         let total = self.total_tokens.0.unwrap_or(sum);
-        // Some servers include reasoning, or else cached input, only in the total.
+        // Some servers count reasoning tokens or cached input tokens only in the total.
         let unlisted = if input > 0 && reported.is_some() { total.saturating_sub(sum) } else { 0 };
         let reasoning = first([output_details.reasoning_tokens]);
         let unlisted_input = if unlisted == cached_input && unlisted != reasoning { unlisted } else { 0 };

@@ -33,8 +33,9 @@ impl Peek {
     }
 }
 
-/// Claude Code's user ID includes a session that is new at each start: as JSON with a `session_id`, and in older
-/// versions as `user_…_account_…_session_…`. Returns the part that identifies the person.
+/// Removes the session ID from Claude Code's user ID, and returns the part that identifies the person. The session ID
+/// changes each time Claude Code starts. The user ID is JSON with a `session_id`, or in older versions
+/// `user_…_account_…_session_…`.
 fn without_session(id: Cow<'_, str>) -> Cow<'_, str> {
     let object = JsonCursor::new(&id);
     let stable = if object.member("session_id").is_some() {

@@ -24,7 +24,7 @@ pub(crate) fn spelling_in_use(spellings: Spellings, is_present: impl Fn(&str) ->
     if is_present(spellings[1]) { spellings[1] } else { spellings[0] }
 }
 
-/// See `peek_gemini`.
+/// Reads the model and stream flag from the path, and the output cap and service tier from the body `text`.
 pub(super) fn peek(PathParams { model, stream }: &PathParams, text: &str) -> Result<Peek, Malformed> {
     if model.is_empty() {
         return Err(Malformed::at("model", "the path must name a model"));

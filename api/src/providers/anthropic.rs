@@ -17,7 +17,7 @@ pub(super) const PROVIDER: Provider = Provider {
     body: |_, _| {},
 };
 
-/// Beta name prefixes, each with the body field that is rejected without that beta.
+/// The name prefixes of Anthropic's beta features, each with the body field that is rejected without that beta.
 const BETA_FIELDS: [(&str, &str); 5] = [
     ("context-management-", "context_management"),
     ("mcp-client-", "mcp_servers"),

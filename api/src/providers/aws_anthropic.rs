@@ -1,5 +1,5 @@
 //! Anthropic models on Amazon Bedrock (InvokeModel). Bodies are in Anthropic's format, but the model and stream flag
-//! move to the path, and the version and betas move to the body.
+//! move to the path, and the version and the list of beta features (betas) move to the body.
 
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;

@@ -1,4 +1,5 @@
-//! TypeSafe's API, which answers typed questions about a state and reports probabilities.
+//! The API of the provider TypeSafe. It has one endpoint, System One, which answers typed questions about a given state
+//! and reports probabilities.
 
 use super::{JSON, Provider};
 use crate::endpoint::Endpoint;

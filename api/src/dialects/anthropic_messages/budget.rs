@@ -1,9 +1,10 @@
-//! Computes `max_tokens` and the thinking settings that the target model accepts.
+//! Computes `max_tokens` and the thinking settings that the target model accepts. In this file, "budget" means
+//! Anthropic's limit on thinking tokens, not a Tollgate budget.
 //!
 //! Up to Claude 4.5, thinking has a token budget (`enabled`). The budget counts towards `max_tokens`, is at least 1,024
 //! and must be less than `max_tokens`. From Claude 4.6, the model decides how much to think (`adaptive`), guided by an
-//! effort level; 4.7 and later reject budgets. Only the model name shows which form applies. A request in the other
-//! form is converted.
+//! effort level; 4.7 and later reject budgets. Only the model name shows which form applies. A request that uses a form
+//! that the model rejects is converted.
 
 use super::models::{self, ThinkingSupport};
 use crate::canonical::{Effort, Reasoning, ReasoningMode};
@@ -117,8 +118,8 @@ fn with_token_budget(requested: u64, max_budget: u64, limit: Option<u64>, effort
     }
 }
 
-/// The token budget for an effort. It grows from Anthropic's minimum to a size that fits in one response of every
-/// thinking model.
+/// The thinking token budget for an effort level. Budgets range from Anthropic's minimum to a size that fits in one
+/// response of every thinking model.
 pub(in crate::dialects) const fn budget_for_effort(effort: Effort) -> u64 {
     match effort {
         Effort::None => 0,

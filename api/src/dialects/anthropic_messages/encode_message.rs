@@ -5,7 +5,7 @@ use serde_json::value::RawValue;
 
 use crate::canonical::{Content, Document, Json, Part, Role, Source, Turn};
 use crate::dialects::signature_envelope::is_anthropic_signature;
-use crate::dialects::writer::long;
+use crate::dialects::writer::long_string;
 use crate::dialects::{normalize_media_type, refuse, tool_input};
 use crate::error::Untranslatable;
 
@@ -25,7 +25,7 @@ pub(super) struct Message<'a> {
 #[serde(tag = "type", rename_all = "snake_case")]
 pub(super) enum Block<'a> {
     Text {
-        #[serde(serialize_with = "long")]
+        #[serde(serialize_with = "long_string")]
         text: &'a str,
         #[serde(skip_serializing_if = "Option::is_none")]
         cache_control: Option<&'a Json>,
@@ -43,7 +43,7 @@ pub(super) enum Block<'a> {
         cache_control: Option<&'a Json>,
     },
     Thinking {
-        #[serde(serialize_with = "long")]
+        #[serde(serialize_with = "long_string")]
         thinking: &'a str,
         signature: &'a str,
     },
@@ -73,7 +73,7 @@ pub(super) enum Block<'a> {
 pub(super) enum WireSource<'a> {
     Base64 {
         media_type: &'a str,
-        #[serde(serialize_with = "long")]
+        #[serde(serialize_with = "long_string")]
         data: &'a str,
     },
     Url {
@@ -81,7 +81,7 @@ pub(super) enum WireSource<'a> {
     },
     Text {
         media_type: &'static str,
-        #[serde(serialize_with = "long")]
+        #[serde(serialize_with = "long_string")]
         data: &'a str,
     },
 }

@@ -237,8 +237,8 @@ fn tool(tool: &Tool) -> WireTool<'_> {
     }
 }
 
-/// Encodes the tool choice. `disable_parallel_tool_use` is part of the choice, so it needs one, and a choice needs
-/// tools.
+/// Encodes the tool choice. `disable_parallel_tool_use` is a field of `tool_choice`, so disabling parallel calls
+/// requires a tool choice. A request without tools cannot have a tool choice.
 pub(in crate::dialects) fn tool_choice(request: &Request) -> Option<WireChoice<'_>> {
     if request.tools.is_empty() {
         return None;

@@ -20,8 +20,8 @@ pub(super) use budget::{Budget, OutputLimits, budget_for_effort, effort_name, fi
 pub(super) use decode_request::tool_choice;
 pub(crate) use encode_request::JSON_OBJECT_INSTRUCTION;
 pub(super) use encode_request::{
-    NO_PARAMETERS, WireChoice, WireThinking, budget_and_sampling, sampling, thinking as thinking_written,
-    tool_choice as tool_choice_written,
+    NO_PARAMETERS, WireChoice, WireThinking, budget_and_sampling, sampling, thinking as encode_thinking,
+    tool_choice as encode_tool_choice,
 };
 pub(super) use models::SamplingSupport;
 pub(crate) use models::rejects_prefill;

@@ -2,9 +2,9 @@
 //!
 //! | model | thinking | `temperature`, `top_p`, `top_k` |
 //! | --- | --- | --- |
-//! | up to Claude 4.0 | a budget, or off | all |
-//! | Claude 4.1 to 4.5 | a budget, or off | `temperature` or `top_p`, not both |
-//! | Claude 4.6 | adaptive, a budget, or off | `temperature` or `top_p`, not both |
+//! | up to Claude 4.0 | a token budget, or off | all |
+//! | Claude 4.1 to 4.5 | a token budget, or off | `temperature` or `top_p`, not both |
+//! | Claude 4.6 | adaptive, a token budget, or off | `temperature` or `top_p`, not both |
 //! | Opus 4.7, Opus 4.8, Opus 5, Sonnet 5 | adaptive, or off; the last two think by default | none |
 //! | later models | always adaptive | none |
 //!

@@ -3,7 +3,7 @@
 //!
 //! | in the schema | becomes |
 //! | --- | --- |
-//! | an object that allows additional properties | a closed object |
+//! | an object that allows additional properties | an object with `additionalProperties: false` |
 //! | limits on numbers, strings and arrays; unsupported formats and patterns | text in the description |
 //! | `oneOf` | `anyOf` |
 //! | arbitrary property names, recursive or external references, `not` | unsupported: see `UnsupportedSchema` |
@@ -188,16 +188,16 @@ struct SchemaAdapter<'a> {
 impl<'a> SchemaAdapter<'a> {
     /// Whether any definition refers to itself, directly or indirectly.
     fn is_recursive(&self) -> bool {
-        let refers: BTreeMap<&str, Vec<String>> =
+        let ref_targets: BTreeMap<&str, Vec<String>> =
             self.definitions.iter().map(|(name, schema)| (name.as_str(), references(schema.get()))).collect();
-        refers.keys().any(|start| {
-            let (mut seen, mut next) = (Vec::new(), refers[start].clone());
+        ref_targets.keys().any(|start| {
+            let (mut seen, mut next) = (Vec::new(), ref_targets[start].clone());
             while let Some(name) = next.pop() {
                 if name == *start {
                     return true;
                 }
                 if !seen.contains(&name) {
-                    next.extend(refers.get(name.as_str()).into_iter().flatten().cloned());
+                    next.extend(ref_targets.get(name.as_str()).into_iter().flatten().cloned());
                     seen.push(name);
                 }
             }

@@ -6,7 +6,7 @@
 //! ```text
 //! in:   call 0 {"a":   call 1 {   call 0 1}              call 1 }  stopped  usage  ended
 //! out:  open 0 {"a":   (queued)   1} close 0 · open 1 {  }                         close 1 · message_delta(usage) ·
-//! message_stop
+//!                                                                                  message_stop
 //! ```
 
 use serde::Serialize;

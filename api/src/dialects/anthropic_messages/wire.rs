@@ -1,4 +1,5 @@
-//! Wire types shared by streaming and non-streaming Anthropic Messages responses.
+//! Wire types shared by streaming and non-streaming Anthropic Messages responses. Types named `…Read` are deserialized,
+//! and types named `…Written` are serialized.
 
 use std::borrow::Cow;
 

@@ -119,8 +119,8 @@ fn output(mut config: Fields<'_>, request: &mut Request) -> Result<(), Untransla
     config.finish()
 }
 
-/// Bedrock guarantees that the response matches the schema. Other providers reject strict mode unless the schema is
-/// closed.
+/// Bedrock guarantees that the response matches the schema, as strict mode does at other providers. They reject strict
+/// mode unless the schema is closed (see `schema::is_closed`), so only a closed schema is marked as strict.
 fn json_schema(mut fields: Fields<'_>) -> Result<JsonSchema, Untranslatable> {
     let text: String = fields.required("schema")?;
     let raw = RawValue::from_string(text).map_err(|_| fields.refuse("schema", "it is not JSON."))?;

@@ -12,7 +12,7 @@ use super::family::Family;
 use super::files::{self, DocumentNames};
 use crate::canonical::{Content, Document, Json, Part, Role, Source, Turn};
 use crate::dialects::signature_envelope::is_anthropic_signature;
-use crate::dialects::writer::long;
+use crate::dialects::writer::long_string;
 use crate::dialects::{refuse, tool_input};
 use crate::error::Untranslatable;
 
@@ -31,7 +31,7 @@ pub(super) struct Message<'a> {
 #[derive(Serialize)]
 #[serde(rename_all = "camelCase", rename_all_fields = "camelCase")]
 pub(super) enum Block<'a> {
-    Text(#[serde(serialize_with = "long")] &'a str),
+    Text(#[serde(serialize_with = "long_string")] &'a str),
     Image {
         format: &'static str,
         source: Bytes<'a>,
@@ -58,7 +58,7 @@ pub(super) enum Block<'a> {
 
 #[derive(Serialize)]
 pub(super) struct Bytes<'a> {
-    #[serde(serialize_with = "long")]
+    #[serde(serialize_with = "long_string")]
     bytes: Cow<'a, str>,
 }
 
@@ -66,7 +66,7 @@ pub(super) struct Bytes<'a> {
 #[serde(rename_all = "camelCase")]
 pub(super) enum ReasoningBlock<'a> {
     ReasoningText {
-        #[serde(serialize_with = "long")]
+        #[serde(serialize_with = "long_string")]
         text: &'a str,
         #[serde(skip_serializing_if = "Option::is_none")]
         signature: Option<&'a str>,
@@ -82,7 +82,8 @@ pub(super) struct CachePoint {
 }
 
 impl CachePoint {
-    /// Converts Anthropic's `cache_control`. The shorter of its two TTLs is the default.
+    /// Converts Anthropic's `cache_control`. The TTL is omitted unless it is one hour, because five minutes is the
+    /// default.
     pub(super) fn of(marker: &Json) -> Self {
         let marker: serde_json::Value = serde_json::from_str(marker.0.get()).unwrap_or_default();
         let ttl = (marker["ttl"] == "1h").then_some("1h");

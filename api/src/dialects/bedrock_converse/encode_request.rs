@@ -193,7 +193,7 @@ pub(super) fn encode(request: &Request, target: &EncodeTarget<'_>) -> Result<Vec
             effort: budget.effort.map(anthropic_messages::effort_name),
         },
         additional_model_request_fields: Additional {
-            thinking: anthropic_messages::thinking_written(&budget, &request.reasoning),
+            thinking: anthropic_messages::encode_thinking(&budget, &request.reasoning),
             tool_choice,
             ..additional(request, sampling.top_k, family)
         },
@@ -232,7 +232,7 @@ fn tools(
     let needs_vendor_choice =
         request.parallel_tool_calls == Some(false) || request.tool_choice == Some(ToolChoice::None);
     if needs_vendor_choice && family.accepts_anthropic_fields() {
-        let choice = anthropic_messages::tool_choice_written(request);
+        let choice = anthropic_messages::encode_tool_choice(request);
         return Ok((Some(ToolConfig { tools, tool_choice: None }), choice));
     }
     if request.parallel_tool_calls == Some(false) {
@@ -293,7 +293,8 @@ fn effort(reasoning: &Reasoning) -> Option<Effort> {
     reasoning.effort.or(implied)
 }
 
-/// Nova's reasoning settings, capped at `medium`. With `high`, Nova rejects the output limit that budgets need.
+/// Nova's reasoning settings, capped at `medium`. With `high`, Nova rejects an output token limit, and Tollgate's
+/// budgets need that limit.
 fn reasoning_config(effort: Effort) -> Option<ReasoningConfig> {
     let max_effort = match effort {
         Effort::None => return None,

@@ -15,9 +15,11 @@ use crate::error::anthropic_type;
 #[derive(Default)]
 pub(super) struct Encoder {
     started: bool,
-    /// The open text or thinking block and its index. `next` is the index of the next block.
+    /// The kind and index of the open text or thinking block.
     open: Option<(BlockKind, u64)>,
+    /// The index of the next block.
     next: u64,
+    /// The block index of each tool call, keyed by the call's index.
     calls: BTreeMap<usize, u64>,
     stop: Option<Stop>,
     usage: Usage,

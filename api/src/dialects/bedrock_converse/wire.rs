@@ -1,4 +1,5 @@
-//! Wire types shared by streaming and non-streaming Converse responses.
+//! Wire types shared by streaming and non-streaming Converse responses. Types named `…Read` are deserialized, and types
+//! named `…Written` are serialized.
 
 use serde::{Deserialize, Serialize};
 use serde_json::value::RawValue;

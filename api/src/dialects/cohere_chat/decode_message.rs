@@ -38,7 +38,7 @@ fn assistant(message: &mut Fields<'_>) -> Result<Vec<Part>, Untranslatable> {
     let mut parts: Vec<Part> = plan.map(|plan| Part::new(plan, message.path())).into_iter().collect();
     parts.extend(content(message, "content", part)?);
     for call in message.objects("tool_calls")? {
-        parts.push(openai_chat::earlier_call(call?)?);
+        parts.push(openai_chat::decode_request_call(call?)?);
     }
     Ok(parts)
 }

@@ -74,8 +74,9 @@ fn tool_choice(fields: &mut Fields<'_>) -> Result<Option<ToolChoice>, Untranslat
     }
 }
 
-/// Whether Claude would accept a thinking budget. It does not with a forced tool, or after a tool call without its
-/// signed thinking, which Cohere's format cannot hold. An effort is safe there, because the encoder drops it.
+/// Whether Claude would accept a thinking budget. Claude rejects a budget if a tool is forced, or after a tool call
+/// that lacks its signed thinking, which Cohere's format cannot carry. An effort level is safe in those cases, because
+/// the encoder drops it.
 fn allows_thinking_budget(turns: &[Turn], choice: Option<&ToolChoice>) -> bool {
     let has_call =
         |turn: &Turn| turn.parts.iter().any(|part| matches!(part.content, Content::ToolCall { .. }));
@@ -103,7 +104,7 @@ fn reasoning(fields: &mut Fields<'_>, allows_budget: bool) -> Result<Reasoning, 
     Ok(Reasoning { mode, effort, display: None })
 }
 
-/// Refuses an explicit request for citations. Without one, other providers simply return none.
+/// Refuses an explicit request for citations. If the client does not ask for citations, other providers return none.
 fn refuse_citations(fields: &mut Fields<'_>) -> Result<(), Untranslatable> {
     let Some(mut options) = fields.object("citation_options")? else { return Ok(()) };
     options.allow_only("mode", &[r#""OFF""#, r#""DISABLED""#], "only Cohere models support citations.")?;

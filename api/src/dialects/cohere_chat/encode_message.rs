@@ -8,7 +8,7 @@ use serde::Serialize;
 use crate::canonical::{Content, Document, Part, Role, Source, Turn};
 use crate::dialects::openai_chat::{self, CallWritten, MessageContent, ReasoningReplay};
 use crate::dialects::refuse;
-use crate::dialects::writer::long_if_any;
+use crate::dialects::writer::optional_long_string;
 use crate::error::Untranslatable;
 
 #[derive(Serialize)]
@@ -18,7 +18,7 @@ pub(super) enum Message<'a> {
         role: &'static str,
         #[serde(skip_serializing_if = "Option::is_none")]
         content: Option<MessageContent<'a>>,
-        #[serde(skip_serializing_if = "Option::is_none", serialize_with = "long_if_any")]
+        #[serde(skip_serializing_if = "Option::is_none", serialize_with = "optional_long_string")]
         tool_plan: Option<Cow<'a, str>>,
         #[serde(skip_serializing_if = "Vec::is_empty")]
         tool_calls: Vec<CallWritten<'a>>,

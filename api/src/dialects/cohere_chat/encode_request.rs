@@ -142,8 +142,8 @@ fn supports_thinking(model: &str) -> bool {
         && !NON_THINKING_MODELS.iter().any(|name| model.starts_with(name))
 }
 
-/// Encodes `thinking`, which is unlimited by default. Thinking counts towards the output limit and gets at most half of
-/// it, unless the client set a budget.
+/// Encodes `thinking`, which is unlimited by default. Thinking counts towards the output limit. An effort below `high`
+/// gets at most half of that limit, but a token budget set by the client can use more.
 fn thinking(reasoning: &Reasoning, limit: Option<u64>) -> Option<Thinking> {
     let max_tokens = limit.unwrap_or(u64::MAX);
     let token_budget = match (reasoning.mode, reasoning.effort) {

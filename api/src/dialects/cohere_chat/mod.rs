@@ -8,7 +8,7 @@
 //! | `thinking` | on or off, like `reasoning_effort` (`high`, `none`) at Cohere's OpenAI-compatible endpoint; a budget for the levels between |
 //! | `finish_reason` | has no value for a refusal: Cohere's models refuse in the text and finish normally |
 //!
-//! Types follow the `cohere` package (`types/`). Ranges and rules follow its descriptions and
+//! The types follow Cohere's `cohere` SDK package (`types/`). Value ranges and rules follow the SDK's descriptions and
 //! <https://docs.cohere.com>.
 
 mod decode_message;

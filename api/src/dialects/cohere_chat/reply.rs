@@ -62,7 +62,9 @@ fn blocks(message: Message<'_>, ids: &mut CallIds) -> Vec<Block> {
     let mut blocks: Vec<Block> =
         thinking_texts.map(|text| Block::Thinking { text, signature: None }).collect();
     blocks.extend(non_empty(Some(text)).map(Block::Text));
-    blocks.extend(message.tool_calls.into_iter().flatten().map(|call| openai_chat::call(call, ids)));
+    blocks.extend(
+        message.tool_calls.into_iter().flatten().map(|call| openai_chat::decode_response_call(call, ids)),
+    );
     blocks
 }
 

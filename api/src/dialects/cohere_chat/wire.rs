@@ -1,4 +1,5 @@
-//! Wire types shared by streaming and non-streaming Cohere chat responses.
+//! Wire types shared by streaming and non-streaming Cohere chat responses. Types named `…Read` are deserialized, and
+//! types named `…Written` are serialized.
 
 use serde::{Deserialize, Serialize};
 
@@ -32,7 +33,7 @@ impl From<UsageRead> for Usage {
         let output = count(billed.output_tokens, all.output_tokens);
         Self {
             input,
-            // Cached tokens are a subset of all tokens, so they can exceed the billed input.
+            // Cohere counts cached tokens among all tokens, billed or not, so they can exceed the billed input.
             cached_input: read.cached_tokens.0.unwrap_or(0).min(input),
             output,
             total: input.saturating_add(output),

@@ -136,7 +136,8 @@ impl ContentDecoder {
     }
 }
 
-/// The parts of a turn being decoded. A signature ends the preceding thinking, or represents hidden thinking.
+/// The parts of a turn being decoded. A signature ends the preceding thinking. A signature with no thinking before it
+/// stands for thinking that was not shown.
 #[derive(Default)]
 struct PartsBuilder {
     parts: Vec<Part>,

@@ -1,7 +1,7 @@
 //! The thinking settings and search billing of each Gemini model, derived from the model ID.
 //!
 //! Up to Gemini 2.5, thinking has a token budget. From Gemini 3, it has a level. Each generation rejects or misreads
-//! the other form. All text models with levels accept `LOW` and `HIGH`.
+//! the other generation's setting. All text models with levels accept `LOW` and `HIGH`.
 
 /// The thinking settings that a model accepts.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -40,8 +40,8 @@ pub(super) enum MediumLevel {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum SignaturePolicy {
     Required,
-    /// Also required on the first part after the thinking and on each image (Gemini 3 developer guide): "Image part is
-    /// missing a thought_signature".
+    /// Also required on the first part after the thinking and on each image (Gemini 3 developer guide). Otherwise the
+    /// API returns "Image part is missing a thought_signature".
     RequiredOnImages,
     Optional,
 }

@@ -1,4 +1,5 @@
-//! The contents of `thoughtSignature`: Google's signatures unchanged, and other vendors' signatures in an envelope.
+//! Encodes and decodes `thoughtSignature`. Google's signatures are unchanged, and other vendors' signatures are wrapped
+//! (see `signature_envelope`).
 
 use std::borrow::Cow;
 

@@ -16,6 +16,7 @@ use crate::error::{ApiError, ErrorKind, Malformed};
 pub(super) struct Decoder {
     started: bool,
     stopped: bool,
+    /// The number of tool calls so far.
     calls: usize,
     ids: CallIds,
 }

@@ -25,7 +25,7 @@ pub(super) struct ThinkingConfig {
 }
 
 /// The `thinkingConfig` for `model`, or `None` if the request has no reasoning settings or the model does not think.
-/// Thinking counts towards `max_output` and gets at most half of it, unless the client set a budget.
+/// Thinking counts towards `max_output`. It gets at most half of `max_output`, unless the client set a thinking budget.
 pub(super) fn config(reasoning: &Reasoning, model: &str, max_output: Option<u64>) -> Option<ThinkingConfig> {
     let Reasoning { mode, effort, display } = reasoning;
     if mode.is_none() && effort.is_none() {

@@ -1,4 +1,5 @@
-//! Gemini wire types. Each chunk of a stream has the same shape as a non-streaming response.
+//! Gemini wire types. Each chunk of a stream has the same shape as a non-streaming response. Types named `…Read` are
+//! deserialized, and types named `…Written` are serialized.
 
 use std::borrow::Cow;
 
@@ -10,7 +11,7 @@ use super::usage::{UsageRead, UsageWritten};
 use crate::borrowed::{Count, Text};
 use crate::canonical::Image;
 use crate::dialects::tool_input::ToolInput;
-use crate::dialects::writer::{long, long_if_any};
+use crate::dialects::writer::{long_string, optional_long_string};
 
 /// A response or a stream chunk.
 #[derive(Deserialize)]
@@ -66,7 +67,8 @@ struct Blob<'a> {
 }
 
 impl Part<'_> {
-    /// The generated image. Images in thoughts are drafts of it (Google's image generation guide).
+    /// Takes the generated image. Images in thoughts are only drafts, and are skipped (Google's image generation
+    /// guide).
     pub(super) fn take_image(&mut self) -> Option<Image> {
         let Blob { mime_type, data } = self.inline_data.take()?;
         let is_final = self.thought != Some(true) && mime_type.starts_with("image/");
@@ -139,7 +141,7 @@ impl<'a> ContentWritten<'a> {
 #[derive(Default, Serialize)]
 #[serde(rename_all = "camelCase")]
 pub(crate) struct PartWritten<'a> {
-    #[serde(skip_serializing_if = "Option::is_none", serialize_with = "long_if_any")]
+    #[serde(skip_serializing_if = "Option::is_none", serialize_with = "optional_long_string")]
     pub(super) text: Option<Cow<'a, str>>,
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(super) inline_data: Option<InlineData<'a>>,
@@ -183,7 +185,7 @@ impl<'a> PartWritten<'a> {
 #[serde(rename_all = "camelCase")]
 pub(super) struct InlineData<'a> {
     pub(super) mime_type: &'a str,
-    #[serde(serialize_with = "long")]
+    #[serde(serialize_with = "long_string")]
     pub(super) data: &'a str,
 }
 
@@ -212,6 +214,6 @@ pub(super) struct FunctionResponseWritten<'a> {
 #[derive(Serialize)]
 #[serde(rename_all = "snake_case")]
 pub(super) enum FunctionResult {
-    Output(#[serde(serialize_with = "long")] String),
+    Output(#[serde(serialize_with = "long_string")] String),
     Error(String),
 }

@@ -11,11 +11,12 @@ use crate::wire::Wire;
 /// Source: the models that `ResponsesModel` adds to `ChatModel` in OpenAI's SDK.
 const RESPONSES_ONLY_PREFIXES: [&str; 4] = ["codex-", "computer-use", "gpt-daybreak", "gpt-rosalind"];
 const RESPONSES_ONLY_VARIANTS: [&str; 5] = ["pro", "codex", "cyber", "rosalind", "deep"];
-/// Variants since GPT-6. In earlier names, these words come from the owner of an Azure deployment.
+/// Variants that need the Responses API, from GPT-6 on. In an earlier model's name, these words are not a variant: they
+/// were chosen by the owner of an Azure deployment.
 const INDUSTRY_VARIANTS: [&str; 2] = ["law", "healthcare"];
 
-/// Whether the request must use the Responses API. `body` is decoded only for models where it matters. A request that
-/// cannot be translated stays with chat completions, since a proxy may serve the model there.
+/// Whether the request must use the Responses API. `body` is decoded only for models where the choice depends on it. A
+/// request that cannot be translated stays with chat completions, since a proxy may serve the model there.
 pub(crate) fn needs_responses(model: &str, client: Wire, body: &[u8]) -> bool {
     let responses_only = is_responses_only(model);
     // `modalities` or `responseModalities`. Only the Responses API has the image generation tool.

@@ -188,7 +188,8 @@ pub(in crate::dialects) fn tool_call(mut call: Fields<'_>) -> Result<Part, Untra
     Ok(Part { content: Content::ToolCall { id, name, arguments }, cache, path })
 }
 
-/// Wraps arguments that are not a JSON object, as in responses. Refusing them would end the conversation.
+/// Wraps arguments that are not a JSON object in `{"raw_arguments": …}`, as is done in responses. Refusing them would
+/// end the conversation.
 pub(in crate::dialects) fn arguments_object(arguments: String) -> String {
     if arguments.trim().is_empty() {
         return "{}".to_owned();

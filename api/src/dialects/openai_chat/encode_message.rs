@@ -17,7 +17,7 @@ use super::wire::CallWritten;
 use super::{AUDIO_FORMATS, ReasoningReplay};
 use crate::canonical::{Audio, Content, Document, Part, Role, Source, Turn};
 use crate::dialects::refuse;
-use crate::dialects::writer::{long, long_if_any};
+use crate::dialects::writer::{long_string, optional_long_string};
 use crate::error::Untranslatable;
 
 /// The API requires a file name.
@@ -37,7 +37,7 @@ pub(in crate::dialects) enum Message<'a> {
     },
     Assistant {
         content: Option<MessageContent<'a>>,
-        #[serde(skip_serializing_if = "Option::is_none", serialize_with = "long_if_any")]
+        #[serde(skip_serializing_if = "Option::is_none", serialize_with = "optional_long_string")]
         reasoning_content: Option<Cow<'a, str>>,
         #[serde(skip_serializing_if = "Vec::is_empty")]
         tool_calls: Vec<CallWritten<'a>>,
@@ -88,6 +88,7 @@ pub(in crate::dialects) enum WireText<'a> {
     Text(&'a str),
     /// The API has no error flag for tool results, so the text gets an `Error:` prefix.
     Failure(&'a str),
+    /// A heading for the files of a tool result. Holds the call ID.
     ResultOf(&'a str),
     /// The API has no field for a document's title, so the title precedes the text.
     Titled {
@@ -99,12 +100,12 @@ pub(in crate::dialects) enum WireText<'a> {
 impl Serialize for WireText<'_> {
     fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
         match self {
-            Self::Text(text) => long(text, serializer),
+            Self::Text(text) => long_string(text, serializer),
             Self::Failure(text) => serializer.collect_str(&format_args!("Error: {text}")),
             Self::ResultOf(call_id) => {
                 serializer.collect_str(&format_args!("Result of tool call {call_id}:"))
             }
-            Self::Titled { title, text } => long(&format!("{title}\n\n{text}"), serializer),
+            Self::Titled { title, text } => long_string(&format!("{title}\n\n{text}"), serializer),
         }
     }
 }
@@ -119,7 +120,9 @@ impl Serialize for Url<'_> {
     fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
         match self {
             Self::Plain(url) => serializer.serialize_str(url),
-            Self::Data { media_type, data } => long(&format!("data:{media_type};base64,{data}"), serializer),
+            Self::Data { media_type, data } => {
+                long_string(&format!("data:{media_type};base64,{data}"), serializer)
+            }
         }
     }
 }

@@ -1,4 +1,4 @@
-//! Generated images in chat completions. OpenAI has no field for them; `images` in the message or delta is OpenRouter's.
+//! Generated images in chat completions. OpenAI has no field for them, so OpenRouter's `images` field is used.
 
 use serde::Serialize;
 use serde_json::Value;
@@ -32,7 +32,7 @@ pub(super) fn read(images: &Value) -> impl Iterator<Item = Image> {
 }
 
 /// Appends `images` to an assistant turn. Gemini signs the first part and each later image, but a chat message has all
-/// signatures in one list. The last signatures are therefore moved back in front of their images.
+/// signatures in one list. So the last signatures in that list are moved, each in front of the image that it signs.
 pub(super) fn append(parts: &mut Vec<Part>, images: Vec<Part>) {
     let is_signed = |part: &&Part| matches!(part.content, Content::Thinking { signature: Some(_), .. });
     let signed = parts.iter().take_while(is_signed).count();

@@ -27,13 +27,13 @@ mod wire;
 
 pub(crate) use api_choice::{deployed_model, needs_responses};
 pub(super) use decode_message::{
-    arguments_object, content, image, image_source, is_http_url, pdf_source, tool_call as earlier_call,
+    arguments_object, content, image, image_source, is_http_url, pdf_source, tool_call as decode_request_call,
 };
 pub(super) use decode_request::{function, json_schema, output_format, tier, tool_choice, user};
 pub(super) use encode_message::{Message, MessageContent, Url, WireText, messages, url};
 pub(super) use encode_request::{Function, MAX_USER_BYTES, NamedSchema, WireTool};
 pub(super) use models::{closest_effort, is_reasoning, never_reasons};
-pub(super) use reply::tool_call as call;
+pub(super) use reply::tool_call as decode_response_call;
 pub(super) use wire::{CallRead, CallWritten, ContentRead, InputDetailsWritten, OutputDetailsWritten};
 
 use super::Codec;
@@ -138,8 +138,8 @@ fn stop_reason(finish_reason: &str) -> StopReason {
     }
 }
 
-/// Corrects the stop reason. Chat Completions reports `stop` for a refusal, and for a call of a tool that was forced by
-/// name. The status of a Responses API response does not indicate refusals or tool calls.
+/// Corrects the stop reason. Chat Completions reports `stop` both for a refusal and for a call of a tool that was
+/// forced by name. In the Responses API, the status does not indicate refusals or tool calls either.
 pub(super) fn effective_stop_reason(reason: StopReason, refused: bool, tool_use: ToolsCalled) -> StopReason {
     if refused && reason == StopReason::EndTurn { StopReason::Refusal } else { reason.or_tool_use(tool_use) }
 }

@@ -2,7 +2,7 @@
 //!
 //! | model | efforts |
 //! | --- | --- |
-//! | up to GPT-4, and `-chat` variants | none: they do not reason and reject the field |
+//! | up to GPT-4, and `-chat` variants | no efforts: these models do not reason, and reject the field |
 //! | o1, o3, o4 | `low` to `high` |
 //! | GPT-5 | `minimal` to `high` |
 //! | GPT-5.1 | `none`, and `low` to `high` |
@@ -13,17 +13,17 @@
 //! | `-codex` | `low` to `high`; up to `xhigh` for `-codex-max` and from 5.2 |
 //! | `-pro` | `high`; `medium` to `xhigh` from 5.2 |
 //!
-//! The API's errors list the accepted values: "Unsupported value: 'minimal' is not supported with the 'gpt-5.1' model.
-//! Supported values are: 'none', 'low', 'medium', and 'high'." The rest is from Codex's model list, OpenAI's deployment
-//! checklist (GPT-5.6) and ComfyUI's reference for its OpenAI node (GPT-6). An unknown later model is never sent
-//! `none`.
+//! Sources: the API's errors list the accepted values ("Unsupported value: 'minimal' is not supported with the
+//! 'gpt-5.1' model. Supported values are: 'none', 'low', 'medium', and 'high'."). The other values are from Codex's
+//! model list, OpenAI's deployment checklist (GPT-5.6) and ComfyUI's reference for its OpenAI node (GPT-6). The effort
+//! `none` is never sent to an unknown later model.
 
 use crate::canonical::Effort::{self, High, Low, Max, Medium, Minimal, None as Off, Xhigh};
 
 use crate::tokenizer::is_openai_model;
 
 /// From this version, reasoning is on by default and chat completions accepts functions only with an effort of `none`.
-/// Using both requires the Responses API.
+/// Using functions together with reasoning requires the Responses API.
 const TOOLS_EXCLUDE_REASONING_SINCE: (u32, u32) = (5, 4);
 
 /// Whether the model accepts functions only with reasoning disabled. False for other vendors' IDs, including those of
@@ -41,7 +41,7 @@ pub(in crate::dialects) fn closest_effort(model: &str, requested: Option<Effort>
     efforts.iter().find(|effort| **effort >= requested).or(efforts.last()).copied()
 }
 
-/// Whether the model reasons at this effort. It then rejects sampling parameters and stop sequences.
+/// Whether the model reasons at this effort. A model that is reasoning rejects sampling parameters and stop sequences.
 pub(in crate::dialects) fn is_reasoning(model: &str, effort: Option<Effort>) -> bool {
     match (efforts(model), effort) {
         (None | Some([]), _) | (Some(_), Some(Off)) => false,
@@ -54,9 +54,8 @@ pub(super) fn can_disable_reasoning(model: &str) -> bool {
     efforts(model).is_some_and(|efforts| efforts.contains(&Off))
 }
 
-/// Whether the model is an OpenAI model with the effort `max`, which only the Responses API accepts: chat completions
-/// returns
-/// "Supported values are: 'low', 'medium', 'high', and 'xhigh'" for gpt-6-astra.
+/// Whether the model is an OpenAI model with the effort `max`, which only the Responses API accepts. For gpt-6-astra,
+/// chat completions returns "Supported values are: 'low', 'medium', 'high', and 'xhigh'".
 pub(super) fn has_max_effort(model: &str) -> bool {
     efforts(model).is_some_and(|efforts| efforts.contains(&Max))
 }
@@ -100,9 +99,9 @@ fn efforts(model: &str) -> Option<&'static [Effort]> {
 fn other_vendors_efforts(model: &str) -> Option<&'static [Effort]> {
     let is = |prefixes: &[&str]| prefixes.iter().any(|prefix| model.starts_with(prefix));
     Some(match model {
-        // The three levels of its prompt format; hosts such as Together reject the others.
+        // The gpt-oss prompt format has three levels. Hosts such as Together reject the others.
         _ if model.contains("gpt-oss") => &[Low, Medium, High],
-        // xAI's reasoning guide. At Google, the same limits as in `gemini/models.rs`.
+        // Grok's levels are from xAI's reasoning guide. Gemini's are the same as in `gemini/models.rs`.
         _ if is(&["grok-4.3", "gemini-2.5-flash"]) => &[Off, Low, Medium, High],
         _ if is(&["grok-4.5", "gemini-2.5-pro", "gemini-3"]) => &[Low, Medium, High],
         // xAI's error: "Model … does not support parameter reasoningEffort".
@@ -127,7 +126,7 @@ pub(super) fn generation(model: &str) -> (u32, u32) {
     }
 }
 
-/// The leading `5` or `5.4`, followed by nothing or by a variant's name.
+/// Parses the version at the start of `id`, such as `5` or `5.4`. A variant's name may follow it.
 fn version(id: &str) -> Option<(u32, u32)> {
     let version = id.split('-').next()?;
     let (major, minor) = version.split_once('.').unwrap_or((version, "0"));

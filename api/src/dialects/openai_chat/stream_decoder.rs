@@ -43,8 +43,8 @@ struct StartedCall {
 }
 
 impl StartedCall {
-    /// Whether a delta with this call's index starts a new call. A call cannot change its name or get arguments after
-    /// they are complete.
+    /// Whether a delta with this call's index starts a new call. It does if it has a different name. It also does if
+    /// it has a name and arguments but no ID, and this call's arguments are already complete.
     fn is_superseded_by(&self, id: Option<&String>, name: &str, arguments: &str) -> bool {
         let renamed = !name.is_empty() && !self.name.is_empty() && *name != self.name;
         let named_again =

@@ -1,4 +1,5 @@
-//! Wire types shared by streaming and non-streaming chat completions.
+//! Wire types shared by streaming and non-streaming chat completions. Types named `…Read` are deserialized, and types
+//! named `…Written` are serialized.
 
 use std::borrow::Cow;
 use std::fmt;
@@ -10,7 +11,7 @@ use serde_json::value::RawValue;
 use crate::borrowed::{Count, Text};
 use crate::canonical::{ChosenToken, Usage};
 use crate::dialects::logprobs::{TokenRead, TokenWritten};
-use crate::dialects::writer::long;
+use crate::dialects::writer::long_string;
 use crate::passthrough::{GroqMetadata, OpenAiTokens};
 
 /// A response or a stream chunk. A chunk has `delta` where a response has `message`.
@@ -165,7 +166,7 @@ pub(in crate::dialects) struct CallWritten<'a> {
 #[derive(Serialize)]
 struct FunctionWritten<'a> {
     name: &'a str,
-    #[serde(serialize_with = "long")]
+    #[serde(serialize_with = "long_string")]
     arguments: &'a str,
 }
 

@@ -94,7 +94,7 @@ fn decode_item(mut item: Fields<'_>, tools: &mut ToolSet) -> Result<(Role, Vec<P
 }
 
 /// Whether OpenAI ran this tool search within one assistant turn (`ResponseToolSearchCall` in its SDK). Other models
-/// get only the tools that it found, not the call.
+/// get only the tools that the search found, not the call.
 fn is_hosted(item: &Fields<'_>) -> bool {
     !item.has("call_id") || item.peek("execution") == Some(r#""server""#)
 }

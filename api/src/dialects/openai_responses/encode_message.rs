@@ -9,7 +9,7 @@ use super::wire::SummaryWritten;
 use crate::canonical::{Content, Document, Part, Role, Source, Turn};
 use crate::dialects::openai_chat::{Url, WireText, url};
 use crate::dialects::refuse;
-use crate::dialects::writer::long;
+use crate::dialects::writer::long_string;
 use crate::error::Untranslatable;
 
 /// The API requires a file name.
@@ -30,7 +30,7 @@ pub(super) enum Item<'a> {
     FunctionCall {
         call_id: &'a str,
         name: &'a str,
-        #[serde(serialize_with = "long")]
+        #[serde(serialize_with = "long_string")]
         arguments: &'a str,
     },
     FunctionCallOutput {

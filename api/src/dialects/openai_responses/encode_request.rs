@@ -94,7 +94,7 @@ enum Format<'a> {
 
 pub(super) fn encode(request: &Request, target: &EncodeTarget<'_>) -> Result<Vec<u8>, Untranslatable> {
     if !request.stop.is_empty() {
-        return Err(Untranslatable::unsupported("stop", "its API has no stop sequences."));
+        return Err(Untranslatable::unsupported("stop", "the model's API has no stop sequences."));
     }
     let effort = openai_chat::closest_effort(target.model, request.reasoning.effort_level());
     let accepts_sampling = !openai_chat::is_reasoning(target.model, effort);
@@ -128,8 +128,8 @@ pub(super) fn encode(request: &Request, target: &EncodeTarget<'_>) -> Result<Vec
     Ok(to_json(&body))
 }
 
-/// Deep research models reject a request without a data source (OpenAI's deep research guide), and no other dialect can
-/// name one.
+/// Encodes the tools. Deep research models get web search, because they reject a request without a data source
+/// (OpenAI's deep research guide), and no other dialect can specify a data source.
 fn tools<'a>(request: &'a Request, model: &str) -> Vec<AnyTool<'a>> {
     let mut tools: Vec<_> = request.tools.iter().map(tool).map(AnyTool::Function).collect();
     if request.image_output.is_some() {

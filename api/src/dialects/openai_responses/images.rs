@@ -32,8 +32,8 @@ pub(super) fn tool(mut tool: Fields<'_>) -> Result<ImageOutput, Untranslatable> 
     Ok(ImageOutput { aspect_ratio, path })
 }
 
-/// Decodes an item's `result`. If a client sends it back without `output_format`, the file's magic number determines
-/// the type.
+/// Decodes an item's `result`. If a client sends the item back without `output_format`, the file's magic number
+/// determines the image type.
 pub(super) fn read(data: String, format: Option<&str>) -> Image {
     let subtype = match format {
         Some("svg") => "svg+xml",

@@ -41,8 +41,8 @@ fn is_refusal(item: &ItemRead<'_>) -> bool {
     item.content.iter().flatten().any(|part| !part.refusal.is_empty())
 }
 
-/// Decodes an output item. Items from server-side tools are dropped, except images: they have already run, and other
-/// dialects cannot represent them.
+/// Decodes an output item. Items from server-side tools are dropped, because the tools have already run and other
+/// dialects cannot represent them. Generated images are kept.
 fn blocks(item: ItemRead<'_>, ids: &mut CallIds) -> Vec<Block> {
     match &*item.r#type {
         "message" => {

@@ -1,5 +1,5 @@
-//! The contents of a reasoning item's `encrypted_content`: OpenAI's data unchanged, and other vendors' signatures in an
-//! envelope.
+//! Encodes and decodes a reasoning item's `encrypted_content`. OpenAI's data is unchanged, and other vendors'
+//! signatures are wrapped (see `signature_envelope`).
 
 use std::borrow::Cow;
 

@@ -7,6 +7,9 @@
 //! in:   text   text   call 0 {     call 1 {}   call 0 }   ended
 //! out:  +msg … …      msg! +fc0 …  +fc1 …      …          fc0! fc1! response.completed
 //! ```
+//!
+//! In the diagram, `msg` is a message and `fc` is a function call. `+` adds an item, `…` is a delta, and `!` finishes
+//! it.
 
 use std::sync::Arc;
 

@@ -51,7 +51,8 @@ impl ToolSet {
         tools.into_iter().try_for_each(|tool| self.add_one(None, tool?))
     }
 
-    /// The name of the tool that an earlier call refers to. A call may have a top-level tool's own name as its namespace.
+    /// The function name of the tool that an earlier call refers to. A call of a top-level tool may repeat the tool's
+    /// name as its namespace, and that namespace is ignored.
     pub(super) fn called_name(&self, namespace: Option<&str>, name: String) -> String {
         let is_top_level = namespace == Some(&name) && self.tools.iter().any(|tool| tool.name == name);
         if is_top_level { name } else { function_name(namespace, &name) }
@@ -146,7 +147,7 @@ impl ToolSet {
         let is_plain = client_tool.kind == ToolKind::Function && client_tool.namespace.is_none();
         let same = self.client_tools.get(&function.name).map_or(is_plain, |before| *before == client_tool);
         if known && !same {
-            let reason = format!("its translated name `{}` conflicts with another tool.", function.name);
+            let reason = format!("the tool's translated name `{}` is used by another tool.", function.name);
             return Err(rest.refuse("name", &reason));
         }
         rest.finish()?;

@@ -1,4 +1,5 @@
-//! Wire types shared by streaming and non-streaming responses of the Responses API.
+//! Wire types shared by streaming and non-streaming responses of the Responses API. Types named `…Read` are
+//! deserialized, and types named `…Written` are serialized.
 
 use std::borrow::Cow;
 

@@ -1,4 +1,4 @@
-//! Translation of a response that has been read to its end.
+//! Translates a buffered response after its whole body has arrived.
 
 use bytes::Bytes;
 
