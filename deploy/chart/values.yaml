@@ -1,6 +1,7 @@
 # Default values for the Tollgate chart. values.schema.json defines the allowed values.
 
-# Number of main nodes. Each has a persistent volume and serves traffic. Up to `voters` of them vote in Raft.
+# Number of main nodes, which excludes the learners under `serving`. Each has a persistent volume and serves traffic.
+# Up to `voters` of them vote in Raft.
 replicas: 3
 # Number of Raft voters: 1, 3 or 5. Three voters tolerate one failure, and five tolerate two.
 voters: 3
@@ -19,14 +20,14 @@ fullnameOverride: ""
 # Tollgate serves only GatewayClasses with this controller name.
 controllerName: tollgate.dev/gateway
 gatewayClass:
-  # Requires the Gateway API CRDs, which this chart does not install.
+  # Create a GatewayClass. Requires the Gateway API CRDs, which this chart does not install.
   create: true
   # Defaults to the release's full name.
   name: ""
 
 # The Service for client traffic, plaintext and TLS. A port with `targetPort` routes only to Gateways with a listener on that
-# target port. Other ports route to Gateways with a listener on port 1975. If there is none, they route to the Gateway that
-# matches the request's host, or else to the oldest.
+# target port. Other ports route to Gateways with a listener on port 1975. If no Gateway has such a listener, they route to
+# the Gateway that matches the request's host, or else to the oldest Gateway.
 service:
   type: ClusterIP
   annotations: {}
@@ -65,7 +66,7 @@ ipv6: false
 
 # How long a terminating pod waits to be removed from Service endpoints.
 endpointGraceSeconds: 5
-# How long it then waits for in-flight requests to finish.
+# How long the pod then waits for in-flight requests to finish.
 drainSeconds: 60
 
 # Extra arguments for `tollgate run`.
@@ -143,7 +144,7 @@ networkPolicy:
   admin: []
 
 serviceMonitor:
-  # Requires the Prometheus Operator CRDs.
+  # Create a ServiceMonitor. Requires the Prometheus Operator CRDs.
   create: false
   interval: 30s
   labels: {}
