@@ -125,7 +125,7 @@ spec:
                 - message: the kind of a parent must be Gateway
                   rule: "self.all(parent, parent.kind == 'Gateway')"
               rules:
-                description: "The routing rules. If several rules match, the most specific name in `models` wins. Among `matches`, the one with the most headers wins, then the first one. At most 15."
+                description: "The routing rules. If several rules match, the most specific name in `models` wins. Among rules with `matches`, the match with the most headers wins, then the first rule. At most 15."
                 items:
                   description: "A routing rule: match conditions and the backends for matching requests."
                   properties:
@@ -168,7 +168,7 @@ spec:
                                 x-kubernetes-list-type: map
                             type: object
                           contextWindowFallback:
-                            description: "If true, this backend is used only after another one has rejected the prompt as too long for its context window."
+                            description: "If true, this backend is used only after another backend has rejected the prompt as too long for its context window."
                             type: boolean
                           group:
                             description: "`inference.networking.k8s.io` for an InferencePool. Omit for an AIServiceBackend."
@@ -516,7 +516,7 @@ spec:
                 - message: the kind of a parent must be Gateway
                   rule: "self.all(parent, parent.kind == 'Gateway')"
               rules:
-                description: "The routing rules. If several rules match, the most specific name in `models` wins. Among `matches`, the one with the most headers wins, then the first one. At most 15."
+                description: "The routing rules. If several rules match, the most specific name in `models` wins. Among rules with `matches`, the match with the most headers wins, then the first rule. At most 15."
                 items:
                   description: "A routing rule: match conditions and the backends for matching requests."
                   properties:
@@ -559,7 +559,7 @@ spec:
                                 x-kubernetes-list-type: map
                             type: object
                           contextWindowFallback:
-                            description: "If true, this backend is used only after another one has rejected the prompt as too long for its context window."
+                            description: "If true, this backend is used only after another backend has rejected the prompt as too long for its context window."
                             type: boolean
                           group:
                             description: "`inference.networking.k8s.io` for an InferencePool. Omit for an AIServiceBackend."
@@ -3064,7 +3064,7 @@ spec:
             description: Exposes one or more MCP servers to clients as a single server.
             properties:
               backendRefs:
-                description: "The MCP servers, from 1 to 256. Their names must be unique."
+                description: The MCP servers. Their names must be unique. From 1 to 256 entries.
                 items:
                   description: A reference to an MCP server.
                   properties:
@@ -3169,7 +3169,7 @@ spec:
                               minLength: 1
                               type: string
                             injectionPolicy:
-                              description: "Always, the default, replaces a key that the client sends. IfNotPresent adds the key only if the client sends none."
+                              description: "With Always, the default, the configured key replaces a key that the client sends. With IfNotPresent, it is added only if the client sends no key."
                               enum:
                               - Always
                               - IfNotPresent
@@ -3678,7 +3678,7 @@ spec:
                         minItems: 1
                         type: array
                       extractFrom:
-                        description: Where to look for the API key. The first location that has one is used. Each item sets exactly one field. From 1 to 16.
+                        description: Where to look for the API key. The first location that contains a key is used. Each item sets exactly one field. From 1 to 16 entries.
                         items:
                           description: The locations of an API key in a request. Exactly one field must be set.
                           maxProperties: 1
@@ -4061,7 +4061,7 @@ spec:
             description: Exposes one or more MCP servers to clients as a single server.
             properties:
               backendRefs:
-                description: "The MCP servers, from 1 to 256. Their names must be unique."
+                description: The MCP servers. Their names must be unique. From 1 to 256 entries.
                 items:
                   description: A reference to an MCP server.
                   properties:
@@ -4166,7 +4166,7 @@ spec:
                               minLength: 1
                               type: string
                             injectionPolicy:
-                              description: "Always, the default, replaces a key that the client sends. IfNotPresent adds the key only if the client sends none."
+                              description: "With Always, the default, the configured key replaces a key that the client sends. With IfNotPresent, it is added only if the client sends no key."
                               enum:
                               - Always
                               - IfNotPresent
@@ -4675,7 +4675,7 @@ spec:
                         minItems: 1
                         type: array
                       extractFrom:
-                        description: Where to look for the API key. The first location that has one is used. Each item sets exactly one field. From 1 to 16.
+                        description: Where to look for the API key. The first location that contains a key is used. Each item sets exactly one field. From 1 to 16 entries.
                         items:
                           description: The locations of an API key in a request. Exactly one field must be set.
                           maxProperties: 1
@@ -5099,7 +5099,7 @@ spec:
                                         description: A header condition.
                                         properties:
                                           invert:
-                                            description: "If true, the condition matches when the value does not. It also matches when the header is missing, so that clients cannot avoid a limit by omitting the header."
+                                            description: "If true, the condition matches when the header does not match `value`. It also matches when the header is missing, so that clients cannot avoid a limit by omitting the header."
                                             type: boolean
                                           name:
                                             description: Name of the header.
@@ -5419,7 +5419,7 @@ spec:
                       description: "Restrictions for this key, in addition to those of the Consumer."
                       properties:
                         gateways:
-                          description: "The allowed Gateways, named like `routes`. If empty, all are allowed. At most 64."
+                          description: "The allowed Gateways, in the same format as `routes`. If empty, all are allowed. At most 64."
                           items:
                             maxLength: 256
                             minLength: 1
@@ -5516,7 +5516,7 @@ spec:
                 description: "Restricts the consumer's models, routes, Gateways and concurrency. `*` in a name matches any sequence of characters. Unrestricted by default."
                 properties:
                   gateways:
-                    description: "The allowed Gateways, named like `routes`. If empty, all are allowed. At most 64."
+                    description: "The allowed Gateways, in the same format as `routes`. If empty, all are allowed. At most 64."
                     items:
                       maxLength: 256
                       minLength: 1
@@ -5659,7 +5659,7 @@ spec:
                 description: "How the limit is enforced. `strict`, the default, reserves a request's cost before admitting it. `{bounded: {perNode: amount}}` lets each node exceed the limit by that amount. `shadow` only counts."
                 x-kubernetes-preserve-unknown-fields: true
               limit:
-                description: "The limit of each bucket: an integer with an optional suffix k, M or G, or for cost an amount such as `250.00 USD`."
+                description: "The limit of each bucket: an integer with an optional suffix k, M or G. For the unit cost, an amount of money such as `250.00 USD`."
                 x-kubernetes-int-or-string: true
                 x-kubernetes-validations:
                 - message: must be a non-negative integer or a non-empty string
@@ -5668,7 +5668,7 @@ spec:
                 description: "Selects the requests that the budget applies to. All conditions must match, and `*` in a value matches any sequence of characters. Defaults to all requests."
                 properties:
                   backends:
-                    description: "The selected AIServiceBackend must match one of these, named like `routes`. At most 256."
+                    description: "The selected AIServiceBackend must match one of these, in the same format as `routes`. At most 256."
                     items:
                       maxLength: 256
                       minLength: 1
@@ -5769,7 +5769,7 @@ spec:
                 x-kubernetes-list-type: set
               reservation:
                 default: Adaptive
-                description: "How much a request reserves. Adaptive, the default, estimates closely when little budget remains. Full always reserves the worst case, so that the provider's bill cannot exceed the reservation."
+                description: "How much a request reserves. With Adaptive, the default, a request reserves an estimate of its usage when little budget remains. With Full, it always reserves the worst case, so that the provider's bill cannot exceed the reservation."
                 enum:
                 - Adaptive
                 - Full
@@ -5777,7 +5777,7 @@ spec:
               reserved:
                 additionalProperties:
                   x-kubernetes-int-or-string: true
-                description: "The part of each bucket that only one region may spend, keyed by the nodes' --region. The amounts have the format of `limit`, and their sum must not exceed it. Not supported for rolling windows. At most 64 regions."
+                description: "The part of each bucket that only one region may spend, keyed by region name (the --region flag of the nodes). The amounts have the same format as `limit`, and their sum must not exceed `limit`. Not supported for rolling windows. At most 64 regions."
                 maxProperties: 64
                 type: object
               unit:
@@ -5840,9 +5840,9 @@ spec:
                 x-kubernetes-validations:
                 - message: "must have exactly one of every, rolling, lifetime"
                   rule: "[has(self.every), has(self.rolling), has(self.lifetime)].filter(present, present).size() == 1"
-                - message: timeZone requires every
+                - message: "timeZone requires the field 'every'"
                   rule: "!has(self.timeZone) || has(self.every)"
-                - message: burst requires rolling
+                - message: "burst requires the field 'rolling'"
                   rule: "!has(self.burst) || has(self.rolling)"
                 - fieldPath: ".hour"
                   message: "hour requires every: day, week, month or year"
@@ -5935,7 +5935,7 @@ spec:
     name: v1alpha1
     schema:
       openAPIV3Schema:
-        description: "Model prices, limits and capabilities. The most specific entry in effect applies: an entry for a backend, then one for a vendor, then one for a provider, then a general one. Within each, an exact model name beats a pattern, and a longer pattern beats a shorter one."
+        description: "Model prices, limits and capabilities. The most specific entry in effect applies: first an entry that sets `backends`, then `vendor`, then `provider`, then none of these. At each level, an exact model name takes precedence over a pattern, and a longer pattern over a shorter pattern."
         properties:
           apiVersion:
             description: API group and version of this object.
@@ -5946,11 +5946,11 @@ spec:
           metadata:
             type: object
           spec:
-            description: "Model prices, limits and capabilities. The most specific entry in effect applies: an entry for a backend, then one for a vendor, then one for a provider, then a general one. Within each, an exact model name beats a pattern, and a longer pattern beats a shorter one."
+            description: "Model prices, limits and capabilities. The most specific entry in effect applies: first an entry that sets `backends`, then `vendor`, then `provider`, then none of these. At each level, an exact model name takes precedence over a pattern, and a longer pattern over a shorter pattern."
             properties:
               builtIn:
                 default: Keep
-                description: Whether the built-in prices apply to models that no PriceList covers. Drop in any PriceList disables them everywhere. Defaults to Keep.
+                description: "Whether the built-in prices apply to models that no PriceList covers. If any PriceList sets Drop, the built-in prices are disabled for all models. Defaults to Keep."
                 enum:
                 - Keep
                 - Drop
@@ -5963,14 +5963,14 @@ spec:
                 type: string
               layer:
                 default: Override
-                description: "The list's precedence. Override, the default, beats the model catalog. Catalog extends the built-in catalog, and is what `tollgate prices import` writes. Fallback prices the models that have no other price, and marks their ledger rows as provisional."
+                description: "The list's precedence. An Override list, the default, takes precedence over the model catalog. A Catalog list extends the built-in catalog, and is written by `tollgate prices import`. A Fallback list applies to models that have no other price, and their ledger rows are marked as provisional."
                 enum:
                 - Override
                 - Catalog
                 - Fallback
                 type: string
               prices:
-                description: "The price entries, from 1 to 1024. Each price is a decimal string, such as `\"1.25\"`."
+                description: "The price entries. Each price is a decimal string, such as `\"1.25\"`. From 1 to 1024 entries."
                 items:
                   description: "The prices, limits and capabilities of one or more models. A limit or capability that is not set comes from the next matching entry."
                   properties:
@@ -6053,7 +6053,7 @@ spec:
                       pattern: "^[0-9]{4}-[0-9]{2}-[0-9]{2}$"
                       type: string
                     onDisconnect:
-                      description: "What the provider does after a disconnect. With Stops and no hidden reasoning, a reservation can start small and grow. With Continues, Tollgate reads the rest of an abandoned response to record its usage. If not set, it does so when a budget limits the output."
+                      description: "Whether the provider keeps generating and billing after the gateway disconnects. With Stops and no hidden reasoning, a reservation can start small and grow. With Continues, Tollgate reads the rest of an abandoned response to record its usage. If not set, Tollgate reads the rest when a budget limits the output."
                       enum:
                       - Stops
                       - Continues
@@ -6184,7 +6184,7 @@ spec:
                             pattern: "^[0-9]+(\\.[0-9]+)?$"
                             type: string
                           name:
-                            description: "The tier's name in the provider's responses: priority, flex, fast or batch, or us for Anthropic's US-only inference."
+                            description: "The tier's name in the provider's responses: `priority`, `flex`, `fast` or `batch`. For Anthropic's US-only inference, `us`."
                             maxLength: 15
                             minLength: 1
                             pattern: "^[a-z0-9_-]+$"
@@ -6494,7 +6494,7 @@ spec:
                   x-kubernetes-validations:
                   - message: backends and provider are mutually exclusive
                     rule: "!(has(self.backends) && has(self.provider))"
-                  - message: vendor excludes backends and provider
+                  - message: vendor cannot be combined with backends or provider
                     rule: "!has(self.vendor) || !(has(self.backends) || has(self.provider))"
                   - message: perMillionTokens or perRequest is required
                     rule: "has(self.perMillionTokens) || has(self.perRequest) || !has(self.perThousandCalls) && (has(self.contextWindow) || has(self.maxOutputTokens) || has(self.hiddenReasoning) || has(self.onDisconnect) || has(self.imageTokens))"

@@ -20,40 +20,22 @@ const MIN_RETRY_AFTER: Duration = Duration::from_secs(1);
 pub(crate) enum BudgetRefusal {
     /// The budget has no quota left.
     Exhausted(Box<BudgetState>),
-    /// In-flight requests have reserved the remaining quota. `wait` is their median duration.
-    Contended {
-        state: Box<BudgetState>,
-        wait: Duration,
-    },
+    /// In-flight requests have reserved the remaining quota. `wait` is their average duration.
+    Contended { state: Box<BudgetState>, wait: Duration },
     /// The request alone exceeds the budget's limit.
     OverBudget(Box<BudgetState>),
     /// The balance cannot be checked right now. `reason` gives the cause, which is not always a lost quorum.
-    NoQuorum {
-        budget: Option<String>,
-        reason: &'static str,
-    },
+    NoQuorum { budget: Option<String>, reason: &'static str },
     /// The budget limits cost, but the model has no price.
-    NoPrice {
-        budget: String,
-        model: String,
-        backend: String,
-    },
+    NoPrice { budget: String, model: String, backend: String },
     /// The budget reserves the worst case, but the request has a hosted tool with no limit on its uses.
-    UnboundedTool {
-        budget: String,
-    },
+    UnboundedTool { budget: String },
     /// The budget's cost expression failed for this request.
-    ExpressionFailed {
-        budget: String,
-    },
+    ExpressionFailed { budget: String },
     /// The request's values for the budget's `per` keys are too long to name a bucket.
-    KeyTooLong {
-        budget: String,
-    },
+    KeyTooLong { budget: String },
     /// The budget's configuration is invalid, so its limit is unknown.
-    InvalidBudget {
-        budget: String,
-    },
+    InvalidBudget { budget: String },
 }
 
 impl BudgetRefusal {
