@@ -55,16 +55,34 @@ pub(crate) fn parse_number(text: &str) -> Result<u64, String> {
 
 pub(crate) fn parse_seed(text: &str) -> Result<Range<u64>, String> {
     let seed = parse_number(text)?;
-    Ok(seed..seed + 1)
+    Ok(seed..seed.checked_add(1).ok_or_else(|| format!("the seed `{text}` is too large"))?)
 }
 
 pub(crate) fn parse_range(text: &str) -> Result<Range<u64>, String> {
     let (from, to) = text.split_once("..").ok_or_else(|| format!("expected A..B, got `{text}`"))?;
-    Ok(parse_number(from)?..parse_number(to)?)
+    let seeds = parse_number(from)?..parse_number(to)?;
+    if seeds.is_empty() {
+        return Err(format!("`{text}` contains no seeds, because the end is exclusive"));
+    }
+    Ok(seeds)
 }
 
 pub(crate) fn parse_fault<F: Copy + Debug>(name: &str, all: &[F]) -> Result<F, String> {
     crate::planted::require()?;
     let found = all.iter().copied().find(|fault| format!("{fault:?}") == name);
     found.ok_or_else(|| format!("unknown fault `{name}`; expected one of {all:?}"))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_selection_without_seeds_is_an_error() {
+        assert_eq!(parse_range("5..6"), Ok(5..6));
+        for text in ["5..5", "6..5"] {
+            assert!(parse_range(text).unwrap_err().contains("no seeds"), "{text}");
+        }
+        assert!(parse_seed(&u64::MAX.to_string()).unwrap_err().contains("too large"));
+    }
 }

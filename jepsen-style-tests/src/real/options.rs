@@ -7,7 +7,7 @@ use crate::sim::rng::Rng;
 
 /// The usage text.
 pub(super) const USAGE: &str =
-    "real [--nodes N] [--seconds N] [--seed N | --seeds FIRST..LAST [--at-once N]] [--together N]
+    "real [--nodes N] [--seconds N] [--seed N | --seeds FIRST..END [--at-once N]] [--together N]
      [--faults partition,kill,pause,restart,clock,link,disk,torn,members,upgrade | none]
      [--distance MS] [--idle] [--binary PATH] [--older PATH] [--planted FAULT] [--out FOLDER]";
 
