@@ -115,8 +115,7 @@ impl Cluster {
         let token = self.data[0].path().join("join-token").to_str().unwrap().to_owned();
         let voters = self.target_voters.to_string();
         let mut arguments =
-            vec!["--cluster", "127.0.0.1:0", "--data", &folder, "--node", &name, "--admission-wait", "3000"];
-        arguments.extend(["--voters", &voters]);
+            vec!["--cluster", "127.0.0.1:0", "--data", &folder, "--node", &name, "--voters", &voters];
         let join_address = self.join_address.clone();
         if !first {
             arguments.extend(["--join", &join_address, "--join-token-file", &token]);
