@@ -166,7 +166,7 @@ async fn rejected_changes_have_no_effect_and_report_the_cause() {
     let rows = [
         // request                                    status  expected text
         (yaml(put(&(map("m") + &dangling))),          422,    "absent"),
-        (yaml(put(&(map("m") + "---\n" + &conflicting))),   422,    "one from files ("),
+        (yaml(put(&(map("m") + "---\n" + &conflicting))),   422,    "existing resource from files ("),
         (yaml(put("kind: [")),                        422,    "expected valid YAML"),
         (yaml(put("# nothing\n")),                    400,    "at least one resource"),
         (put(&map("m")).header("content-type", ""),   415,    "application/yaml"),

@@ -250,7 +250,7 @@ mod tests {
             (secret("n", "x") + &policy("absent"),            "absent"),            // it refers to nobody
             (secret("n", "x") + "---\nkind: [",               "expected valid YAML"),// it can't be read
             (secret("n", "x") + &secret("n", "y"),            "each resource only once"),
-            (secret("n", "x") + &secret("f", "y"),            "one from files (a.yaml:1)"), // it is not ours
+            (secret("n", "x") + &secret("f", "y"),            "existing resource from files (a.yaml:1)"), // it is not ours
             (secret("k", ""),                                 "is empty"),          // what is there needs it
         ];
         for (text, word) in rows {
