@@ -291,10 +291,10 @@ fn require_usable_config(settings: &Run, config: &Config) -> Result<(), String> 
 
 /// Handles the requests of other nodes.
 fn peer_handler(gateway: &Gateway) -> InquiryHandler {
-    let (questions, history) = (gateway.mcp.questions.clone(), Arc::clone(&gateway.history));
+    let (pending_calls, history) = (gateway.mcp.pending_calls.clone(), Arc::clone(&gateway.history));
     Arc::new(move |request: &[u8]| match PeerRequest::decode(request) {
         Ok(PeerRequest::Ledger(query)) => history.respond(query),
-        Ok(PeerRequest::McpResponse(response)) => questions.deliver_from_peer(&response),
+        Ok(PeerRequest::McpResponse(response)) => pending_calls.deliver_from_peer(&response),
         Ok(PeerRequest::Refusals(consumer)) => {
             admin::refusals::for_older_peer(&history.incidents, consumer.as_deref())
         }

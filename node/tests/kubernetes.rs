@@ -82,10 +82,10 @@ async fn windows_are_refused_when_they_are_applied() {
         ("{every: day, day: 3}",                        Some("day must be a weekday name")),
         ("{every: month, day: Monday}",                 Some("day must be a weekday name")),
         ("{every: month, day: 32}",                     Some("must be a day of the month from 1 to 31")),
-        ("{every: hour, hour: 3}",                      Some("hour requires every: day, week, month or year")),
-        ("{every: month, month: 4}",                    Some("month requires every: year")),
+        ("{every: hour, hour: 3}",                      Some("hour can only be set with every: day, week, month or year")),
+        ("{every: month, month: 4}",                    Some("month can only be set with every: year")),
         ("{every: day, hour: 24}",                      Some("less than or equal to 23")),
-        ("{lifetime: true, hour: 3}",                   Some("hour requires every")),
+        ("{lifetime: true, hour: 3}",                   Some("hour can only be set with every")),
     ];
     for (window, refused) in rows {
         let budget = format!(

@@ -78,6 +78,7 @@ pub(super) fn read(tools: JsonCursor<'_>, hosted: &mut Vec<HostedTool>) -> u64 {
         if let Some(kind) = tool.member_text("type") {
             tokens += read_tool(&kind, tool, hosted);
         } else if tool.member("name").is_none() && tool.member("function").is_none() {
+            // Gemini's format: each member's name is a kind of tool.
             tool.members(|kind, settings| {
                 tokens += if settings.is_null() { 0 } else { read_tool(kind, *settings, hosted) };
                 settings.take_raw();

@@ -112,7 +112,7 @@ pub(crate) struct HeaderPattern {
     {"rule": "!has(self.burst) || has(self.rolling)", "message": "burst requires the field 'rolling'"},
     {
         "rule": "!has(self.hour) || has(self.every) && self.every in ['day', 'week', 'month', 'year']",
-        "message": "hour requires every: day, week, month or year",
+        "message": "hour can only be set with every: day, week, month or year",
         "fieldPath": ".hour",
     },
     {
@@ -122,7 +122,7 @@ pub(crate) struct HeaderPattern {
     },
     {
         "rule": "!has(self.month) || has(self.every) && self.every == 'year'",
-        "message": "month requires every: year",
+        "message": "month can only be set with every: year",
         "fieldPath": ".month",
     },
 ]))]

@@ -80,7 +80,7 @@ enum EvalError {
 pub(crate) const MAX_EXPRESSION_BYTES: usize = 4096;
 /// The max complexity of an expression. The parser's recursion is unbounded: in a debug build, each bracket level uses
 /// about 140 KiB of stack and each operator about 40 KiB. Expressions are therefore limited, and parsed on a stack
-/// twenty times larger than they need. A parsed expression can be evaluated on any thread.
+/// twenty times larger than they need.
 const MAX_COMPLEXITY: usize = 64;
 const PARSER_STACK_BYTES: usize = 64 * 1024 * 1024;
 /// The parser's name for the conditional operator, `… ? … : …`.

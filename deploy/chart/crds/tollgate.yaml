@@ -5845,13 +5845,13 @@ spec:
                 - message: "burst requires the field 'rolling'"
                   rule: "!has(self.burst) || has(self.rolling)"
                 - fieldPath: ".hour"
-                  message: "hour requires every: day, week, month or year"
+                  message: "hour can only be set with every: day, week, month or year"
                   rule: "!has(self.hour) || has(self.every) && self.every in ['day', 'week', 'month', 'year']"
                 - fieldPath: ".day"
                   message: "day must be a weekday name with every: week, or a number with every: month or year"
                   rule: "!has(self.day) || has(self.every) && (string(self.day).endsWith('day') ? self.every == 'week' : self.every in ['month', 'year'])"
                 - fieldPath: ".month"
-                  message: "month requires every: year"
+                  message: "month can only be set with every: year"
                   rule: "!has(self.month) || has(self.every) && self.every == 'year'"
             required:
             - unit

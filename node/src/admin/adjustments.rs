@@ -257,7 +257,7 @@ fn check_applied(applied: &Applied) -> Result<(), ApiError> {
         Some(Rejected::Invalid { field, expected }) => {
             Err(ApiError::bad_request(format!("{field}: expected {expected}")))
         }
-        Some(reason) => Err(ApiError::conflict(format!("the ledger rejected the adjustment: {reason:?}"))),
+        Some(reason) => Err(ApiError::conflict(format!("the ledger rejected the adjustment: {reason}"))),
     }
 }
 

@@ -63,7 +63,7 @@ pub(super) async fn list(Call { admin, .. }: Call) -> Json<KeyList> {
     keys.sort_by(|one, other| one.key.cmp(&other.key));
     // List keys even if the ledger query fails, because an operator may need to revoke one.
     let last = last_used(&admin)
-        .inspect_err(|error| tracing::warn!("cannot determine when keys were last used: {error:?}"))
+        .inspect_err(|error| tracing::warn!("cannot determine when keys were last used: {error}"))
         .unwrap_or_default();
     let statuses = keys.into_iter().map(|KeyRecord { consumer, key, not_after_s, .. }| {
         let name = key.strip_prefix(&*consumer.full_name).unwrap_or(key).trim_start_matches('/');

@@ -119,7 +119,7 @@ fn log_outcome((command, outcome): (&Command, &Outcome)) {
         | Command::Tick => return,
     };
     if let Outcome::Rejected(reason) = outcome {
-        tracing::error!(budget = name, "the ledger rejected the budget: {reason:?}");
+        tracing::error!(budget = name, "the ledger rejected the budget: {reason}");
     } else {
         tracing::info!(budget = name, "budget updated in the ledger");
     }

@@ -110,7 +110,7 @@ impl Store {
         if let Rejected::Invalid { field, expected } = refused {
             return Some((field, expected));
         }
-        Some((String::new(), format!("a budget that the ledger accepts: {refused:?}")))
+        Some((String::new(), format!("a budget that the cluster can store ({refused})")))
     }
 
     /// Whether this node's replica has caught up with the leader at least once since startup.

@@ -30,9 +30,10 @@ pub struct Truncation {
 }
 
 /// A defect in a frame.
-#[derive(Clone, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum FrameError {
     /// The frame is incomplete.
+    #[error("a record has only {got} of {expected} bytes")]
     Torn {
         /// The expected size in bytes.
         expected: usize,
@@ -40,17 +41,22 @@ pub enum FrameError {
         got: usize,
     },
     /// The frame exceeds the size limit.
+    #[error("a record of {bytes} bytes exceeds the size limit")]
     TooLong {
         /// The declared size.
         bytes: usize,
     },
     /// The checksum does not match.
+    #[error("a checksum does not match")]
     Checksum,
     /// The space after the last frame is not zero-filled.
+    #[error("there is unexpected data after the last record")]
     NotEmpty,
     /// The frame is intact but does not decode as a record.
+    #[error("a record cannot be decoded: {0}")]
     Unreadable(DecodeError),
     /// The record is inconsistent with earlier records.
+    #[error("a record contradicts earlier records ({0:?})")]
     OutOfOrder(RecordOrderError),
 }
 

@@ -179,19 +179,25 @@ pub enum NotificationReason {
 /// The reason that a command or item was rejected.
 ///
 /// An item's rejection is stored in replicated state with the session's last response, so its text must not change.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, thiserror::Error)]
 pub enum Rejected {
     /// No budget has this name or ID.
+    #[error("the budget does not exist")]
     UnknownBudget,
     /// The lease does not exist or has ended.
+    #[error("the lease does not exist or has ended")]
     UnknownLease,
     /// The session does not exist or is closed.
+    #[error("the session does not exist or is closed")]
     UnknownSession,
     /// The node does not exist.
+    #[error("the node does not exist")]
     UnknownNode,
     /// The lease belongs to another session.
+    #[error("the lease belongs to another session")]
     NotYours,
     /// A total decreased or exceeds what was granted.
+    #[error("the lease's {field:?} total is {got}, which violates its bound of {bound}")]
     Impossible {
         /// The offending total.
         field: Field,
@@ -201,6 +207,7 @@ pub enum Rejected {
         got: Amount,
     },
     /// A field is invalid.
+    #[error("{field}: expected {expected}")]
     Invalid {
         /// The field name.
         field: String,
@@ -208,6 +215,7 @@ pub enum Rejected {
         expected: String,
     },
     /// A collection is full.
+    #[error("the limit of {max} {what} is reached")]
     Full {
         /// The collection's name.
         what: String,
@@ -215,8 +223,10 @@ pub enum Rejected {
         max: u64,
     },
     /// The calendar has no window for this time.
+    #[error("the budget has no window for this time")]
     NoWindow,
     /// The incarnation is not newer than the latest known one.
+    #[error("the node has already started with incarnation {newest}")]
     OldIncarnation {
         /// The latest known incarnation.
         newest: u64,

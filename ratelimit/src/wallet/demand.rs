@@ -24,8 +24,7 @@ const ITEM_COST_MS: u64 = 500;
 const RATE_SCALE: u128 = 1 << 16;
 /// A shorter interval is merged into the next sample, because its rate would be noise.
 const MIN_SAMPLE_MS: u64 = 20;
-/// A node requests at least 1/20 of the limit as its first lease, so that the lease serves about 20 requests before the
-/// node must ask again.
+/// A node's first lease request is for at least 1/N of the limit, so that the next requests need no round trip.
 const FIRST_LEASE_DIVISOR: u64 = 20;
 
 /// An allotment's moving averages.

@@ -248,7 +248,8 @@ fn open_machine(snapshots: &SnapshotStore, events: &Events) -> Result<StateMachi
     let (machine, damaged) = StateMachine::open(snapshots.clone(), setup)
         .map_err(|error| ConsensusError::Disk("snapshots", error))?;
     for snapshot in damaged {
-        tracing::error!("a corrupt snapshot was set aside ({:?}); using an older one", snapshot);
+        let (index, error) = (snapshot.position.index, snapshot.error);
+        tracing::error!("the snapshot at log index {index} is corrupt ({error}); using an older one");
     }
     Ok(machine)
 }

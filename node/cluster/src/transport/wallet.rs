@@ -20,10 +20,13 @@ use super::lane::Target;
 use super::refusal::Refusal;
 use super::{CallError, Method, Peers};
 
+/// The `group` of every message: the Raft group that the call is addressed to.
+pub(crate) const ADDRESSED_GROUP: u32 = 0;
+
 /// A message from a wallet to the leader.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct WalletMessage {
-    /// The Raft group. Always 0, which means the group that the call is addressed to.
+    /// The Raft group.
     pub group: u32,
     /// The wallet's lease requests and usage.
     pub batch: Batch,

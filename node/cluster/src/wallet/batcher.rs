@@ -27,11 +27,11 @@ use crate::raft::types::Types;
 use crate::state::{Applied, Proposal};
 use crate::sync::lock;
 use crate::transport::refusal::Leader;
-use crate::transport::wallet::{LeaderMessage, WalletMessage};
+use crate::transport::wallet::{ADDRESSED_GROUP, LeaderMessage, WalletMessage};
 use crate::transport::{Handlers, Refusal};
 
-/// Maximum number of batches waiting for an entry. Each node has one batch in flight, and this exceeds the number of
-/// nodes.
+/// Maximum number of batches waiting for an entry. Each node has at most one batch in flight, so this limit only needs
+/// to exceed the number of nodes.
 const MAX_QUEUED: usize = 4_096;
 /// Maximum number of batches in one entry, because a batch can be large.
 const MAX_BATCHES_PER_ENTRY: usize = 256;
@@ -42,7 +42,7 @@ const COMMIT_TIMEOUT: Duration = Duration::from_secs(5);
 /// Maximum time that the next entry waits for the previous one. With a distant quorum, several entries are in flight.
 const FILL_TIMEOUT: Duration = Duration::from_millis(20);
 const MAX_IN_FLIGHT: usize = 32;
-/// Interval of the `Tick` command, which advances the ledger's time, while wallets are active.
+/// Interval of the `Tick` command, which advances the quota ledger's time, while wallets are active.
 const TICK_INTERVAL: Duration = Duration::from_secs(1);
 /// Interval of the `Tick` command while no wallet is active.
 const IDLE_TICK_INTERVAL: Duration = Duration::from_mins(1);
@@ -196,20 +196,21 @@ impl Batcher {
                 let borrower = ledger.borrower()?;
                 let is_new =
                     |item: &Item| matches!(&item.target, Target::Current(name) if ledger.awaits_budget(name.budget));
-                Some((borrower.has_lapsed(now), !borrower.is_cut_off(now) && batch.items.iter().any(is_new)))
+                Some((borrower.is_mandate_expired(now), !borrower.is_partitioned(now) && batch.items.iter().any(is_new)))
             });
-            let (has_lapsed, awaits) = status.unwrap_or_default();
-            if !awaits || started.elapsed() >= CATCH_UP_TIMEOUT {
-                return !has_lapsed;
+            let (is_expired, has_unknown_budget) = status.unwrap_or_default();
+            if !has_unknown_budget || started.elapsed() >= CATCH_UP_TIMEOUT {
+                return !is_expired;
             }
             tokio::time::sleep(FILL_TIMEOUT).await;
         }
     }
 
-    /// Resends recalls, because a wallet that was disconnected may have missed that a limit was lowered.
+    /// Resends the requests to return leases, because a disconnected wallet may have missed that a limit was lowered.
     fn resend_recalls(&self, session: SessionId, replies: &mpsc::Sender<LeaderMessage>) {
         for notification in self.0.replica.with_state(|state| state.quota().recalled(session)) {
-            let _best_effort = replies.try_send(LeaderMessage::Notification { group: 0, notification });
+            let _best_effort =
+                replies.try_send(LeaderMessage::Notification { group: ADDRESSED_GROUP, notification });
         }
     }
 
@@ -280,7 +281,8 @@ impl Batcher {
         metrics::histogram!(metric_names::COMMIT).record(started.elapsed());
         for (response, reply_to) in responses.into_iter().zip(reply_to) {
             // If the response is dropped, the wallet resends the batch.
-            let _full_or_gone = reply_to.try_send(LeaderMessage::Response { group: 0, response });
+            let _full_or_gone =
+                reply_to.try_send(LeaderMessage::Response { group: ADDRESSED_GROUP, response });
         }
     }
 
@@ -316,7 +318,8 @@ impl Batcher {
                     let wallets = lock(&self.0.wallets);
                     for &notification in notifications.iter() {
                         if let Some(reply_to) = wallets.get(&notification.session) {
-                            let message = LeaderMessage::Notification { group: 0, notification };
+                            let message =
+                                LeaderMessage::Notification { group: ADDRESSED_GROUP, notification };
                             let _best_effort = reply_to.try_send(message);
                         }
                     }

@@ -31,7 +31,7 @@ use crate::identity::node_identity::NodeIdentity;
 use crate::raft::forward::Forward;
 use crate::sync::lock;
 use crate::transport::refusal::Leader;
-use crate::transport::wallet::{self, LeaderMessage, LeaderStream, WalletMessage};
+use crate::transport::wallet::{self, ADDRESSED_GROUP, LeaderMessage, LeaderStream, WalletMessage};
 use crate::transport::{Lane, Peers, Target};
 
 /// The poll interval, which bounds how late a deadline is noticed.
@@ -219,7 +219,7 @@ impl Driver {
             return;
         }
         let Link::Open(open) = &self.link else { return };
-        if open.requests.try_send(WalletMessage { group: 0, batch }).is_ok() {
+        if open.requests.try_send(WalletMessage { group: ADDRESSED_GROUP, batch }).is_ok() {
             self.send_count += 1;
             if self.send_count > 1 {
                 self.shared.counters.resends.fetch_add(1, Ordering::Relaxed);

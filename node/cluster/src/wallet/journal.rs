@@ -273,7 +273,8 @@ impl PreviousJournals {
 
     fn add(&mut self, replayed: Replayed, path: PathBuf) {
         if let Some(truncation) = &replayed.truncation {
-            tracing::warn!("the journal {} is truncated: {truncation:?}", path.display());
+            let (path, at_byte) = (path.display(), truncation.at_byte);
+            tracing::warn!("ignoring the journal {path} from byte {at_byte} on: {}", truncation.reason);
         }
         let session = replayed.opened().session;
         match self.sessions.get_mut(&session) {

@@ -7,7 +7,7 @@ use tokio::time::sleep;
 use tollgate_ratelimit::Command;
 use tollgate_ratelimit::journal::{Replayed, settle_previous_session};
 use tollgate_ratelimit::ledger::command::Batch;
-use tollgate_ratelimit::ledger::outcome::{BatchResponse, BatchVerdict, Outcome, UnfinishedSession};
+use tollgate_ratelimit::ledger::outcome::{BatchVerdict, Outcome, UnfinishedSession};
 
 use super::journal::PreviousJournals;
 use crate::clock::stamp;
@@ -29,7 +29,10 @@ pub(super) async fn recover(
         let session = unfinished.session;
         let replayed = journals.replayed(session);
         if replayed.is_none() {
-            tracing::warn!(session = session.0, "an earlier run has no journal: its leases count as spent");
+            tracing::warn!(
+                session = session.0,
+                "the journal from before the restart is missing: its leases count as spent"
+            );
         }
         let (batches, pending_close) = match settle_previous_session(unfinished, replayed) {
             Ok(settlement) => settlement,
@@ -44,7 +47,7 @@ pub(super) async fn recover(
         }
         write(&forward, Command::CloseSession { session }).await;
         let forfeited: u64 = pending_close.forfeited.iter().map(|(_, amount)| amount).sum();
-        tracing::info!(session = session.0, open, forfeited, "settled the session of an earlier run");
+        tracing::info!(session = session.0, open, forfeited, "settled the usage from before the restart");
         journals.remove(session);
     }
     for session in journals.sessions() {
@@ -55,10 +58,23 @@ pub(super) async fn recover(
 async fn report_batch(forward: &Forward, batch: Batch) {
     let (session, sequence) = (batch.session, batch.sequence);
     let outcome = write(forward, Command::Batches(vec![batch])).await;
-    let is_applied = |response: &BatchResponse| response.verdict == BatchVerdict::Applied;
-    if !matches!(&outcome, Outcome::Answers(responses) if responses.iter().all(is_applied)) {
-        tracing::error!(session = session.0, sequence, "an earlier run's batch was rejected: {outcome:?}");
-    }
+    let verdict = if let Outcome::Answers(responses) = &outcome {
+        responses.first().map(|first| first.verdict)
+    } else {
+        None
+    };
+    let reason = match verdict {
+        Some(BatchVerdict::Applied) => return,
+        Some(BatchVerdict::NoSession) => "its session is closed".to_owned(),
+        Some(BatchVerdict::OutOfSequence { expected }) => format!("expected sequence number {expected}"),
+        Some(BatchVerdict::TooLarge) => "it is too large".to_owned(),
+        None => format!("internal error: unexpected result {outcome:?}"),
+    };
+    tracing::error!(
+        session = session.0,
+        sequence,
+        "the cluster rejected a usage report from before the restart: {reason}"
+    );
 }
 
 /// Writes an idempotent command, and retries until it is applied.

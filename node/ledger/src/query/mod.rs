@@ -66,11 +66,13 @@ pub struct QueryResult {
 }
 
 /// The reason why a query failed.
-#[derive(Debug)]
+#[derive(Debug, thiserror::Error)]
 pub enum LedgerQueryError {
     /// The query exceeds the size or time limit.
+    #[error("{0}")]
     TooLarge(String),
     /// This node temporarily cannot run the query.
+    #[error("{0}")]
     Unavailable(String),
 }
 

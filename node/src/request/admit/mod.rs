@@ -285,8 +285,8 @@ impl Admission {
             &*account.shares.get(growing.as_ref()?.exhausted_budget?)?.budget;
         let now = Timestamp(clock::unix_ms());
         let ends = budget.window.span_at(now).map(|span| span.end).filter(|end| *end < Span::ALWAYS.end);
-        let more_in = ends.map(|end| Duration::from_millis(end.0.saturating_sub(now.0)));
-        Some(ExhaustedBudget { budget: Some(resource.clone()), refills_in: more_in })
+        let refills_in = ends.map(|end| Duration::from_millis(end.0.saturating_sub(now.0)));
+        Some(ExhaustedBudget { budget: Some(resource.clone()), refills_in })
     }
 
     /// The budget that set the output cap, if the response reached that cap.

@@ -47,8 +47,8 @@ pub(super) struct Denial {
 }
 
 impl From<BudgetRefusal> for Denial {
-    fn from(unpaid: BudgetRefusal) -> Self {
-        Refusal::from(unpaid).into()
+    fn from(refusal: BudgetRefusal) -> Self {
+        Refusal::from(refusal).into()
     }
 }
 
@@ -339,8 +339,8 @@ impl PendingReservation<'_> {
         };
         let budget_name = || Some(budget.resource.clone());
         let inconclusive = |reason| Denial::from(BudgetRefusal::NoQuorum { budget: budget_name(), reason });
-        let deny = |unpaid: BudgetRefusal| {
-            Ok(Err(Denial { refusal: unpaid.into(), on_exhausted, share: Some(share.clone()) }))
+        let deny = |refusal: BudgetRefusal| {
+            Ok(Err(Denial { refusal: refusal.into(), on_exhausted, share: Some(share.clone()) }))
         };
         match refusal_reason {
             RefusalReason::Exhausted { until_ms, .. } => {

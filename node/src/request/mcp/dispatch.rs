@@ -54,7 +54,8 @@ impl McpContext<'_> {
         let renumbered;
         let (server_index, message) = match message.kind() {
             Kind::Response if PendingCalls::is_gateway_response(message) => {
-                let is_delivered = self.gateway.mcp.questions.deliver(message, &self.gateway.member).await;
+                let is_delivered =
+                    self.gateway.mcp.pending_calls.deliver(message, &self.gateway.member).await;
                 let status = if is_delivered { StatusCode::ACCEPTED } else { StatusCode::NOT_FOUND };
                 return Ok(empty_response(status));
             }

@@ -128,7 +128,7 @@ impl McpContext<'_> {
                 Box::new(move |responses: &[Box<RawValue>]| cipher.encrypt(&scope, &responses));
             tokio::spawn(call.run_stateless(first, PreviousInputs { responses: inputs, encode_state }));
         } else {
-            tokio::spawn(call.run_with_session(first, self.gateway.mcp.questions.clone()));
+            tokio::spawn(call.run_with_session(first, self.gateway.mcp.pending_calls.clone()));
         }
         let sources = vec![Source::from_channel(receiver)];
         Ok(McpStream::new(sources, self.gateway.mcp.list_cache.clone()).into_sse_response())

@@ -44,7 +44,7 @@ pub(super) struct StateCipher {
 pub(crate) struct McpState {
     pub(super) cipher: StateCipher,
     /// The calls that are waiting for a client's response, for example to an elicitation.
-    pub(crate) questions: PendingCalls,
+    pub(crate) pending_calls: PendingCalls,
     pub(super) list_cache: ListCache,
     streams: Arc<Semaphore>,
     /// For each server: whether it is stateless, and when that was cached.
@@ -101,7 +101,7 @@ impl McpState {
         let identity = member.node.identity();
         Self {
             cipher: StateCipher { secret: identity.secret().clone(), cluster: identity.name().cluster },
-            questions: PendingCalls::default(),
+            pending_calls: PendingCalls::default(),
             list_cache: ListCache::default(),
             streams: Arc::new(Semaphore::new(MAX_STREAMS)),
             stateless: Mutex::default(),

@@ -102,13 +102,13 @@ impl Borrower {
     }
 
     /// Whether a report has been unconfirmed for several seconds.
-    pub const fn is_cut_off(&self, now: Timestamp) -> bool {
+    pub const fn is_partitioned(&self, now: Timestamp) -> bool {
         self.report.is_some() && now.since(self.drafted_at) >= CUT_OFF_MS
     }
 
     /// Whether the mandate, the group's time-limited permission to grant leases, has expired. Nodes' leases must not be
     /// renewed after that.
-    pub fn has_lapsed(&self, now: Timestamp) -> bool {
+    pub fn is_mandate_expired(&self, now: Timestamp) -> bool {
         self.until <= now.plus(SKEW_MS)
     }
 
@@ -158,7 +158,7 @@ impl Ledger {
         let (from, rate) =
             (borrower.confirmed_at.plus(DISCONNECTED_AFTER_MS), borrower.advance(bucket.budget).rate);
         if from < self.now
-            && !borrower.has_lapsed(self.now)
+            && !borrower.is_mandate_expired(self.now)
             && let (Some(minted), Some(own)) = (&mut bucket.minted, borrower.buckets.get_mut(&slot))
         {
             minted.state.upto = minted.state.upto.max(from);

@@ -30,14 +30,16 @@ impl Ledger {
         let own = self.borrowed_mut(slot);
         own.refused = Some(own.refused.map_or(request.need, |smallest| smallest.min(request.need)));
         let lacking = request.need.saturating_sub(self.unlent(slot));
-        let is_cut_off = self.borrower_mut().is_cut_off(now);
+        let is_partitioned = self.borrower_mut().is_partitioned(now);
         let verdict = match global {
             Some(Availability { capacity, .. }) if request.need.saturating_add(local.idle) > capacity => {
                 Verdict::TooLarge { limit: capacity }
             }
             Some(global) if local.missing > global.at_best => self.exhausted(slot, local, global),
-            _ if is_cut_off && (local.missing == 0 || self.can_refill(slot, local.missing)) => Verdict::Held,
-            _ if is_cut_off => Verdict::Unreachable,
+            _ if is_partitioned && (local.missing == 0 || self.can_refill(slot, local.missing)) => {
+                Verdict::Held
+            }
+            _ if is_partitioned => Verdict::Unreachable,
             Some(global) if lacking > global.soon => Verdict::Held,
             Some(_) | None => Verdict::Wait,
         };
