@@ -249,7 +249,8 @@ fn files_do_not_override_resources_from_other_sources() {
     assert_eq!((planned.conflicts, planned.problems.len()), (1, 1));
     let messages = planned.problems[0].to_string();
     assert!(
-        messages.contains("AIGatewayRoute default/a") && messages.contains("existing resource from api (a.yaml:2)"),
+        messages.contains("AIGatewayRoute default/a")
+            && messages.contains("existing resource from api (a.yaml:2)"),
         "{messages}"
     );
     assert_eq!(served(&revise(&resources).snapshot), "one");

@@ -6,16 +6,15 @@ use std::sync::{Arc, PoisonError};
 
 use hashbrown::HashMap;
 use tollgate_cluster::wallet::NodeWallet;
-use tollgate_cluster::wallet::clock::stamp;
 use tollgate_crds::{BudgetRequest, BudgetTable, CompiledBudget};
 use tollgate_ratelimit::budget::{BucketName, Budget, BudgetId, Key};
-use tollgate_ratelimit::time::{NodeTime, Timestamp};
+use tollgate_ratelimit::time::NodeTime;
 use tollgate_ratelimit::unit::Amount;
 use tollgate_ratelimit::wallet::{Terms, WalletFull};
-use tollgate_ratelimit::window::Window;
 
 use super::account::{Account, RowContext};
 use super::account_cache::AccountCache;
+use super::bucket_balance::BucketBalance;
 use super::shares::{CachedBalance, Share, Shares};
 use crate::config::ActiveConfig;
 use crate::member::Member;
@@ -135,15 +134,10 @@ pub(crate) fn available(member: &Member, share: &Share, requested: Amount) -> Am
 /// Returns the amount of a bucket that the whole cluster has not spent, including leased and reserved amounts. The
 /// result is too high by any usage that nodes have not reported yet.
 pub(crate) fn unspent(member: &Member, share: &Share) -> Amount {
-    let outstanding = member.node.replica().with_state(|state| {
-        let (ledger, now) = (state.quota(), stamp().max(state.quota().now()));
-        let span = ledger.budget(&share.budget.budget.name)?.1.window.span_at(now)?;
-        Some(ledger.bucket_at(share.allotment.name(), span.start, now)?.outstanding)
-    });
-    let is_only_user = member.node_count() == 1 && !share.allotment.is_held();
-    let own = share.allotment.avail(member.wallet.now());
-    let others = if is_only_user { 0 } else { outstanding.unwrap_or(0).saturating_sub(own) };
-    remaining_uncached(member, share).amount.saturating_add(others)
+    if member.node_count() == 1 && !share.allotment.is_held() {
+        return remaining_uncached(member, share).amount;
+    }
+    BucketBalance::read(member, share).unspent(share.allotment.spent_at(member.wallet.now()))
 }
 
 /// Like `remaining`, but bypasses the cache. Use it for final decisions.
@@ -154,27 +148,11 @@ pub(crate) fn remaining_uncached(member: &Member, share: &Share) -> Remaining {
 
 /// Returns the part of a bucket that no node has leased and that this node may lease.
 fn unleased(member: &Member, share: &Share) -> Remaining {
-    member.node.replica().with_state(|state| {
-        let (ledger, name) = (state.quota(), share.allotment.name());
-        let now = stamp().max(ledger.now());
-        let budget = ledger.budget(&share.budget.budget.name).map(|(_, budget)| budget);
-        let span = budget.and_then(|budget| budget.window.span_at(now));
-        let bucket = span.and_then(|span| ledger.bucket_at(name, span.start, now));
-        // A regional group reports its leases to the leader after granting them, so this node's lease may be missing.
-        let allowed = bucket.as_ref().map(|bucket| Amount::try_from(bucket.allowed).unwrap_or(0));
-        let (amount, full_at) = match (bucket, budget) {
-            (Some(bucket), _) => (Amount::try_from(bucket.free).unwrap_or(0), Some(bucket.full_at)),
-            (None, Some(Budget { window: Window::Rolling(rolling), .. })) => (rolling.burst, Some(now)),
-            (None, _) => (budget.map_or(0, |budget| budget.limit), span.map(|span| span.end)),
-        };
-        let unreported =
-            allowed.unwrap_or(amount).saturating_sub(share.allotment.leased_at(member.wallet.now()));
-        let reserved =
-            span.map_or(0, |span| ledger.reserved_elsewhere(name, span.start, &member.node.member().region));
-        let amount = amount.min(unreported).saturating_sub(reserved);
-        let full_at = full_at.filter(|full_at| *full_at != Timestamp::NEVER);
-        Remaining { amount, until_ms: full_at.map(|full_at| full_at.since(now)) }
-    })
+    let balance = BucketBalance::read(member, share);
+    Remaining {
+        amount: balance.unleased(share.allotment.leased_at(member.wallet.now())),
+        until_ms: balance.until_ms,
+    }
 }
 
 /// Drops a budget from this worker's cache, after the ledger reported that the cached one is outdated.

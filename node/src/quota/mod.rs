@@ -4,6 +4,7 @@
 mod account;
 mod account_cache;
 mod allotments;
+mod bucket_balance;
 mod reporting;
 mod shares;
 

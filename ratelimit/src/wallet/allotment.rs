@@ -143,6 +143,12 @@ impl Allotment {
         if self.current.load().balance.is_open_at(now) { self.leased() } else { 0 }
     }
 
+    /// What was spent from the current lease, or 0 outside the lease's window.
+    pub fn spent_at(&self, now: NodeTime) -> Amount {
+        let balance = &self.current.load().balance;
+        if balance.is_open_at(now) { balance.lease.spent() } else { 0 }
+    }
+
     /// The total amount that requests are waiting for. It will soon be unavailable to others.
     pub fn wanted(&self) -> Amount {
         self.wanted.load(Ordering::Relaxed)
