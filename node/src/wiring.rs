@@ -105,6 +105,8 @@ async fn restart_if_disk_full(message: String, stop: impl Future<Output = ()>) -
 const ENOSPC: i32 = 28;
 /// SIGXFSZ. It is handled so that a file size limit fails the write instead of killing the node.
 const SIGXFSZ: i32 = 25;
+/// Time between two checks for in-flight requests while draining.
+const DRAIN_POLL_INTERVAL: Duration = Duration::from_millis(20);
 /// Time allowed for reporting usage to the cluster after draining.
 const STOP_TIMEOUT: Duration = Duration::from_secs(10);
 /// `--max-running` divided by this is the number of requests that may wait a long time for budget that other requests
@@ -137,6 +139,7 @@ impl BoundListeners {
 /// A running node.
 struct Node {
     tasks: Tasks,
+    slots: Arc<Slots>,
     workers: Workers,
     telemetry: Arc<Telemetry>,
     drain: watch::Sender<bool>,
@@ -206,14 +209,13 @@ impl Node {
         gateway.member.runtime().spawn(shared_health::run(Arc::clone(&gateway), breakers));
         gateway.member.node.inquiry().set_handler(peer_handler(&gateway));
         let (drain, draining) = watch::channel(false);
-        let token = settings.admin_token.clone().filter(|token| !token.is_empty());
         let admin_state = Admin {
             gateway: Arc::clone(&gateway),
             prometheus,
             gauges,
             draining: draining.clone(),
             store,
-            token,
+            token: settings.admin_token.clone().filter(|token| !token.is_empty()),
             join_secret,
             limits: admin::ConcurrencyLimits::default(),
         };
@@ -221,10 +223,11 @@ impl Node {
         serve_admin(admin_listener, admin_state)?;
         let reloader = setup.start()?;
         require_usable_config(settings, &config)?;
+        let slots = Arc::clone(&gateway.slots);
         let context =
             ListenerContext::new(gateway, workers.clone(), tasks.spawner(), draining, files::raise_limit());
         serve_clients(settings, listener, context)?;
-        Ok(Self { tasks, workers, telemetry, drain, _reloader: reloader, _background: background })
+        Ok(Self { tasks, slots, workers, telemetry, drain, _reloader: reloader, _background: background })
     }
 
     /// Stops accepting requests and waits up to `limit` for those in flight. Aborted requests are still settled.
@@ -234,7 +237,14 @@ impl Node {
             "draining: finishing in-flight requests and accepting no new ones"
         );
         let _receivers_may_be_gone = self.drain.send(true);
-        if tokio::time::timeout(limit, self.tasks.wait_for_all()).await.is_err() {
+        let finished = async {
+            self.tasks.wait_for_all().await;
+            // A request can outlive its connection, for example to read the usage of an abandoned response.
+            while self.slots.held() > 0 {
+                tokio::time::sleep(DRAIN_POLL_INTERVAL).await;
+            }
+        };
+        if tokio::time::timeout(limit, finished).await.is_err() {
             tracing::warn!("drain timeout expired; aborting the remaining requests");
         }
         self.workers.stop();

@@ -55,6 +55,14 @@ pub struct Slot {
     slots: Arc<Slots>,
 }
 
+impl Clone for Slot {
+    /// Takes another slot for work that outlives the request, even if that exceeds the limit.
+    fn clone(&self) -> Self {
+        self.slots.held.fetch_add(1, Ordering::AcqRel);
+        Self { slots: Arc::clone(&self.slots) }
+    }
+}
+
 impl Drop for Slot {
     fn drop(&mut self) {
         self.slots.held.fetch_sub(1, Ordering::AcqRel);
@@ -64,6 +72,15 @@ impl Drop for Slot {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn a_clone_is_in_use_after_its_request_ends() {
+        let slots = Slots::new(1);
+        let clone = slots.reserve().unwrap().clone();
+        assert_eq!(slots.held(), 1);
+        drop(clone);
+        assert_eq!(slots.held(), 0);
+    }
 
     #[test]
     fn limit_is_enforced_and_slots_are_released() {

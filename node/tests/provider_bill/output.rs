@@ -127,6 +127,22 @@ async fn an_abandoned_response_is_read_to_its_end_if_the_provider_bills_it() {
 }
 
 #[tokio::test]
+async fn a_stopping_node_waits_for_the_usage_of_an_abandoned_response() {
+    let simulator = Simulator::start(&[]).await;
+    let manifest = GATEWAY.to_owned()
+        + &openai("openai", &simulator.address())
+        + &route("all", "", &rule("unknown", "{name: openai}", ""))
+        + &account("alice", AMPLE);
+    let mut cluster = Cluster::start(2, &manifest).await;
+    simulator.play("tokens=100,slow=30ms,ignore-disconnect").await;
+    let request = TestRequest::chat("unknown").streamed();
+    leave(open(cluster.nodes[1].as_ref().unwrap(), "alice", &request).await).await;
+    cluster.stop(1).await;
+    let row = ledger(cluster.nodes[0].as_ref().unwrap(), "alice", 1).await;
+    assert_eq!([&row["usage"]["total"], &row["estimated_requests"]], [bill(&simulator).await, 0], "{row}");
+}
+
+#[tokio::test]
 async fn a_cancelled_response_is_estimated_by_its_input_and_its_silence() {
     let url = format!("data:image/jpeg;base64,{}", "QUJD".repeat(200_000));
     let photo = json!([{"role": "user", "content": [{"type": "image_url", "image_url": {"url": url}}]}]);

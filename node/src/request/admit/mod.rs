@@ -64,7 +64,7 @@ use reserve::{Denial, OtherCandidates, covers, reserve_for};
 /// latest on drop.
 pub(crate) struct Admission {
     /// Counts toward the node's limit of in-flight requests. None for a free request, which has no reservation either.
-    _slot: Option<Slot>,
+    slot: Option<Slot>,
     active: Option<ActiveReservation>,
     /// The index of the candidate that the reservation is for.
     pub(crate) candidate: usize,
@@ -106,7 +106,7 @@ enum FinalAttempt {
 pub(crate) async fn reserve(routed: Routed<'_>, context: &mut RequestContext) -> Result<Admission, Refusal> {
     let Routed { gateway, plan, accepted } = routed;
     let admission = |slot, active, candidate, skipped| Admission {
-        _slot: slot,
+        slot,
         active,
         candidate,
         skipped,
@@ -393,7 +393,7 @@ impl Admission {
         if final_attempt == FinalAttempt::No {
             row = Row { requests: 0, estimated_requests: 0, unknown_requests: 0, ..row };
         }
-        post_charge::settle(&self.member, reservation, actual, &account, row);
+        post_charge::settle((&self.member, self.slot.as_ref()), reservation, actual, &account, row);
         Some(row)
     }
 

@@ -10,7 +10,7 @@ use smallvec::SmallVec;
 use tollgate_cluster::wallet::Reservation;
 use tollgate_crds::ReservationMode;
 use tollgate_ratelimit::unit::Amount;
-use tollgate_ratelimit::{Row, Usage};
+use tollgate_ratelimit::{Row, Slot, Usage};
 
 use crate::member::Member;
 use crate::quota::{self, Account};
@@ -23,7 +23,7 @@ const MAX_ATTEMPTS: u32 = 8;
 
 /// Settles a request. If the reservation must be extended first, this happens in a background task.
 pub(super) fn settle(
-    member: &Arc<Member>,
+    (member, slot): (&Arc<Member>, Option<&Slot>),
     mut reservation: Reservation,
     mut actual: Charges,
     account: &Arc<Account>,
@@ -39,13 +39,14 @@ pub(super) fn settle(
     if shortfall.is_empty() {
         return reservation.settle(&actual, key, row);
     }
-    let (member, account) = (Arc::clone(member), Arc::clone(account));
+    let (member, account, slot) = (Arc::clone(member), Arc::clone(account), slot.cloned());
     tokio::spawn(async move {
         for (index, extra) in shortfall {
             reserve_available(&member, &mut reservation, (&account, index), extra).await;
             actual[index] = actual[index].min(reservation.amount(index));
         }
         reservation.settle(&actual, key, row);
+        drop(slot); // A draining node waits until all slots are free.
     });
 }
 
