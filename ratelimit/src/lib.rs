@@ -46,6 +46,7 @@
 //! them, and use planted faults ([`fault`]) to prove that they detect violations.
 
 pub mod budget;
+pub mod clock_check;
 pub mod fault;
 pub mod invalid;
 pub mod journal;

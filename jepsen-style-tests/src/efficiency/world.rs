@@ -201,7 +201,7 @@ impl World {
             let name = BucketName { budget, key: Key(key.into()) };
             // The wallet sizes its first lease as a fraction of this limit.
             let limit = if self.scenario.design() == Design::LongLeases { 10 * limit } else { limit };
-            let terms = Terms { unit: Unit::TotalTokens, enforcement: Enforcement::Strict, limit };
+            let terms = Terms { unit: Unit::TotalTokens, enforcement: Enforcement::Strict, limit, refill: tollgate_ratelimit::window::Refill::Rarely };
             self.nodes[request.node].wallet.allotment(&name, &terms).expect("fewer users than allotments")
         })
     }

@@ -101,7 +101,7 @@ impl World {
         let known = self.plan.config.budgets.iter().map(|planned| {
             let (id, budget) = self.cluster.ledger.budget(&planned.name)?;
             let terms =
-                Terms { unit: budget.unit.clone(), enforcement: budget.enforcement, limit: budget.limit };
+                Terms::of(budget);
             Some((id, terms))
         });
         known.collect()

@@ -1,6 +1,7 @@
 //! The event queue, ordered by time. Events with the same time run in insertion order.
 
 use std::collections::BTreeMap;
+use std::collections::btree_map::OccupiedEntry;
 
 /// Pending events, keyed by time and insertion number.
 #[derive(Debug)]
@@ -25,6 +26,11 @@ impl<T> Queue<T> {
     /// The number of events scheduled so far.
     pub const fn pushed(&self) -> u64 {
         self.next
+    }
+
+    /// Removes the next event if it is due by `now_ms`.
+    pub fn pop_due(&mut self, now_ms: u64) -> Option<T> {
+        self.waiting.first_entry().filter(|first| first.key().0 <= now_ms).map(OccupiedEntry::remove)
     }
 
     /// Removes the next event and returns it with its time.

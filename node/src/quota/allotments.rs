@@ -248,11 +248,7 @@ fn share(
         return Ok(existing.clone());
     }
     let key = Key(key.into());
-    let terms = Terms {
-        unit: compiled.budget.unit.clone(),
-        enforcement: compiled.budget.enforcement,
-        limit: compiled.budget.limit,
-    };
+    let terms = Terms::of(&compiled.budget);
     let bucket = BucketName { budget: cached_budget.id, key: key.clone() };
     let allotment = wallet
         .allotment(&bucket, &terms)

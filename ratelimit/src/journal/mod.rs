@@ -31,5 +31,5 @@ pub use record::{
     BootId, CheckpointEntry, FundingSource, Intent, OpenReservation, Opened, Part, Record, Spent,
 };
 pub use replay::{JournalError, Replayed, Truncation, replay};
-pub use settle::{PendingClose, WrongSession, settle_previous_session};
+pub use settle::{PendingClose, WrongSession, settle_previous_session, unreported_rows};
 pub use state::{JournalState, LastBatch, RecordOrderError};

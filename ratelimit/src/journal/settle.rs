@@ -93,6 +93,18 @@ pub fn settle_previous_session(
     Ok((batches, PendingClose { session, forfeited }))
 }
 
+/// The rows of a journal whose ledger no longer exists, in parts that are the same on every call. `last_applied` is the
+/// session's last batch according to a copy of that ledger. Without it, or if the copy is out of date, the batch that
+/// was in flight is left out, because it may have been applied.
+pub fn unreported_rows(replayed: &Replayed, last_applied: Option<u64>) -> Vec<Vec<(RowKey, Row)>> {
+    let (opened, sent) = (replayed.opened(), replayed.state.sent);
+    let last_sequence = last_applied.filter(|last| last.saturating_add(1) >= sent).unwrap_or(sent);
+    let unfinished =
+        UnfinishedSession { session: opened.session, incarnation: opened.incarnation, last_sequence, leases: Vec::new() };
+    let batches = settle_previous_session(&unfinished, Some(replayed)).map(|(batches, _)| batches);
+    batches.into_iter().flatten().map(|batch| batch.rows).filter(|rows| !rows.is_empty()).collect()
+}
+
 /// The number of batches that never carry lease items: n and n + 1.
 const FIXED_BATCHES: u64 = 2;
 

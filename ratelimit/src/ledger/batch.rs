@@ -8,7 +8,9 @@ use super::lease::Recall;
 use super::limits::{MAX_BATCH_ROWS, MAX_ITEMS, MAX_LEASES};
 use super::outcome::{BatchResponse, BatchVerdict, Field, ItemResponse, LeaseNotification, Rejected};
 use super::session::SessionStatus;
+use super::shares::ShareDemand;
 use crate::fault::{self, PlantedFault};
+use crate::time::Timestamp;
 use crate::unit::{Amount, MAX_AMOUNT};
 
 impl Ledger {
@@ -76,11 +78,16 @@ impl Ledger {
             Err(rejected) => return ItemResponse::Rejected(rejected),
         };
         self.apply_totals(slot, item);
+        self.set_demand(slot, ShareDemand { wanted: item.target.wanted(), min: item.need });
         let bucket = self.leases[slot].bucket;
         let response = match item.keep {
             Keep::Close => {
                 self.end_lease(slot);
                 ItemResponse::Closed
+            }
+            Keep::Open if item.target.wanted() > 0 => {
+                let verdict = self.grant_share(slot, notifications);
+                ItemResponse::Lease(self.lease_state(slot, verdict))
             }
             Keep::Open => {
                 let request = GrantRequest { want: item.want, need: item.need, idle: item.idle };
@@ -94,12 +101,12 @@ impl Ledger {
     /// Finds or creates the lease that an item refers to. Nothing is created for an invalid item.
     fn resolve_lease(&mut self, session: SessionId, item: &Item) -> Result<u32, Rejected> {
         let bucket = match &item.target {
-            Target::Lease(id) => {
-                let slot = self.own_lease(session, *id)?;
+            Target::Lease(lease) | Target::Share { lease, .. } => {
+                let slot = self.own_lease(session, *lease)?;
                 self.check_totals(slot, item)?;
                 return Ok(slot);
             }
-            Target::Current(_) | Target::Next(_) if self.leases.len() >= MAX_LEASES => {
+            Target::Current(_) | Target::Next(_) | Target::Ahead { .. } if self.leases.len() >= MAX_LEASES => {
                 return Err(Rejected::full("leases", MAX_LEASES));
             }
             Target::Current(name) => {
@@ -112,6 +119,10 @@ impl Ledger {
             Target::Next(name) => {
                 check_new(item)?;
                 self.next_bucket(name)?
+            }
+            Target::Ahead { bucket, start, .. } => {
+                check_new(item)?;
+                self.bucket_ahead(bucket, *start)?
             }
         };
         self.open_lease(bucket, session)
@@ -127,18 +138,23 @@ impl Ledger {
 
     /// Checks that totals only grow and do not exceed what was granted.
     fn check_totals(&self, slot: u32, item: &Item) -> Result<(), Rejected> {
-        let lease = &self.leases[slot];
+        let (lease, refilled) = (&self.leases[slot], item.target.refilled());
+        let granted = lease.granted.saturating_add(refilled);
+        if refilled > 0 && (granted > MAX_AMOUNT || !self.is_rolling(lease.bucket)) {
+            return Err(Rejected::invalid("refilled", "a part of a rolling bucket"));
+        }
+        let min_settled = lease.settled + refilled; // Only spend is refilled.
         for (field, got, before) in
-            [(Field::Settled, item.settled, lease.settled), (Field::Returned, item.returned, lease.returned)]
+            [(Field::Settled, item.settled, min_settled), (Field::Returned, item.returned, lease.returned)]
         {
             if got < before {
                 return Err(Rejected::Impossible { field, bound: before, got });
             }
         }
         let ended = item.settled.saturating_add(item.returned);
-        if ended > lease.granted {
+        if ended > granted {
             let field = Field::SettledAndReturned;
-            return Err(Rejected::Impossible { field, bound: lease.granted, got: ended });
+            return Err(Rejected::Impossible { field, bound: granted, got: ended });
         }
         check_overrun(lease.overrun, item.overrun)
     }
@@ -146,6 +162,7 @@ impl Ledger {
     /// Records the increase of the item's totals over the stored ones.
     fn apply_totals(&mut self, slot: u32, item: &Item) {
         self.mint(self.leases[slot].bucket);
+        self.add_refilled(slot, item.target.refilled());
         let lease = &self.leases[slot];
         let returned = item.returned - lease.returned;
         let settled = item.settled - lease.settled;
@@ -173,9 +190,15 @@ impl Ledger {
         if self.borrower().is_some() {
             return self.refill(bucket);
         }
-        let bucket = &mut self.buckets[bucket];
+        self.mint_until(bucket, self.now);
+    }
+
+    /// Refills a rolling bucket of the global ledger up to `at`.
+    pub(super) fn mint_until(&mut self, slot: u32, at: Timestamp) {
+        let delegated = self.delegated(slot);
+        let bucket = &mut self.buckets[slot];
         if let Some(entry) = self.budgets.get(&bucket.budget) {
-            bucket.mint(entry, self.now);
+            bucket.mint(entry, delegated, at);
         }
     }
 

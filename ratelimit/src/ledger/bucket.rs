@@ -101,15 +101,16 @@ impl Bucket {
         }
     }
 
-    /// Refills a rolling bucket for the time since its last refill.
-    pub(crate) fn mint(&mut self, entry: &BudgetEntry, now: Timestamp) {
+    /// Refills a rolling bucket for the time since its last refill. Holders refill `delegated` of its capacity.
+    pub(crate) fn mint(&mut self, entry: &BudgetEntry, delegated: Amount, now: Timestamp) {
         let rule = &entry.budget;
         let Window::Rolling(rolling) = &rule.window else { return };
         let free = self.free(rule);
         let Some(minted) = &mut self.minted else { return };
         let headroom = i128::from(rolling.burst) - free - i128::from(self.outstanding);
         let headroom = Amount::try_from(headroom).unwrap_or(0);
-        let fresh = rolling.mint(rule.limit.saturating_sub(entry.ceded), &mut minted.state, now, headroom);
+        let own = (rule.limit.saturating_sub(entry.ceded), rolling.burst.saturating_sub(delegated));
+        let fresh = rolling.mint_for(own, &mut minted.state, now, headroom);
         minted.total = minted.total.saturating_add(fresh);
     }
 

@@ -91,7 +91,8 @@ pub struct Item {
     pub target: Target,
     /// The additional amount that the node would like.
     pub want: Amount,
-    /// The smallest grant that unblocks a waiting request, or 0 if none is waiting.
+    /// The smallest grant that unblocks a waiting request, or 0 if none is waiting. For a share, its smallest useful
+    /// size.
     pub need: Amount,
     /// Spent from the lease.
     pub settled: Amount,
@@ -116,6 +117,47 @@ pub enum Target {
     Next(BucketName),
     /// An existing lease.
     Lease(LeaseId),
+    /// An existing lease that is, or was until now, a standing share (see `shares`). Since data format 4.
+    Share {
+        /// The lease.
+        lease: LeaseId,
+        /// The size that the holder needs. 0 ends the share, and the item then works as for an ordinary lease.
+        wanted: Amount,
+        /// What the holder has refilled by itself since its last item. It is added to the lease.
+        refilled: Amount,
+    },
+    /// A new share of a window that has begun or begins within a few seconds. Since data format 4.
+    Ahead {
+        /// The bucket.
+        bucket: BucketName,
+        /// The start of the window.
+        start: Timestamp,
+        /// The size that the holder needs.
+        wanted: Amount,
+    },
+}
+
+impl Target {
+    /// The lease, unless the item asks for a new one.
+    pub const fn lease(&self) -> Option<LeaseId> {
+        match self {
+            Self::Lease(lease) | Self::Share { lease, .. } => Some(*lease),
+            Self::Current(_) | Self::Next(_) | Self::Ahead { .. } => None,
+        }
+    }
+
+    /// The size of the share that the item asks for, or 0 for an ordinary lease.
+    pub const fn wanted(&self) -> Amount {
+        match self {
+            Self::Share { wanted, .. } | Self::Ahead { wanted, .. } => *wanted,
+            Self::Current(_) | Self::Next(_) | Self::Lease(_) => 0,
+        }
+    }
+
+    /// What the holder has refilled by itself since its last item.
+    pub const fn refilled(&self) -> Amount {
+        if let Self::Share { refilled, .. } = self { *refilled } else { 0 }
+    }
 }
 
 /// Whether a node keeps a lease open.

@@ -67,9 +67,11 @@ impl Ledger {
     ) -> LeaseState {
         let lease = &self.leases[slot];
         let (bucket_slot, session) = (lease.bucket, lease.session);
-        let recalled = matches!(lease.recall, Recall::Requested(_));
         let verdict = match self.decide(slot, request) {
             Decision::Grant(amount) => {
+                if request.need > 0 {
+                    self.set_need(slot, 0);
+                }
                 self.add_grant(slot, amount);
                 Verdict::Granted
             }
@@ -79,19 +81,24 @@ impl Ledger {
             }
             Decision::Recall => {
                 self.remember_denied(slot, request.need);
+                self.set_need(slot, request.need);
                 self.recall(bucket_slot, Some(session), notifications);
                 Verdict::Wait
             }
         };
+        self.lease_state(slot, verdict)
+    }
+
+    pub(super) fn lease_state(&self, slot: u32, verdict: Verdict) -> LeaseState {
         let lease = &self.leases[slot];
         LeaseState {
             lease: self.lease_id(slot),
-            window: self.buckets[bucket_slot].window,
+            window: self.buckets[lease.bucket].window,
             granted: lease.granted,
             covered: lease.covered,
             verdict,
-            recalled,
-            scarce: self.is_scarce(bucket_slot),
+            recalled: matches!(lease.recall, Recall::Requested(_)),
+            scarce: self.is_scarce(lease.bucket),
         }
     }
 
@@ -123,6 +130,9 @@ impl Ledger {
             return Decision::Deny(Verdict::Exhausted { until: bucket.window.end });
         }
         let (session, mut holders) = (lease.session, bucket.leases);
+        if self.has_lost_mandate() {
+            return Decision::Deny(Verdict::Unreachable);
+        }
         self.mint(bucket_slot);
         if self.borrower().is_some() {
             self.mark_used(bucket_slot);
@@ -243,6 +253,7 @@ impl Ledger {
                 || lease.outstanding() == 0
                 || Some(lease.session) == except
                 || self.regions.is_group(lease.session)
+                || self.shares.is_share(slot)
             {
                 continue;
             }
@@ -254,6 +265,7 @@ impl Ledger {
                 reason: NotificationReason::Recalled,
             });
         }
+        self.rebalance_shares(bucket, notifications);
     }
 
     /// Notifies denied sessions whose need can now be met.
@@ -265,6 +277,7 @@ impl Ledger {
             self.mark_changed(bucket);
         }
         self.serve_groups(bucket);
+        self.rebalance_shares(bucket, notifications);
         let state = &self.buckets[bucket];
         let is_over = || {
             self.budgets.get(&state.budget).is_none_or(|entry| entry.deleted) || state.window.end <= self.now

@@ -28,6 +28,7 @@ mod reconcile;
 pub mod regions;
 pub mod rows;
 mod session;
+mod shares;
 mod slab;
 mod snapshot;
 mod tick;
@@ -42,9 +43,10 @@ use self::command::{Adjustment, Batch, Command, NodeId, SessionId};
 use self::index::Index;
 use self::lease::Lease;
 use self::outcome::{Applied, LeaseNotification, Outcome};
-use self::regions::Regions;
+use self::regions::{EndedGroup, GroupDemand, Regions, Rules};
 use self::rows::{Row, RowKey, Rows};
 use self::session::Session;
+use self::shares::Shares;
 use self::slab::Slab;
 use crate::budget::{Budget, BudgetId};
 use crate::fault::{self, PlantedFault};
@@ -76,6 +78,14 @@ pub struct Ledger {
     rows: Rows,
     adjustments: VecDeque<AppliedAdjustment>,
     regions: Regions,
+    /// Set once the cluster has data format 4. Until then, commands have the effects that they have in format 3, because
+    /// released versions apply the same log.
+    rules: Option<Rules>,
+    /// The recent spend of each regional group.
+    demand: BTreeMap<SessionId, GroupDemand>,
+    /// Groups that ended while nodes may still have unreported rows for them.
+    ended_groups: BTreeMap<SessionId, EndedGroup>,
+    shares: Shares,
     /// Each node's region. See `set_node_regions`.
     node_regions: BTreeMap<NodeId, String>,
     /// The leases of each session. Derived from `leases`.
@@ -169,6 +179,18 @@ impl Ledger {
         let rows = std::mem::take(&mut self.rows);
         self.rows.archive();
         rows
+    }
+
+    /// Returns all leases to their buckets, and removes all sessions and regional groups. This is only correct for a
+    /// copy of the ledger that starts a new cluster, whose nodes hold nothing.
+    pub fn release_all(&mut self) {
+        for lease in self.leases.iter().map(|(slot, _)| slot).collect::<Vec<_>>() {
+            self.end_lease(lease);
+        }
+        self.remove_all_groups();
+        self.sessions.clear();
+        self.session_leases.clear();
+        self.incarnations.clear();
     }
 
     fn apply_batches(&mut self, batches: &[Batch], notifications: &mut Vec<LeaseNotification>) -> Outcome {

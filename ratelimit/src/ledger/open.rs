@@ -16,6 +16,8 @@ use crate::unit::Amount;
 
 /// Leases for the next window are available in the last tenth of a window.
 const PREFETCH_DIVISOR: u64 = 10;
+/// Shares of a window are available this long before it begins.
+const MAX_AHEAD_MS: u64 = 10_000;
 
 impl Ledger {
     /// Finds or opens the named bucket in the current window.
@@ -57,6 +59,14 @@ impl Ledger {
             return Err(Rejected::NoWindow);
         }
         self.bucket_in(name, next)
+    }
+
+    /// Finds or opens the named bucket in the window that begins at `start`, which must be current or begin soon.
+    pub(super) fn bucket_ahead(&mut self, name: &BucketName, start: Timestamp) -> Result<u32, Rejected> {
+        self.current_window(name)?;
+        let window = self.budgets[&name.budget].budget.window.span_at(start);
+        let is_near = |window: &Span| self.now < window.end && window.start <= self.now.plus(MAX_AHEAD_MS);
+        self.bucket_in(name, window.filter(is_near).ok_or(Rejected::NoWindow)?)
     }
 
     pub(super) fn current_window(&self, name: &BucketName) -> Result<Span, Rejected> {
@@ -164,6 +174,8 @@ impl Ledger {
             slots.remove(&slot);
         }
         self.regions.forget_lease(lease.session, slot);
+        self.shares.forget_lease(slot);
+        self.forget_lease_demand(lease.session, slot);
         let bucket = &mut self.buckets[lease.bucket];
         bucket.leases -= 1;
         bucket.denied -= u32::from(lease.denied_need > 0);
@@ -189,9 +201,11 @@ impl Ledger {
             return self.mark_changed(slot); // In a regional ledger, a report closes the bucket.
         }
         let now = self.now;
-        let Some(bucket) = self.buckets.get_mut(slot).filter(|bucket| bucket.first_lease == NONE) else {
+        if self.buckets.get(slot).is_none_or(|bucket| bucket.first_lease != NONE) {
             return;
-        };
+        }
+        let delegated = self.delegated(slot);
+        let bucket = &mut self.buckets[slot];
         let Some(entry) = self.budgets.get(&bucket.budget) else { return };
         let is_untouched = bucket.spent == 0 && bucket.adjusted == 0;
         if entry.deleted || bucket.window.end <= now || is_untouched {
@@ -204,7 +218,7 @@ impl Ledger {
             return;
         }
         // A rolling bucket that is full again is equivalent to a new one.
-        bucket.mint(entry, now);
+        bucket.mint(entry, delegated, now);
         let missing = i128::from(base_capacity(&entry.budget)) - bucket.free(&entry.budget);
         match Amount::try_from(missing) {
             Ok(0) => self.close(slot),
@@ -222,6 +236,7 @@ impl Ledger {
         self.index.remove(slot, &self.buckets);
         self.overruns.remove(&slot);
         self.regions.forget_bucket(slot);
+        self.shares.forget_bucket(slot);
         let Some(bucket) = self.buckets.remove(slot) else { return };
         let forfeited = self.forfeited.remove(&slot).unwrap_or_default();
         let Some(entry) = self.budgets.get_mut(&bucket.budget) else { return };

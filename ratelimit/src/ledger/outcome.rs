@@ -154,6 +154,11 @@ pub enum Verdict {
     NotKept,
     /// A regional ledger has nothing left and cannot reach the global ledger.
     Unreachable,
+    /// The lease is a standing share. Since data format 4.
+    Share {
+        /// The most that the holder may keep. It may have been granted less so far.
+        size: Amount,
+    },
 }
 
 /// A hint from the ledger to a session about one of its leases.

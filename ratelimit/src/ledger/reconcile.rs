@@ -2,8 +2,8 @@
 //!
 //! A budget that is no longer configured is retired before it is deleted: it keeps its ID but matches no request. If
 //! the budget is configured again, even a day later, it keeps its spend, and nodes keep their leases. A retired budget
-//! is deleted when it has no open buckets, that is, when its windows have ended. It is deleted earlier only if the
-//! ledger is running out of space, or if an incompatible budget takes its name.
+//! is deleted when its windows have ended and no regional group can still spend from it. It is deleted earlier only if
+//! the ledger is running out of space, or if an incompatible budget takes its name.
 
 use std::collections::BTreeMap;
 
@@ -41,7 +41,7 @@ impl Ledger {
             let has_capacity = index >= surplus && self.buckets.len() < EVICTION_THRESHOLD;
             if !budget.is_retired() {
                 Some(Command::SetBudget(Box::new(budget.retired())))
-            } else if has_capacity && self.budgets[id].open_buckets > 0 {
+            } else if has_capacity && (self.budgets[id].open_buckets > 0 || self.is_advanced(*id)) {
                 None
             } else {
                 Some(Command::DeleteBudget { name: name.clone() })

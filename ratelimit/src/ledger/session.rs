@@ -9,6 +9,7 @@ use super::outcome::{BatchResponse, LeaseRecord, Outcome, Rejected, UnfinishedSe
 use super::regions::Borrower;
 use crate::fault::{self, PlantedFault};
 use crate::time::Timestamp;
+use crate::window::Refill;
 
 /// A node may spend its leases for this long after sending a batch; every batch renews all of them. This bounds how
 /// long a disconnected node keeps using a revoked key, an old limit or an old price.
@@ -16,6 +17,8 @@ pub const VALIDITY_MS: u64 = 30_000;
 /// A session that sends no batch for this long is fenced: requests stop waiting for its leases. This is one second
 /// after its validity ends on the slowest plausible clock (a drift of 200 ppm).
 pub const FENCED_AFTER_MS: u64 = VALIDITY_MS + VALIDITY_MS * 400 / 1_000_000 + 1_000;
+/// A fenced node forfeits its leases on rolling buckets that fill within this time.
+const MAX_FORFEITED_FILL_MS: u64 = 10 * 60_000;
 
 /// One run of a node's process.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -205,6 +208,19 @@ impl Ledger {
         Outcome::Done
     }
 
+    /// Counts as spent a fenced node's leases on rolling buckets that fill quickly, so that they are refilled. They
+    /// would otherwise occupy the burst, or a caller's concurrency slots, until the node is forgotten. A node that
+    /// returns drops these leases before it spends anything.
+    fn forfeit_rolling(&mut self, session: SessionId) {
+        let fills_quickly = |lease: &u32| {
+            let refill = self.refill_of(self.leases[*lease].bucket);
+            matches!(refill, Refill::Rolling { fill_ms, .. } if fill_ms <= MAX_FORFEITED_FILL_MS)
+        };
+        for lease in self.leases_of(session).filter(fills_quickly).collect::<Vec<_>>() {
+            self.forfeit(lease);
+        }
+    }
+
     /// Fences sessions that have been unresponsive for too long.
     pub(super) fn fence_silent(&mut self) {
         let now = self.now;
@@ -216,6 +232,9 @@ impl Ledger {
         for id in fenced {
             if let Some(session) = self.sessions.get_mut(&id) {
                 session.status = SessionStatus::Fenced;
+            }
+            if self.rules.is_some() && !self.regions.is_group(id) {
+                self.forfeit_rolling(id);
             }
             if fault::planted(PlantedFault::ReclaimedByTimeout) {
                 let leases: Vec<u32> = self.leases_of(id).collect();

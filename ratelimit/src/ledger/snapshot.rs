@@ -1,13 +1,14 @@
 //! Writes and restores the ledger as snapshot sections. Members with the same state write the same bytes, and a
 //! restored ledger is checked before use.
 
+use std::collections::BTreeMap;
 use std::io::{Read, Write};
 
+use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 
 use super::check::Violation;
 use super::command::NodeId;
-use super::regions::Regions;
 use super::slab::Slab;
 use super::{Ledger, Timestamp};
 use crate::unit::Amount;
@@ -29,8 +30,14 @@ const EMPTY_LEASES: u8 = 8;
 const FORFEITED: u8 = 9;
 const OVERRUNS: u8 = 10;
 const ADJUSTMENTS: u8 = 11;
-/// A single value, split into chunks. Since data format 3.
+/// Each of the remaining sections is a single value, split into chunks, and is omitted if the value is the default.
+/// Since data format 3.
 const REGIONS: u8 = 12;
+/// Since data format 4.
+const RULES: u8 = 13;
+const DEMAND: u8 = 14;
+const ENDED_GROUPS: u8 = 15;
+const SHARES: u8 = 16;
 const CHUNK_BYTES: usize = 64 << 10;
 
 /// The ledger's scalar fields.
@@ -53,19 +60,20 @@ pub enum RestoreError {
 /// Restores a ledger chunk by chunk, from a snapshot that also contains other data.
 pub struct LedgerRestorer {
     ledger: Ledger,
-    regions: Vec<u8>,
+    /// The encodings of the sections that are a single value.
+    values: BTreeMap<u8, Vec<u8>>,
 }
 
 impl LedgerRestorer {
     /// Starts with an empty ledger. See [`Ledger::new`] for `seed`.
     pub fn new(seed: u64) -> Self {
-        Self { ledger: Ledger::new(seed), regions: Vec::new() }
+        Self { ledger: Ledger::new(seed), values: BTreeMap::new() }
     }
 
     /// Restores a chunk of one of the ledger's sections.
     pub fn restore(&mut self, chunk: &Chunk) -> Result<(), SnapshotError> {
-        if chunk.section == REGIONS {
-            self.regions.extend(chunk.items::<Vec<u8>>()?.concat());
+        if (REGIONS..=SHARES).contains(&chunk.section) {
+            self.values.entry(chunk.section).or_default().extend(chunk.items::<Vec<u8>>()?.concat());
             return Ok(());
         }
         self.ledger.restore_chunk(chunk)
@@ -73,11 +81,13 @@ impl LedgerRestorer {
 
     /// Checks and returns the ledger. Call this after the end of the snapshot was read.
     pub fn finish(self) -> Result<Ledger, Violation> {
-        let Self { mut ledger, regions } = self;
-        if !regions.is_empty() {
-            ledger.regions = bytes::read(&regions).map_err(|error| Violation(format!("regions: {error}")))?;
-            ledger.derive_ceded();
-        }
+        let Self { mut ledger, values } = self;
+        ledger.regions = read_value(&values, REGIONS)?;
+        ledger.rules = read_value(&values, RULES)?;
+        ledger.demand = read_value(&values, DEMAND)?;
+        ledger.ended_groups = read_value(&values, ENDED_GROUPS)?;
+        ledger.shares = read_value(&values, SHARES)?;
+        ledger.derive_ceded();
         let named = ledger.budgets.iter().filter(|(_, entry)| !entry.deleted);
         ledger.names = named.map(|(id, entry)| (entry.budget.name.clone(), *id)).collect();
         ledger.build_indexes().and_then(|()| ledger.check())?;
@@ -103,6 +113,10 @@ impl Ledger {
             rows,
             adjustments,
             regions,
+            rules,
+            demand,
+            ended_groups,
+            shares,
             node_regions: _,
             session_leases: _,
             due: _,
@@ -119,11 +133,11 @@ impl Ledger {
         write_section(out, FORFEITED, forfeited.iter())?;
         write_section(out, OVERRUNS, overruns.iter())?;
         write_section(out, ADJUSTMENTS, adjustments.iter())?;
-        if *regions != Regions::default() {
-            let mut encoded = Vec::new();
-            bytes::append(regions, &mut encoded);
-            write_section(out, REGIONS, encoded.chunks(CHUNK_BYTES))?;
-        }
+        write_value(out, REGIONS, regions)?;
+        write_value(out, RULES, rules)?;
+        write_value(out, DEMAND, demand)?;
+        write_value(out, ENDED_GROUPS, ended_groups)?;
+        write_value(out, SHARES, shares)?;
         rows.write(out)
     }
 
@@ -184,6 +198,23 @@ fn write_section<W: Write, T: Serialize>(
     mut items: impl Iterator<Item = T>,
 ) -> Result<(), SnapshotError> {
     items.try_for_each(|item| out.item(section, &item))
+}
+
+fn write_value<W: Write, T: Serialize + Default + PartialEq>(
+    out: &mut Writer<W>,
+    section: u8,
+    value: &T,
+) -> Result<(), SnapshotError> {
+    let mut encoded = Vec::new();
+    if *value != T::default() {
+        bytes::append(value, &mut encoded);
+    }
+    write_section(out, section, encoded.chunks(CHUNK_BYTES))
+}
+
+fn read_value<T: DeserializeOwned + Default>(values: &BTreeMap<u8, Vec<u8>>, section: u8) -> Result<T, Violation> {
+    let Some(encoded) = values.get(&section) else { return Ok(T::default()) };
+    bytes::read(encoded).map_err(|error| Violation(format!("section {section}: {error}")))
 }
 
 impl<T> Slab<T> {

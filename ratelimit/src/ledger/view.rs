@@ -123,7 +123,7 @@ impl Ledger {
 
     fn view_at(&self, slot: u32, at: Timestamp) -> BucketView {
         let mut bucket = self.buckets[slot].clone();
-        bucket.mint(&self.budgets[&bucket.budget], at);
+        bucket.mint(&self.budgets[&bucket.budget], self.delegated(slot), at);
         self.build_view(slot, &bucket, at)
     }
 

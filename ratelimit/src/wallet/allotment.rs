@@ -8,11 +8,12 @@ use super::denial::{DenialQuery, Denials, Denied};
 use super::refused::RefusalReason;
 use super::shared::SharedState;
 use super::sync::{AtomicBool, AtomicU64, Ordering, Swap, lock};
-use crate::budget::{BucketName, Enforcement};
+use crate::budget::{BucketName, Budget, Enforcement};
 use crate::fault::{self, PlantedFault};
 use crate::ledger::command::LeaseId;
 use crate::time::NodeTime;
 use crate::unit::{Amount, MAX_AMOUNT, Unit};
+use crate::window::Refill;
 
 /// The parts of a budget's definition that a wallet needs.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -23,9 +24,17 @@ pub struct Terms {
     pub enforcement: Enforcement,
     /// The limit per window. The first lease is a fraction of it.
     pub limit: Amount,
+    /// How quickly the limit is restored.
+    pub refill: Refill,
 }
 
 impl Terms {
+    /// The terms of a budget.
+    pub fn of(budget: &Budget) -> Self {
+        let Budget { unit, enforcement, limit, .. } = budget;
+        Self { unit: unit.clone(), enforcement: *enforcement, limit: *limit, refill: Refill::of(budget) }
+    }
+
     /// The amount that may be spent without a lease.
     pub(super) fn allowance(&self) -> Amount {
         match self.enforcement {

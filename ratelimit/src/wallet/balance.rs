@@ -206,6 +206,8 @@ pub(super) enum ReportUrgency {
     Normal,
     /// Sooner, because the bucket is nearly exhausted.
     Soon,
+    /// The lease is a share that this node refills, so the reporter must notice the spend at once.
+    Refill,
 }
 
 /// A lease's account, with its allowance, debt and validity period.
@@ -230,6 +232,7 @@ pub struct Balance {
     kept: AtomicU64,
     low_notified: AtomicBool,
     is_scarce: AtomicBool,
+    is_refilled: AtomicBool,
     /// The balance has changed since the reporter last read it.
     dirty: AtomicBool,
 }
@@ -248,6 +251,7 @@ impl Balance {
             kept: AtomicU64::new(0),
             low_notified: AtomicBool::new(false),
             is_scarce: AtomicBool::new(false),
+            is_refilled: AtomicBool::new(false),
             dirty: AtomicBool::new(false),
         }
     }
@@ -384,9 +388,20 @@ impl Balance {
         self.is_scarce.store(is_scarce, Ordering::Relaxed);
     }
 
+    /// Reporter only. Sets whether this node refills the lease by itself.
+    pub(super) fn set_refilled(&self, is_refilled: bool) {
+        self.is_refilled.store(is_refilled, Ordering::Relaxed);
+    }
+
     /// How soon spend should be reported.
     pub(super) fn urgency(&self) -> ReportUrgency {
-        if self.is_scarce.load(Ordering::Relaxed) { ReportUrgency::Soon } else { ReportUrgency::Normal }
+        if self.is_refilled.load(Ordering::Relaxed) {
+            ReportUrgency::Refill
+        } else if self.is_scarce.load(Ordering::Relaxed) {
+            ReportUrgency::Soon
+        } else {
+            ReportUrgency::Normal
+        }
     }
 
     /// Marks the balance as dirty. Returns true if it was clean, in which case the reporter must be notified. This

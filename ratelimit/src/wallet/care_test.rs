@@ -15,7 +15,7 @@ fn named(key: &str) -> BucketName {
 }
 
 fn terms(enforcement: Enforcement) -> Terms {
-    Terms { unit: Unit::TotalTokens, enforcement, limit: 1_000_000 }
+    Terms { unit: Unit::TotalTokens, enforcement, limit: 1_000_000, refill: crate::window::Refill::Rarely }
 }
 
 #[test]

@@ -24,8 +24,10 @@ const ITEM_COST_MS: u64 = 500;
 const RATE_SCALE: u128 = 1 << 16;
 /// A shorter interval is merged into the next sample, because its rate would be noise.
 const MIN_SAMPLE_MS: u64 = 20;
-/// A node's first lease request is for at least 1/N of the limit, so that the next requests need no round trip.
+/// A node's first lease request is for 1/N of the limit, so that the next requests need no round trip.
 const FIRST_LEASE_DIVISOR: u64 = 20;
+/// Nor is it for more than this many times the need, because a node that is lost strands its leases.
+const MAX_FIRST_LEASE_NEEDS: u64 = 100;
 
 /// An allotment's moving averages.
 #[derive(Clone, Copy, Debug, Default)]
@@ -107,7 +109,8 @@ impl Demand {
 
 /// The amount to request for an allotment that has no lease.
 pub(super) fn first_want(need: Amount, limit: Amount) -> Amount {
-    need.max(limit / FIRST_LEASE_DIVISOR).max(1)
+    let need = need.max(1);
+    (limit / FIRST_LEASE_DIVISOR).clamp(need, need.saturating_mul(MAX_FIRST_LEASE_NEEDS))
 }
 
 /// The weight of the old average after `passed_ms`: 2^(-passed/half-life) scaled by 2^16, interpolated linearly between

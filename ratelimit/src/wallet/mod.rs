@@ -39,11 +39,11 @@
 //! # let budget = Budget { name: "b".to_owned(), covers: BudgetSelector::default(), per: vec![], limit,
 //! #     unit: Unit::TotalTokens, window: Window::Lifetime, enforcement, on_exhausted: OnExhausted::Refuse };
 //! # let mut ledger = Ledger::new(1);
-//! # ledger.apply(&Command::SetBudget(Box::new(budget)), at);
+//! # ledger.apply(&Command::SetBudget(Box::new(budget.clone())), at);
 //! # ledger.apply(&Command::OpenSession { node: NodeId(1), incarnation: 1 }, at);
 //! # let name = BucketName { budget: BudgetId(1), key: Key::default() };
 //! let wallet = Wallet::new(SessionId(1), Settings::default());
-//! let terms = Terms { unit: Unit::TotalTokens, enforcement, limit };
+//! let terms = Terms::of(&budget);
 //! let allotment = wallet.allotment(&name, &terms).expect("the wallet is not full");
 //! let waiting = Mutex::new(BTreeMap::new()); // Waiting requests by ticket.
 //!
@@ -94,7 +94,7 @@ pub use reservation::{PaidPart, PendingSettlement, ReservedPart, WalletReservati
 use crate::budget::BucketName;
 use crate::ledger::command::{Batch, SessionId};
 use crate::ledger::outcome::{BatchResponse, LeaseNotification};
-use crate::time::NodeTime;
+use crate::time::{NodeTime, Timestamp};
 use allotment::Precedence;
 use reporter::Reporter;
 use shared::SharedState;
@@ -231,6 +231,18 @@ impl Wallet {
     /// Sets when the wallet sends heartbeats.
     pub fn set_heartbeats(&self, heartbeats: Heartbeats) {
         lock(&self.reporter).heartbeats = heartbeats;
+    }
+
+    /// Lets the wallet hold standing shares of buckets that refill within seconds, which pays off if the cluster spans
+    /// regions. `cluster_time` is this node's clock at `now`. `None` turns shares off, as it must before data format 4.
+    pub fn use_shares(&self, cluster_time: Option<Timestamp>, now: NodeTime) {
+        self.shared.set_cluster_time(cluster_time, now);
+    }
+
+    /// The number of reservations since the wallet was created, and how many of them are open.
+    pub fn reservations(&self) -> (u64, u64) {
+        let (started, ended) = self.shared.reservations();
+        (started, started.saturating_sub(ended))
     }
 
     /// Whether the ledger has responded recently enough for leases to be spent.

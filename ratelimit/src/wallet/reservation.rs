@@ -25,6 +25,8 @@ struct Portion {
     part: usize,
     handle: Arc<LeaseHandle>,
     taken: Taken,
+    /// Set if the portion was settled before the rest of the reservation.
+    prepaid: Option<Paid>,
 }
 
 /// The amounts that one request has reserved from a wallet, with one part per budget.
@@ -130,7 +132,7 @@ pub(super) fn reserve(
     let mut portions: SmallVec<[Portion; INLINE_PARTS]> = SmallVec::new();
     for (part, Part { allotment, amount }) in parts.iter().enumerate() {
         match allotment.take((*amount).max(1), precedence(allotment), now) {
-            Ok((handle, taken)) => portions.push(Portion { part, handle, taken }),
+            Ok((handle, taken)) => portions.push(Portion { part, handle, taken, prepaid: None }),
             Err(reason) => {
                 release_portions(&portions);
                 return Err(Refused { part, reason });
@@ -198,11 +200,11 @@ impl WalletReservation {
             if fault::planted(PlantedFault::GrowthUntaken) {
                 last.handle.release(taken);
             }
-            return Ok(Portion { part, handle: Arc::clone(&last.handle), taken });
+            return Ok(Portion { part, handle: Arc::clone(&last.handle), taken, prepaid: None });
         }
         let allotment = last.handle.allotment.upgrade().ok_or(RefusalReason::NeedsLease)?;
         let (handle, taken) = allotment.take(amount, Precedence::First, now)?;
-        Ok(Portion { part, handle, taken })
+        Ok(Portion { part, handle, taken, prepaid: None })
     }
 
     /// Merges in another reservation with the same parts in the same order: the result of waiting for an extension.
@@ -228,6 +230,14 @@ impl WalletReservation {
         }
     }
 
+    /// Settles one part now, at a cost of `actual`, so that a rolling bucket can refill while the request runs. The
+    /// part's cost at the final settlement is ignored.
+    pub fn prepay(&mut self, part: usize, actual: Amount) {
+        if let Some(portion) = self.portions.iter_mut().find(|own| own.part == part && own.prepaid.is_none()) {
+            portion.prepaid = Some(portion.handle.settle(mem::take(&mut portion.taken), actual));
+        }
+    }
+
     /// Calls `spend` and then `PendingSettlement::record`, for callers that keep no journal.
     pub fn settle(self, actual: &[Amount], row: (impl Into<Arc<RowKey>>, Row)) {
         self.spend(actual).record(row);
@@ -237,9 +247,14 @@ impl WalletReservation {
     /// The unused amount is released immediately.
     pub fn spend(mut self, actual: &[Amount]) -> PendingSettlement {
         let portions = mem::take(&mut self.portions);
-        let paid: SmallVec<[Paid; INLINE_PARTS]> = (0..portions.len())
-            .map(|at| portions[at].handle.settle(portions[at].taken, portion_cost(&portions, at, actual)))
-            .collect();
+        let settle = |(at, portion): (usize, &Portion)| match portion.prepaid {
+            Some(paid) => {
+                portion.handle.release(portion.taken); // What an extension has added since.
+                paid
+            }
+            None => portion.handle.settle(portion.taken, portion_cost(&portions, at, actual)),
+        };
+        let paid: SmallVec<[Paid; INLINE_PARTS]> = portions.iter().enumerate().map(settle).collect();
         let spent = portions.into_iter().zip(paid);
         let portions =
             spent.map(|(Portion { part, handle, .. }, paid)| SpentPortion { part, handle, paid }).collect();

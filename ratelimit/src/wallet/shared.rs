@@ -12,7 +12,7 @@ use hashbrown::HashMap;
 use super::balance::ReportUrgency;
 use super::sync::{AtomicBool, AtomicU64, Ordering, lock};
 use crate::ledger::rows::{Row, RowKey, Rows};
-use crate::time::NodeTime;
+use crate::time::{NodeTime, Timestamp};
 
 /// The number of stripes, which reduces contention between threads. A power of two.
 const STRIPES: u64 = 16;
@@ -46,11 +46,15 @@ pub(super) struct SharedState {
     spent: Mutex<Vec<u32>>,
     /// The same for allotments whose bucket is nearly exhausted.
     spent_soon: Mutex<Vec<u32>>,
+    /// The same for shares that this node refills.
+    spent_shares: Mutex<Vec<u32>>,
     /// Allotments whose balance is low. Each is listed once until the reporter processes it.
     low: Mutex<Vec<u32>>,
     urgent: AtomicBool,
     draining: AtomicBool,
     valid_until: AtomicU64,
+    /// Cluster time minus node time, or 0 if the wallet must not use shares.
+    clock_offset: AtomicU64,
 }
 
 impl SharedState {
@@ -59,10 +63,12 @@ impl SharedState {
             stripes: (0..STRIPES).map(|_| Stripe::default()).collect(),
             spent: Mutex::default(),
             spent_soon: Mutex::default(),
+            spent_shares: Mutex::default(),
             low: Mutex::default(),
             urgent: AtomicBool::new(false),
             draining: AtomicBool::new(false),
             valid_until: AtomicU64::new(0),
+            clock_offset: AtomicU64::new(0),
         }
     }
 
@@ -121,6 +127,14 @@ impl SharedState {
         })
     }
 
+    /// The number of reservations that have started, and the number that have ended.
+    pub(super) fn reservations(&self) -> (u64, u64) {
+        self.stripes.iter().fold((0, 0), |(started, ended), stripe| {
+            let ended = ended + lock(&stripe.usage).ended;
+            (started + stripe.started.load(Ordering::Acquire), ended)
+        })
+    }
+
     fn stripe(&self, stripe: u64) -> &Stripe {
         let index = usize::try_from(stripe % STRIPES).expect("the stripe index fits in a usize");
         &self.stripes[index]
@@ -130,6 +144,7 @@ impl SharedState {
         let list = match urgency {
             ReportUrgency::Normal => &self.spent,
             ReportUrgency::Soon => &self.spent_soon,
+            ReportUrgency::Refill => &self.spent_shares,
         };
         lock(list).push(allotment);
     }
@@ -145,6 +160,20 @@ impl SharedState {
 
     pub(super) fn take_spent_soon(&self) -> Vec<u32> {
         mem::take(&mut *lock(&self.spent_soon))
+    }
+
+    pub(super) fn take_spent_shares(&self) -> Vec<u32> {
+        mem::take(&mut *lock(&self.spent_shares))
+    }
+
+    pub(super) fn set_cluster_time(&self, at: Option<Timestamp>, now: NodeTime) {
+        self.clock_offset.store(at.map_or(0, |at| at.0.wrapping_sub(now.0).max(1)), Ordering::Relaxed);
+    }
+
+    /// The cluster time according to this node's clock. `None` if the wallet must not use shares.
+    pub(super) fn cluster_time(&self, now: NodeTime) -> Option<Timestamp> {
+        let offset = self.clock_offset.load(Ordering::Relaxed);
+        (offset != 0).then(|| Timestamp(now.0.wrapping_add(offset)))
     }
 
     pub(super) fn take_low(&self) -> Vec<u32> {

@@ -193,7 +193,7 @@ fn name(key: &str) -> BucketName {
 }
 
 fn terms(enforcement: Enforcement, limit: Amount) -> Terms {
-    Terms { unit: Unit::TotalTokens, enforcement, limit }
+    Terms { unit: Unit::TotalTokens, enforcement, limit, refill: crate::window::Refill::Rarely }
 }
 
 fn row() -> (RowKey, Row) {

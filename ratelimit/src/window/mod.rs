@@ -2,6 +2,7 @@
 
 pub mod calendar;
 pub mod fixed;
+mod refill;
 pub mod rolling;
 pub mod start;
 
@@ -11,6 +12,7 @@ use crate::invalid::InvalidField;
 use crate::time::{Span, Timestamp};
 pub use calendar::{UnknownZone, upcoming};
 pub use fixed::{Fixed, MAX_BOUNDARIES, Period};
+pub use refill::Refill;
 pub use rolling::{Minted, Rolling};
 pub use start::Start;
 

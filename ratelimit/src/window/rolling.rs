@@ -34,7 +34,23 @@ impl Rolling {
     /// Returns the amount refilled between `state.upto` and `at`, capped at `headroom`, which is the burst minus the
     /// free and outstanding amounts. The excess is lost. Call this before the limit or the free amount changes.
     pub fn mint(&self, limit: Amount, state: &mut Minted, at: Timestamp, headroom: Amount) -> Amount {
-        let parts = u128::from(limit) * u128::from(at.since(state.upto)) + u128::from(state.remainder);
+        self.mint_for((limit, self.burst), state, at, headroom)
+    }
+
+    /// Like [`Rolling::mint`], for a part of the bucket. A part refills at the fraction of the rate that `capacity` is
+    /// of the burst, so that all parts together refill no faster than the whole.
+    pub fn mint_for(
+        &self,
+        (limit, capacity): (Amount, Amount),
+        state: &mut Minted,
+        at: Timestamp,
+        headroom: Amount,
+    ) -> Amount {
+        let mut parts = u128::from(limit) * u128::from(at.since(state.upto));
+        if capacity < self.burst {
+            parts = parts.saturating_mul(u128::from(capacity)) / u128::from(self.burst);
+        }
+        let parts = parts + u128::from(state.remainder);
         let period = u128::from(self.period_ms.max(1));
         state.upto = state.upto.max(at);
         match (Amount::try_from(parts / period), u64::try_from(parts % period)) {

@@ -132,11 +132,7 @@ impl World {
         words.done()?;
         let name = self.bucket(&text)?;
         let rule = self.rule(name.budget);
-        let terms = tollgate_ratelimit::wallet::Terms {
-            unit: rule.unit.clone(),
-            enforcement: rule.enforcement,
-            limit: rule.limit,
-        };
+        let terms = tollgate_ratelimit::wallet::Terms::of(rule);
         let allotment = self.node(node)?.life()?.wallet.allotment(&name, &terms);
         let avail =
             allotment.map_err(|full| format!("{} allotments are known already", full.max))?.avail(now);

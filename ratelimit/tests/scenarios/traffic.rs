@@ -91,7 +91,7 @@ impl World {
     fn request_part(&mut self, node: &str, text: String, amount: Amount) -> Result<RequestPart, String> {
         let bucket = self.bucket(&text)?;
         let rule = self.rule(bucket.budget);
-        let terms = Terms { unit: rule.unit.clone(), enforcement: rule.enforcement, limit: rule.limit };
+        let terms = Terms::of(rule);
         let allotment = self.node(node)?.life()?.wallet.allotment(&bucket, &terms);
         let allotment = allotment.map_err(|full| format!("{} allotments are known already", full.max))?;
         Ok(RequestPart { text, bucket, unit: terms.unit, allotment, amount })

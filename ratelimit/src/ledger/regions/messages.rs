@@ -5,9 +5,11 @@ use std::collections::BTreeMap;
 
 use serde::{Deserialize, Serialize};
 
+use super::Rules;
 use crate::budget::{BucketName, Budget, BudgetId};
 use crate::ledger::command::{Command, NodeId, SessionId};
 use crate::ledger::rows::{Row, RowKey};
+use crate::ledger::shares::{Share, ShareDemand};
 use crate::time::{Span, Timestamp};
 use crate::unit::Amount;
 
@@ -59,6 +61,28 @@ pub enum RegionCommand {
     /// Applies notices to a regional ledger, and drafts the next report if one is due. The first such command makes an
     /// empty ledger regional.
     ApplyNotices(Notices),
+    /// Sets the rules. The first such command enables the behavior of data format 4. Since that format.
+    Configure(Rules),
+    /// Records which batches an ended group had applied. The first list for a group is final. Since data format 4.
+    ListSessions {
+        /// The group.
+        group: SessionId,
+        /// The voter whose log this is.
+        by: NodeId,
+        /// The sequence number of each open session's last batch. Empty if the voter's log is out of date.
+        sessions: BTreeMap<SessionId, u64>,
+    },
+    /// Adds rows that an ended group never reported. Since data format 4.
+    RecoverRows {
+        /// The group.
+        group: SessionId,
+        /// The session whose journal has the rows, or `None` for the group's log.
+        source: Option<SessionId>,
+        /// Counts from 0 for each source. Each part is applied once.
+        part: u32,
+        /// The rows.
+        rows: Vec<(RowKey, Row)>,
+    },
 }
 
 /// A group's changes since its last report.
@@ -111,6 +135,8 @@ pub(super) enum BucketRequest {
     TopUp(Amount),
     /// The group has closed the bucket, so its lease ends.
     Close,
+    /// The demand of the nodes' shares, and what requests for ordinary leases are waiting for. Since data format 4.
+    Share { demand: ShareDemand, need: Amount },
 }
 
 /// A consecutive range of notices.
@@ -143,6 +169,10 @@ pub(super) enum NoticeKind {
     Recall { bucket: BucketName, window: Span, urgency: Urgency, keep: Amount },
     /// Tells the group to return its balance and shut down.
     Close,
+    /// The cluster's rules. Since data format 4.
+    Rules(Rules),
+    /// The group's share of a bucket. Since data format 4.
+    Share { bucket: BucketName, window: Span, share: Share },
 }
 
 /// The amount that a group may spend from any bucket of a budget without asking the global ledger.

@@ -22,11 +22,14 @@
 //!    that it took before.
 //! 4. A group closes a bucket before its window ends only with a full advance unspent, which it may then take again.
 //! 5. A disconnected group refills rolling buckets at its share of the rate. The global ledger stops using that share
-//!    first.
+//!    first. A bucket that fills within seconds is always refilled by whoever holds it (see `shares`).
 
 mod borrower;
+mod ended;
 mod lender;
+mod lifecycle;
 mod messages;
+mod rules;
 mod withheld;
 
 use std::collections::BTreeMap;
@@ -34,9 +37,13 @@ use std::collections::BTreeMap;
 use serde::{Deserialize, Serialize};
 
 pub use self::borrower::Borrower;
-pub use self::lender::{Group, MANDATE_MS, Phase};
+pub use self::ended::EndedGroup;
+pub(super) use self::lender::GroupDemand;
+pub use self::lender::{Group, Phase};
+pub use self::lifecycle::{NodeFacts, NodeState, VOTERS};
 pub(super) use self::messages::Urgency;
 pub use self::messages::{Notice, Notices, RegionCommand, RegionReserves, Report};
+pub use self::rules::{MANDATE_MS, Rules};
 pub use self::withheld::MAX_REGIONS;
 use super::Ledger;
 use super::command::{NodeId, SessionId};
@@ -93,6 +100,11 @@ impl Ledger {
                 self.apply_report(*group, voters, report, notifications)
             }
             RegionCommand::ApplyNotices(notices) => self.apply_notices(notices, notifications),
+            RegionCommand::Configure(rules) => self.configure(*rules),
+            RegionCommand::ListSessions { group, by, sessions } => self.list_sessions(*group, *by, sessions),
+            RegionCommand::RecoverRows { group, source, part, rows } => {
+                self.recover_rows(*group, (*source, *part), rows)
+            }
         };
         result.map_or_else(Outcome::Rejected, |()| Outcome::Done)
     }

@@ -4,6 +4,7 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
+use super::sharing::Sharing;
 use super::tracked::{Role, TrackedLease};
 use super::used_allowance::UsedAllowance;
 use crate::ledger::command::LeaseId;
@@ -67,7 +68,8 @@ pub(super) struct AllotmentState {
     /// Waiting tickets, oldest first, with the amount that each needs from this allotment.
     pub(super) waiting: BTreeMap<u64, Amount>,
     /// The sum of the amounts in `waiting`.
-    backlog: Amount,
+    pub(super) backlog: Amount,
+    pub(super) sharing: Sharing,
     demand: Demand,
     last_grant: Amount,
     /// No restocking is requested before this time, because the last attempt got nothing.
@@ -82,7 +84,7 @@ pub(super) struct AllotmentState {
     pub(super) responded_at: NodeTime,
     /// Until this time, other nodes are short of this bucket.
     recalled_until: NodeTime,
-    used_at: NodeTime,
+    pub(super) used_at: NodeTime,
     /// The total taken from the current lease when demand was last sampled.
     taken_before: Amount,
     pub(super) next: NextLease,
@@ -104,6 +106,7 @@ impl AllotmentState {
             used_allowance: UsedAllowance::default(),
             waiting: BTreeMap::new(),
             backlog: 0,
+            sharing: Sharing::paused_until(NodeTime(0)),
             demand: Demand::default(),
             last_grant: 0,
             quiet_until: NodeTime(0),
@@ -140,6 +143,7 @@ impl AllotmentState {
     /// Makes `tracked` the current lease, after the previous one was [retired](Self::retire_current).
     pub(super) fn make_current(&mut self, mut tracked: TrackedLease) {
         tracked.role = Role::Current;
+        self.finalize_share(&mut tracked);
         self.allotment.current.store(Arc::clone(&tracked.handle));
         self.demand.restart(tracked.taken());
         self.taken_before = tracked.taken();
@@ -156,6 +160,7 @@ impl AllotmentState {
     /// the successor's allowance depends on how much was used. The rest of its lease is withdrawn before the next
     /// report.
     pub(super) fn retire_current(&mut self) {
+        self.retire_share();
         let old = self.current_mut();
         old.role = Role::Ended;
         old.handle.balance.allowance.withdraw(Amount::MAX);
@@ -206,6 +211,7 @@ impl AllotmentState {
 
     /// Replaces the current balance with one that has no lease.
     pub(super) fn release_lease(&mut self, shared: &Arc<SharedState>) {
+        self.stop_sharing(NodeTime(0));
         self.retire_current();
         for tracked in self.leases.iter_mut().filter(|tracked| tracked.role == Role::Next) {
             tracked.role = Role::Ended; // Unleased spend could not be assigned to a prefetched lease.
@@ -224,9 +230,13 @@ impl AllotmentState {
     /// Sets aside part of a grant for the first waiter. Otherwise new requests could take it every time and starve the
     /// waiter.
     fn keep_for_first(&self, more: Amount) {
-        let first = self.waiting.first_key_value().map_or(0, |(_, amount)| *amount);
         let balance = &self.current().handle.balance;
-        balance.set_kept(balance.kept().saturating_add(more).min(first));
+        balance.set_kept(balance.kept().saturating_add(more).min(self.first_waiting()));
+    }
+
+    /// The amount that the first waiter needs, or 0.
+    pub(super) fn first_waiting(&self) -> Amount {
+        self.waiting.first_key_value().map_or(0, |(_, amount)| *amount)
     }
 
     pub(super) fn is_first(&self, ticket: u64) -> bool {
@@ -289,8 +299,13 @@ impl AllotmentState {
         let first = tracked.id().is_none();
         // The balance of a lease whose window has ended is unusable.
         let avail = if now < tracked.handle.balance.until() { sizing.avail } else { 0 };
-        let head = self.waiting.first_key_value().map_or(0, |(_, amount)| *amount);
+        let head = self.first_waiting();
         let need = head.saturating_sub(avail);
+        if self.is_sharing() {
+            // Take what is free in this window, but recall nothing: the next window's share arrives sooner.
+            let may_ask = !self.is_refilling() && tracked.handle.balance.is_open_at(now) && now >= self.quiet_until;
+            return (need > 0 && may_ask).then_some(LeaseRequest { want: self.backlog, need: 0, amount: head });
+        }
         let want = self.demand.want(Sizing { avail, ..sizing });
         if need > 0 && now >= self.retry_at {
             let want = if first { first_want(self.backlog, terms.limit) } else { want };
@@ -305,7 +320,10 @@ impl AllotmentState {
             let has_spend = tracked.handle.balance.allowance.spent() > 0 || tracked.taken() > 0;
             return has_spend.then(|| LeaseRequest { want: first_want(want, terms.limit), need: 0, amount });
         }
-        let is_low = avail < self.last_grant.div_ceil(2);
+        // Where a lease is far away, even a rare caller's next request should find one.
+        let is_distant = tracked.handle.shared.cluster_time(now).is_some();
+        let lacking = if is_distant { amount.saturating_sub(avail) } else { 0 };
+        let (want, is_low) = (want.max(lacking), lacking > 0 || avail < self.last_grant.div_ceil(2));
         (is_low && want > 0 && self.is_used(now, round_trip_ms)).then_some(LeaseRequest {
             want,
             need: 0,
@@ -327,6 +345,9 @@ impl AllotmentState {
 
     /// Withdraws what recalled leases do not need now, and pauses restocking.
     pub(super) fn give_back_recalled(&mut self, now: NodeTime) {
+        if self.is_sharing() {
+            return;
+        }
         if self.current().recalled {
             (self.quiet_until, self.recalled_until) =
                 (now.plus(RECALL_COOLDOWN_MS), now.plus(RECALL_COOLDOWN_MS));
@@ -341,7 +362,9 @@ impl AllotmentState {
 
     /// Whether the lease has a surplus that other nodes need.
     pub(super) fn has_surplus(&self, now: NodeTime) -> bool {
-        now < self.recalled_until && self.current().handle.balance.lease.avail() > self.amount_to_keep()
+        now < self.recalled_until
+            && !self.is_sharing()
+            && self.current().handle.balance.lease.avail() > self.amount_to_keep()
     }
 
     /// The amount to keep after a recall. A balance that is too small for the next request is useless here but may help
@@ -377,7 +400,8 @@ impl AllotmentState {
         let balance = &tracked.handle.balance;
         let is_free =
             [&balance.lease, &balance.allowance].iter().all(|account| account.parts().held() == Some(0));
-        tracked.id().is_some() && self.waiting.is_empty() && is_free && !tracked.has_uncovered_overrun()
+        let is_needed = self.is_sharing() || !self.waiting.is_empty();
+        tracked.id().is_some() && !is_needed && is_free && !tracked.has_uncovered_overrun()
     }
 
     /// Whether the unreported spend can wait, because it is negligible and spend was reported recently.
@@ -409,7 +433,7 @@ impl AllotmentState {
     /// When to request the next window's lease, if at all.
     pub(super) fn prefetch_at(&self) -> Option<NodeTime> {
         let NextLease::NotBefore(not_before) = self.next else { return None };
-        let window = self.current().window?;
+        let window = self.current().window.filter(|_| !self.is_sharing())?;
         let until = self.current().handle.balance.until();
         let early_ms = window.end.since(window.start) / PREFETCH_DIVISOR;
         let at = NodeTime(until.0.saturating_sub(early_ms)).max(not_before);
@@ -435,12 +459,12 @@ impl AllotmentState {
         let idle = tracked.id().map(|_| {
             self.used_at.plus(self.horizons_ms(IDLE_HORIZONS, round_trip_ms)).max(now.plus(recheck_ms))
         });
-        let retry = (!self.waiting.is_empty()).then_some(self.retry_at.max(now.plus(1)));
+        let retry = (!self.waiting.is_empty() && !self.is_sharing()).then_some(self.retry_at.max(now.plus(1)));
         let prefetch = self.prefetch_at();
         let owed = self.owed_at.filter(|_| self.has_unleased_spend());
         let ends = tracked.window.map(|_| tracked.handle.balance.until()).filter(|until| *until > now);
         let surplus = (now < self.recalled_until).then(|| now.plus(SURPLUS_CHECK_MS));
-        [rollover, idle, retry, prefetch, owed, ends, surplus].into_iter().flatten().min()
+        [rollover, idle, retry, prefetch, owed, ends, surplus, self.shares_due_at(now)].into_iter().flatten().min()
     }
 }
 

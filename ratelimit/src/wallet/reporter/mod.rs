@@ -2,8 +2,11 @@
 //! request that the current lease can pay for never reaches this code.
 
 mod allotment_state;
+mod install;
+mod lease_share;
 mod receive;
 mod send;
+mod sharing;
 mod tick;
 mod tracked;
 mod used_allowance;
@@ -18,7 +21,7 @@ use super::{Heartbeats, MAX_ALLOTMENTS, Settings, WalletFull};
 use crate::budget::BucketName;
 use crate::ledger::command::{LeaseId, SessionId};
 use crate::ledger::rows::{Row, RowKey};
-use crate::time::NodeTime;
+use crate::time::{NodeTime, Timestamp};
 use allotment_state::AllotmentState;
 use send::InFlightBatch;
 use wait::Waiter;
@@ -67,6 +70,8 @@ pub(super) struct Reporter {
     changed: BTreeSet<LeaseId>,
     max_items: usize,
     round_trip_ms: u64,
+    /// The cluster time of the last applied batch.
+    applied_at: Option<Timestamp>,
     /// The ledger no longer knows the session.
     is_lost: bool,
     pub(super) heartbeats: Heartbeats,
@@ -128,6 +133,7 @@ impl Reporter {
             changed: BTreeSet::new(),
             max_items: send::MAX_ITEMS,
             round_trip_ms: FIRST_ROUND_TRIP_MS,
+            applied_at: None,
             is_lost: false,
             heartbeats: Heartbeats::Always,
             waiters: BTreeMap::new(),

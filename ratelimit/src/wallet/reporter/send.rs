@@ -5,6 +5,7 @@ use std::mem;
 
 use super::Reporter;
 use super::allotment_state::{AllotmentState, LeaseRequest, NextLease};
+use super::sharing::is_item_due;
 use super::tracked::{Role, TrackedLease};
 use crate::ledger::command::{Batch, Item, Keep, LeaseId, Target};
 use crate::ledger::limits;
@@ -205,18 +206,25 @@ impl AllotmentState {
     fn add_items(&mut self, draft: &mut Draft, now: NodeTime, round_trip_ms: u64) {
         let index = self.allotment.index;
         self.sample_demand(now);
+        self.start_sharing(now);
+        self.maintain_shares(now);
         self.give_back_recalled(now);
         let draining = self.current().handle.shared.is_draining();
         let request = if draining { None } else { self.lease_request(now, round_trip_ms) };
+        let request_size = self.request_size();
         let current_is_open = now < self.current().handle.balance.until();
-        for tracked in &self.leases {
-            let lease_request = request.filter(|_| tracked.role == Role::Current && current_is_open);
+        for tracked in &mut self.leases {
+            let request = request.filter(|_| tracked.role == Role::Current && current_is_open);
             let closes = tracked.role == Role::Ended || draining;
-            if let Some(item) = update_item(tracked, lease_request, closes) {
-                let Target::Lease(id) = item.target else { continue };
-                draft
-                    .push(item, ItemContext { index, target: ItemTarget::Lease(id), request: lease_request });
+            if let (Some(id), Some(item)) = (tracked.id(), update_item(tracked, request, closes, now)) {
+                let item = if item.target.wanted() > 0 { Item { need: request_size, ..item } } else { item };
+                draft.push(item, ItemContext { index, target: ItemTarget::Lease(id), request });
             }
+        }
+        for (start, wanted) in self.windows_to_request(now) {
+            let item = request_item(Target::Ahead { bucket: self.allotment.name().clone(), start, wanted }, None);
+            let item = Item { need: request_size, ..item };
+            draft.push(item, ItemContext { index, target: ItemTarget::Next, request: None });
         }
         let unknown = self.current().id().is_none();
         if request.is_some() && (unknown || !current_is_open) || unknown && self.has_unleased_spend() {
@@ -236,20 +244,26 @@ impl AllotmentState {
 }
 
 /// The item that updates a lease, or `None` if the ledger is up to date.
-fn update_item(tracked: &TrackedLease, lease_request: Option<LeaseRequest>, closes: bool) -> Option<Item> {
+fn update_item(tracked: &mut TrackedLease, lease_request: Option<LeaseRequest>, closes: bool, now: NodeTime) -> Option<Item> {
     let id = tracked.id()?;
     if closes {
+        tracked.end_share();
         tracked.handle.balance.withdraw_all();
     }
     // Check this before reading the totals, which no longer change once the balance is final.
     let is_final = closes && tracked.handle.balance.is_final();
     let totals = tracked.totals();
-    if totals == tracked.reported && lease_request.is_none() && !is_final && !tracked.recalled {
+    let has_news = totals != tracked.reported || lease_request.is_some() || is_final || tracked.recalled;
+    if !(if tracked.share.is_some() { is_item_due(tracked, now) } else { has_news }) {
         return None;
     }
+    let target = tracked.share.as_mut().map_or(Target::Lease(id), |share| {
+        share.asked = (share.wanted, now);
+        Target::Share { lease: id, wanted: share.wanted, refilled: share.refilled }
+    });
     let (want, need) = lease_request.map_or((0, 0), |request| (request.want, request.need));
     Some(Item {
-        target: Target::Lease(id),
+        target,
         want,
         need,
         settled: totals.settled,

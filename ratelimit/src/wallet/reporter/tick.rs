@@ -10,6 +10,9 @@ use crate::time::NodeTime;
 impl Reporter {
     pub(in crate::wallet) fn tick(&mut self, now: NodeTime) -> Vec<WaitResult> {
         let mut results = Vec::new();
+        for index in self.shared.take_spent_shares() {
+            self.set_timer(index, Some(now));
+        }
         while let Some((at, index)) = self.timers.first().copied() {
             if at > now {
                 break;
@@ -30,7 +33,7 @@ impl Reporter {
         let is_used = entry.is_used(now, round_trip_ms);
         let is_idle = entry.is_idle(now, round_trip_ms);
         let is_owed = entry.has_unleased_spend() && entry.owed_at.is_some_and(|at| at <= now);
-        let mut is_urgent = has_switched_lease || entry.has_surplus(now);
+        let mut is_urgent = entry.maintain_shares(now) || has_switched_lease || entry.has_surplus(now);
         let mut can_wait = false;
         if is_owed {
             entry.owed_at = None; // Set again when the spend is reported.

@@ -2,6 +2,7 @@
 
 use std::sync::Arc;
 
+use super::lease_share::LeaseShare;
 use crate::ledger::command::LeaseId;
 use crate::time::Span;
 use crate::unit::{Amount, MAX_AMOUNT};
@@ -38,6 +39,8 @@ pub(super) struct TrackedLease {
     pub(super) restored: Amount,
     /// The ledger has recalled the lease, and the node has not replied yet.
     pub(super) recalled: bool,
+    /// Set from when the lease becomes a standing share until the ledger knows that it no longer is.
+    pub(super) share: Option<Box<LeaseShare>>,
 }
 
 impl TrackedLease {
@@ -50,6 +53,7 @@ impl TrackedLease {
             covered: 0,
             restored: 0,
             recalled: false,
+            share: None,
         }
     }
 
@@ -62,7 +66,7 @@ impl TrackedLease {
     pub(super) fn totals(&self) -> Totals {
         let balance = &self.handle.balance;
         let returned = balance.lease.withdrawn();
-        let settled = balance.lease.spent();
+        let settled = self.share.as_ref().and_then(|share| share.settled()).unwrap_or(balance.lease.spent());
         Totals { settled, overrun: balance.overrun(), returned }
     }
 
@@ -76,7 +80,8 @@ impl TrackedLease {
             self.restored += restorable;
             balance.allowance.refill(restorable);
         }
-        balance.lease.grant(granted.min(MAX_AMOUNT))
+        let unreported = self.share.as_ref().map_or(0, |share| share.refilled);
+        balance.lease.grant(granted.min(MAX_AMOUNT) + unreported)
     }
 
     /// The total taken from the lease and the allowance.

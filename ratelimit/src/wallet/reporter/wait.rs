@@ -110,6 +110,11 @@ impl Reporter {
                 let reason = RefusalReason::QueueFull { max: MAX_WAITERS };
                 return Enqueued::Ready(Err(Refused { part: *part, reason }));
             }
+            let Part { allotment, amount } = parts[*part];
+            if let Some(until_ms) = self.entry(index).and_then(|entry| entry.refuse_overload(amount, now)) {
+                let reason = RefusalReason::Exhausted { budget: allotment.name().budget, until_ms };
+                return Enqueued::Ready(Err(Refused { part: *part, reason }));
+            }
         }
         self.next_ticket += 1;
         let ticket = self.next_ticket;
@@ -134,6 +139,7 @@ impl Reporter {
         let amount = of_allotment.fold(0, |sum: Amount, (_, amount)| sum.saturating_add(*amount));
         if let Some(entry) = self.entry(index) {
             entry.join_queue(ticket, amount);
+            entry.note_wait(now);
         }
         self.schedule_request(index, now);
     }

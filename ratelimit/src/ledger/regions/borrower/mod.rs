@@ -43,7 +43,7 @@ pub struct Borrower {
     until: Timestamp,
     advances: BTreeMap<BudgetId, Advance>,
     /// The global ledger has told the group to shut down.
-    is_closing: bool,
+    pub(super) is_closing: bool,
     /// More notices are pending. No report is drafted meanwhile, because a report must not come between a larger
     /// advance and the recalls that make room for it.
     is_behind: bool,
@@ -117,8 +117,18 @@ impl Borrower {
         self.rows.len() + self.report.as_ref().map_or(0, |report| report.rows.len())
     }
 
+    /// The rows that are missing from a global ledger that has applied `reports` of the group's reports. `None` if
+    /// this replica is too old to tell.
+    pub fn unreported_rows(&self, reports: u64) -> Option<Vec<(RowKey, Row)>> {
+        let pending = self.report.as_ref();
+        let drafted = pending.map_or(self.confirmed_reports, |report| report.sequence);
+        let unapplied = pending.filter(|report| report.sequence > reports).map(|report| report.rows.clone());
+        let queued = self.rows.iter().map(|(key, row)| (key.clone(), *row));
+        (drafted >= reports).then(|| unapplied.into_iter().flatten().chain(queued).collect())
+    }
+
     /// Whether the group has drafted its final report.
-    pub(in crate::ledger) fn has_closed(&self) -> bool {
+    pub fn has_closed(&self) -> bool {
         self.report.as_ref().is_some_and(|report| report.is_last)
     }
 
@@ -153,6 +163,9 @@ impl Ledger {
     /// While disconnected, a group refills the unreported spend of a rolling bucket itself. The global ledger still
     /// counts that amount as leased, so the two together never exceed the burst.
     pub(in crate::ledger) fn refill(&mut self, slot: u32) {
+        if self.refills_itself(slot) {
+            return self.refill_fast(slot);
+        }
         let (Some(borrower), bucket) = (&mut self.regions.borrower, &mut self.buckets[slot]) else { return };
         let Window::Rolling(rolling) = &self.budgets[&bucket.budget].budget.window else { return };
         let (from, rate) =
@@ -169,11 +182,47 @@ impl Ledger {
         }
     }
 
+    /// Whether the group refills its part of the bucket even while it is connected. See `shares`.
+    fn refills_itself(&self, slot: u32) -> bool {
+        self.rules.is_some() && self.refill_of(slot).is_fast_rolling()
+    }
+
+    fn refill_fast(&mut self, slot: u32) {
+        let headroom = if self.has_lost_mandate() { 0 } else { self.unrefilled(slot) };
+        let (capacity, bucket) = (headroom.saturating_add(self.unlent(slot)), &mut self.buckets[slot]);
+        let rule = &self.budgets[&bucket.budget].budget;
+        let (Window::Rolling(rolling), Some(minted)) = (&rule.window, &mut bucket.minted) else { return };
+        let fresh = rolling.mint_for((rule.limit, capacity), &mut minted.state, self.now, headroom);
+        minted.total += fresh;
+        self.report_refilled(slot, fresh);
+    }
+
+    /// The spend that the group has neither reported nor refilled, if the bucket is rolling.
+    pub(in crate::ledger) fn unrefilled(&self, slot: u32) -> Amount {
+        let own = self.borrower().and_then(|borrower| borrower.buckets.get(&slot)).filter(|_| self.is_rolling(slot));
+        own.map_or(0, |own| self.buckets[slot].spent - own.spent - own.refilled)
+    }
+
+    /// In a regional ledger, adds a refill by the group or by one of its nodes to the next report.
+    pub(in crate::ledger) fn report_refilled(&mut self, slot: u32, amount: Amount) {
+        if self.borrower().is_some() {
+            self.borrowed_mut(slot).refilled += amount;
+        }
+    }
+
+    /// Includes a bucket in the next report, and makes that report due.
+    pub(in crate::ledger) fn mark_urgent(&mut self, slot: u32) {
+        self.borrower_mut().urgent.insert(slot);
+    }
+
     /// Marks a bucket as changed for the next report.
     pub(in crate::ledger) fn mark_changed(&mut self, slot: u32) {
         let now = self.now;
         if let Some(Recalled { keep, .. }) = self.borrowed_mut(slot).recalled.filter(|one| now < one.until) {
             self.return_to_global(slot, self.unlent(slot), keep);
+        }
+        if let Some(share) = self.shares.borrowed(slot) {
+            self.return_to_global(slot, self.unlent(slot), share.size);
         }
         if self.restock_amount(slot) > 0
             && self.current_availability(slot).is_none_or(|availability| availability.soon > 0)

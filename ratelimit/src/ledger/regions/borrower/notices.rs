@@ -8,6 +8,7 @@ use crate::budget::{Budget, BudgetId};
 use crate::ledger::outcome::{LeaseNotification, Rejected};
 use crate::ledger::regions::messages::{Advance, Availability, Notice, NoticeKind, Notices, Urgency};
 use crate::ledger::{BudgetEntry, Ledger};
+use crate::time::Timestamp;
 use crate::unit::Amount;
 
 /// A bucket that nodes requested within this time is in use, and a recall takes only part of it.
@@ -27,7 +28,7 @@ impl Ledger {
         if batch.after != self.borrower_mut().notices_applied {
             return Ok(()); // Another leader already applied these notices.
         }
-        let mut changed = BTreeSet::new();
+        let (mut changed, mut resized) = (BTreeSet::new(), BTreeSet::new());
         for Notice(kind) in &batch.notices {
             self.borrower_mut().notices_applied += 1;
             self.borrower_mut().is_behind = !batch.is_complete;
@@ -56,22 +57,43 @@ impl Ledger {
                     }
                 }
                 NoticeKind::Close => self.borrower_mut().is_closing = true,
+                NoticeKind::Rules(rules) => self.rules = Some(*rules),
+                NoticeKind::Share { bucket, window, share } => {
+                    if let Some(slot) = self.find(bucket, window.start).filter(|slot| self.has_shares(*slot)) {
+                        self.shares.set_borrowed(slot, *share);
+                        resized.insert(slot);
+                    }
+                }
             }
+        }
+        for slot in resized {
+            self.notify_denied(slot, notifications);
         }
         if !changed.is_empty() {
-            let open = self.buckets.iter().filter(|(_, bucket)| changed.contains(&bucket.budget));
-            for slot in open.map(|(slot, _)| slot).collect::<Vec<_>>() {
-                self.borrowed_mut(slot).availability = None;
-                self.resolve_window_end(slot);
-                self.close_if_over(slot);
-                self.notify_all_denied(slot, notifications);
-            }
+            self.apply_changed_terms(&changed, notifications);
         }
         let now = self.now;
-        if self.borrower_mut().is_due(now) {
+        // A closing group reports at once, because its time may be standing still (see `is_ahead_of`).
+        let is_closing = self.rules.is_some() && self.borrower_mut().is_closing;
+        if self.borrower_mut().is_due(if is_closing { Timestamp::NEVER } else { now }) {
             self.draft_report();
         }
         Ok(())
+    }
+
+    fn apply_changed_terms(&mut self, budgets: &BTreeSet<BudgetId>, notifications: &mut Vec<LeaseNotification>) {
+        let open = self.buckets.iter().filter(|(_, bucket)| budgets.contains(&bucket.budget));
+        for (slot, budget) in open.map(|(slot, bucket)| (slot, bucket.budget)).collect::<Vec<_>>() {
+            self.borrowed_mut(slot).availability = None;
+            if self.rules.is_some() && self.buckets[slot].denied == 0 && !self.has_shares(slot) {
+                // A smaller advance also applies to the buckets that are in use.
+                let advance = self.borrower_mut().advance(budget).amount;
+                self.return_to_global(slot, self.unlent(slot).saturating_sub(advance), 0);
+            }
+            self.resolve_window_end(slot);
+            self.close_if_over(slot);
+            self.notify_all_denied(slot, notifications);
+        }
     }
 
     fn apply_terms(&mut self, id: BudgetId, budget: Option<&Budget>, advance: Advance) {

@@ -46,7 +46,7 @@ impl Ledger {
         if !matches!(verdict, Verdict::Wait | Verdict::Held) {
             return Decision::Deny(verdict);
         }
-        self.borrower_mut().urgent.insert(slot);
+        self.mark_urgent(slot);
         if local.may_recall { Decision::Recall } else { Decision::Deny(verdict) }
     }
 
@@ -65,9 +65,9 @@ impl Ledger {
 
     /// Whether `missing` will be refilled locally, without the global ledger.
     fn can_refill(&mut self, slot: u32, missing: Amount) -> bool {
-        let (budget, spent) = (self.buckets[slot].budget, self.buckets[slot].spent);
-        let own = self.borrowed_mut(slot);
-        missing <= spent - own.spent - own.refilled && self.borrower_mut().advance(budget).rate > 0
+        let budget = self.buckets[slot].budget;
+        missing <= self.unrefilled(slot)
+            && (self.refills_itself(slot) || self.borrower_mut().advance(budget).rate > 0)
     }
 
     /// The most that the global ledger could still lend, if known.

@@ -5,6 +5,7 @@ use std::mem::{replace, take};
 
 use super::notices::IN_USE_MS;
 use crate::ledger::Ledger;
+use crate::ledger::bucket::base_capacity;
 use crate::ledger::limits::{MAX_BATCH_ROWS, MAX_ITEMS};
 use crate::ledger::regions::messages::{BucketDelta, BucketRequest, Report};
 use crate::ledger::rows::{Row, RowKey};
@@ -88,6 +89,13 @@ impl Ledger {
 
     fn bucket_request(&mut self, slot: u32) -> BucketRequest {
         let (refused, free) = (self.borrowed_mut(slot).refused.take(), self.free(slot));
+        let (demand, need) = (self.total_demand(slot), self.total_need(slot));
+        // Only an ordinary request can find out that a need exceeds the bucket's capacity.
+        let capacity = base_capacity(&self.budgets[&self.buckets[slot].budget].budget);
+        let share = demand.filter(|_| refused.is_none_or(|min_need| min_need <= capacity));
+        if share.is_none() {
+            self.shares.forget_bucket(slot);
+        }
         let bucket = &self.buckets[slot];
         let is_over = bucket.window.end <= self.now || self.budgets[&bucket.budget].deleted;
         match (bucket.leases, is_over) {
@@ -95,6 +103,9 @@ impl Ledger {
             (0, false) => return self.idle_request(slot),
             (_, true) => return BucketRequest::Nothing,
             (_, false) => {}
+        }
+        if let Some(demand) = share {
+            return BucketRequest::Share { demand, need };
         }
         let lacking = |need: Amount| Amount::try_from(i128::from(need) - free).unwrap_or(0);
         let denied =
@@ -132,6 +143,6 @@ impl Ledger {
         let (now, unlent, budget) = (self.now, self.unlent(slot), self.buckets[slot].budget);
         let level = self.borrower_mut().advance(budget).amount;
         let is_wanted = now.since(self.borrowed_mut(slot).used_at) < WANTED_MS && unlent < level - level / 4;
-        if is_wanted { level - unlent } else { 0 }
+        if is_wanted && !self.has_shares(slot) { level - unlent } else { 0 }
     }
 }

@@ -7,21 +7,16 @@ use serde::{Deserialize, Serialize};
 
 use super::Phase;
 use crate::budget::{BudgetId, Enforcement};
-use crate::ledger::Ledger;
 use crate::ledger::bucket::{Bucket, base_capacity};
 use crate::ledger::command::SessionId;
 use crate::ledger::regions::DISCONNECTED_AFTER_MS;
 use crate::ledger::regions::messages::{Advance, NoticeKind, Urgency};
+use crate::ledger::{BudgetEntry, Ledger};
 use crate::time::Timestamp;
 use crate::unit::Amount;
-use crate::window::Window;
+use crate::window::Refill;
 
-/// The length of a mandate, which is a group's time-limited permission to grant leases. It bounds how long a
-/// disconnected region accepts a revoked API key.
-pub const MANDATE_MS: u64 = 75 * 60_000;
-/// Interval between renewals of a mandate. Each renewal scans all buckets.
-const RENEWAL_MS: u64 = 10 * 60_000;
-/// Half of a budget is advanced to regions. The rest is granted on demand, without a recall.
+/// At most half of a budget is advanced to regions. The rest is granted on demand, without a recall.
 const ADVANCE_DIVISOR: u64 = 2;
 
 /// One group's advance on one budget.
@@ -64,34 +59,77 @@ impl Ledger {
 
     /// Renews the mandate and updates the advances of a group that has reported.
     pub(super) fn renew_group(&mut self, id: SessionId) {
-        let (regions, until) = (self.region_count(), self.now.plus(MANDATE_MS));
-        let before = self.group_mut(id).until;
-        if until.since(before) >= RENEWAL_MS {
-            self.group_mut(id).until = until;
-            self.recall_for_advance(id, |bucket| (before..until).contains(&bucket.window.start));
-            self.group_mut(id).push_notice(NoticeKind::Mandate { until });
+        if let Some(rules) = self.rules
+            && self.demand.entry(id).or_default().announced_rules.replace(rules) != Some(rules)
+        {
+            self.group_mut(id).push_notice(NoticeKind::Rules(rules));
         }
+        self.renew_mandate(id);
+        self.age_demand(id);
+        let regions = self.region_count();
         if std::mem::replace(&mut self.group_mut(id).regions, regions) != regions {
             let known = self.groups()[&id].advances.keys().copied();
             self.update_terms(id, self.budgets().map(|(budget, _)| budget).chain(known).collect());
         }
     }
 
-    /// Lowers each withheld amount to the announced advance, if the group has confirmed that advance. By then the group
-    /// has claimed everything that it took under the earlier advance.
-    pub(super) fn lower_withheld(&mut self, id: SessionId) {
-        let (group, mut is_lowered) = (self.group_mut(id), false);
-        for state in group.advances.values_mut().filter(|state| state.notice <= group.confirmed) {
-            is_lowered |= std::mem::replace(&mut state.withheld, state.announced) != state.announced;
+    /// Extends the mandate if that is due, or shortens it if the rules have changed.
+    fn renew_mandate(&mut self, id: SessionId) {
+        let rules = self.rules.unwrap_or_default();
+        let announced = self.demand.get(&id).and_then(|demand| demand.announced_mandate);
+        let before = announced.map_or(self.groups()[&id].until, |(until, _)| until);
+        let until = self.now.plus(rules.mandate_ms());
+        if before <= until && until.since(before) < rules.renewal_ms() {
+            return;
         }
-        if is_lowered {
-            self.invalidate_advances();
-            self.cede_rates(self.now);
+        let group = self.group_mut(id);
+        group.until = group.until.max(until); // A shorter mandate applies once the group has confirmed it.
+        self.recall_for_advance(id, |bucket| (before..until).contains(&bucket.window.start));
+        self.group_mut(id).push_notice(NoticeKind::Mandate { until });
+        let notice = self.groups()[&id].notice_count();
+        self.demand.entry(id).and_modify(|demand| demand.announced_mandate = Some((until, notice)));
+    }
+
+    /// Whether a group may still spend an advance on the budget.
+    pub(in crate::ledger) fn is_advanced(&self, budget: BudgetId) -> bool {
+        let advances = self.groups().values().filter_map(|group| group.advances.get(&budget));
+        advances.map(|state| state.withheld.amount).any(|amount| amount > 0)
+    }
+
+    /// Refills the buckets whose rate depends on the advances. Call this before an advance shrinks.
+    pub(super) fn mint_fast_buckets(&mut self) {
+        let is_fast = |entry: &BudgetEntry| entry.open_buckets > 0 && Refill::of(&entry.budget).is_fast_rolling();
+        if self.rules.is_none() || !self.budgets.values().any(is_fast) {
+            return;
+        }
+        let fast = self.buckets.iter().filter(|(_, bucket)| is_fast(&self.budgets[&bucket.budget]));
+        for slot in fast.map(|(slot, _)| slot).collect::<Vec<_>>() {
+            self.mint(slot);
         }
     }
 
+    /// Lowers each withheld amount to the announced advance, if the group has confirmed that advance. By then the group
+    /// has claimed everything that it took under the earlier advance.
+    pub(super) fn lower_withheld(&mut self, id: SessionId) {
+        let confirmed = self.groups()[&id].confirmed;
+        let mandate = self.demand.get(&id).and_then(|demand| demand.announced_mandate);
+        if let Some((until, _)) = mandate.filter(|(_, notice)| *notice <= confirmed) {
+            self.group_mut(id).until = until;
+        }
+        let is_due = |state: &AdvanceState| state.notice <= confirmed && state.withheld != state.announced;
+        if !self.groups()[&id].advances.values().any(is_due) {
+            return;
+        }
+        self.mint_fast_buckets();
+        for state in self.group_mut(id).advances.values_mut().filter(|state| is_due(state)) {
+            state.withheld = state.announced;
+        }
+        self.invalidate_advances();
+        self.cede_rates(self.now);
+    }
+
     /// Recomputes each group's advances at its next report.
-    pub(super) fn invalidate_advances(&mut self) {
+    pub(in crate::ledger::regions) fn invalidate_advances(&mut self) {
         self.regions.groups.values_mut().for_each(|group| group.regions = 0);
     }
 
@@ -152,8 +190,8 @@ impl Ledger {
         }
     }
 
-    /// The region's reserve plus an equal share of the rest, limited to what other groups' advances leave. `None` for a
-    /// deleted budget.
+    /// The region's reserve, plus what its recent spend justifies of an equal share of the rest. Limited to what other
+    /// groups' advances leave. `None` for a deleted budget.
     fn advance(&self, id: SessionId, budget: BudgetId, regions: usize) -> Option<Advance> {
         let (rule, group) =
             (&self.budgets.get(&budget).filter(|entry| !entry.deleted)?.budget, &self.groups()[&id]);
@@ -165,13 +203,18 @@ impl Ledger {
         let all: Amount = reserved.into_iter().flat_map(BTreeMap::values).sum();
         let others = self.groups().iter().filter(|(other, _)| **other != id);
         let others = others.filter_map(|(_, other)| Some(other.advances.get(&budget)?.withheld));
-        let part = |total: Amount, of: fn(Advance) -> Amount| {
-            let left = others.clone().map(of).fold(total, Amount::saturating_sub);
-            left.min(own + total.saturating_sub(all) / (ADVANCE_DIVISOR * regions as u64))
+        let part = |total: Amount, max: Amount, of: fn(Advance) -> Amount| {
+            let (left, rest) = (others.clone().map(of).fold(total, Amount::saturating_sub), total.saturating_sub(all));
+            // If the limit is small, one unit for each region is better than none.
+            let min = Amount::from(self.rules.is_some() && rest >= regions as u64);
+            left.min(own + (rest / (ADVANCE_DIVISOR * regions as u64)).clamp(min, max))
         };
-        let rate =
-            if matches!(rule.window, Window::Rolling(_)) { part(rule.limit, |one| one.rate) } else { 0 };
-        Some(Advance { amount: part(base_capacity(rule), |one| one.amount), rate })
+        let refill = Refill::of(rule);
+        let has_rate = matches!(refill, Refill::Rolling { .. }) && !(self.rules.is_some() && refill.is_fast_rolling());
+        Some(Advance {
+            amount: part(base_capacity(rule), self.demanded(id, budget), |one| one.amount),
+            rate: if has_rate { part(rule.limit, Amount::MAX, |one| one.rate) } else { 0 },
+        })
     }
 
     fn region_count(&self) -> usize {
@@ -209,8 +252,7 @@ impl Ledger {
         }
         let open = self.buckets.iter().filter(|(_, bucket)| changed.contains(&bucket.budget));
         for slot in open.map(|(slot, _)| slot).collect::<Vec<_>>() {
-            let bucket = &mut self.buckets[slot];
-            bucket.mint(&self.budgets[&bucket.budget], at);
+            self.mint_until(slot, at);
         }
         self.derive_ceded();
     }

@@ -2,6 +2,7 @@
 //! groups. `advances` decides what each group may spend without asking, and `reports` applies the groups' reports.
 
 mod advances;
+mod demand;
 mod reports;
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
@@ -9,7 +10,7 @@ use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use serde::{Deserialize, Serialize};
 
 use self::advances::AdvanceState;
-pub use self::advances::MANDATE_MS;
+pub(in crate::ledger) use self::demand::GroupDemand;
 use self::reports::GroupLease;
 use super::messages::{Notice, NoticeKind, Notices};
 use super::{MAX_REGIONS, SKEW_MS};
@@ -150,6 +151,10 @@ impl Ledger {
         }
         let group = self.group_mut(id);
         (group.phase, group.notices, group.leases) = (Phase::Lost, VecDeque::new(), BTreeMap::new());
+        let (reports, voters) = (group.reports, group.voters.clone());
+        if self.rules.is_some() {
+            self.record_ended(id, reports, voters);
+        }
         if let Some(session) = self.sessions.get_mut(&id) {
             session.status = SessionStatus::Superseded;
         }
@@ -209,8 +214,17 @@ impl Ledger {
         }
     }
 
+    pub(in crate::ledger) fn remove_all_groups(&mut self) {
+        for id in self.groups().keys().copied().collect::<Vec<_>>() {
+            self.remove_group(id);
+        }
+        self.ended_groups.clear();
+    }
+
     fn remove_group(&mut self, id: SessionId) {
+        self.mint_fast_buckets();
         if self.regions.groups.remove(&id).is_some() {
+            self.demand.remove(&id);
             self.close_session(id);
             self.invalidate_advances();
             self.cede_rates(self.now);

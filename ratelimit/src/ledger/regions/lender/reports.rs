@@ -13,6 +13,7 @@ use crate::ledger::regions::messages::{
     Availability, BucketDelta, BucketRequest, NoticeKind, Report, Urgency,
 };
 use crate::ledger::session::SessionStatus;
+use crate::ledger::shares::{Share, ShareDemand};
 use crate::unit::{Amount, MAX_AMOUNT};
 
 /// A region that is using a bucket is assumed to spend 1/25 of the bucket's capacity before a recall arrives.
@@ -94,8 +95,19 @@ impl Ledger {
         self.apply_delta_amounts(lease, delta);
         let lent = self.group_mut(id).leases.entry(lease).or_default();
         (lent.idle, lent.is_in_use) = (delta.idle, delta.is_in_use);
+        let (demand, need) = match delta.request {
+            BucketRequest::Share { demand, need } => (demand, need),
+            BucketRequest::More { need, .. } => (ShareDemand::default(), need),
+            BucketRequest::Nothing | BucketRequest::TopUp(_) | BucketRequest::Close => Default::default(),
+        };
+        self.record_demand(lease, delta.settled - delta.forfeited.min(delta.settled), need);
+        self.set_demand(lease, demand);
         let free = self.lendable(lease);
         match delta.request {
+            BucketRequest::Share { .. } if demand.wanted > 0 => {
+                self.set_need(lease, need);
+                self.grant_share(lease, notifications);
+            }
             BucketRequest::Close => self.end_lease(lease),
             BucketRequest::TopUp(amount) if amount <= free => self.lend(lease, amount),
             BucketRequest::More { want, need, min_need } => {
@@ -106,6 +118,7 @@ impl Ledger {
                 let waits = (granted < min_need).then_some((min_need, need));
                 self.group_mut(id).leases.entry(lease).or_default().waits = waits;
                 self.lend(lease, granted);
+                self.set_need(lease, need.saturating_sub(granted));
                 if granted < need {
                     self.recall(slot, Some(id), notifications);
                 } else if free - granted < want
@@ -114,14 +127,47 @@ impl Ledger {
                     self.recall_groups(slot, Some(id), Urgency::Wanted { even });
                 }
             }
-            BucketRequest::Nothing | BucketRequest::TopUp(_) => {
+            BucketRequest::Nothing | BucketRequest::TopUp(_) | BucketRequest::Share { .. } => {
                 if self.groups()[&id].leases[&lease].covered < self.leases[lease].covered {
                     self.lend(lease, 0);
                 }
             }
         }
+        if self.rules.is_some() && delta.request != BucketRequest::Close {
+            self.lend_reserve(lease, notifications);
+        }
         self.recall_owed(slot);
         self.notify_denied(slot, notifications);
+    }
+
+    /// Lends a group the part of its region's reserve that it lacks. A group that opened the bucket with less than its
+    /// current advance would otherwise face a partition without the reserve.
+    fn lend_reserve(&mut self, lease: u32, notifications: &mut Vec<LeaseNotification>) {
+        let (id, slot) = (self.leases[lease].session, self.leases[lease].bucket);
+        let group = &self.groups()[&id];
+        let missing = self.reserve_left(slot, &group.region).saturating_sub(self.leases[lease].outstanding());
+        if missing == 0 || group.phase == Phase::Closing {
+            return;
+        }
+        let granted = missing.min(self.lendable(lease));
+        if granted > 0 {
+            self.lend(lease, granted);
+        }
+        if granted < missing {
+            let waits = &mut self.group_mut(id).leases.entry(lease).or_default().waits;
+            waits.get_or_insert((1, missing - granted));
+            self.recall(slot, Some(id), notifications);
+        }
+    }
+
+    /// Tells a group the size of its share, and lends it `granted`.
+    pub(in crate::ledger) fn send_share(&mut self, lease: u32, share: Share, granted: Amount) {
+        let (id, bucket) = (self.leases[lease].session, &self.buckets[self.leases[lease].bucket]);
+        let notice = NoticeKind::Share { bucket: bucket.name(), window: bucket.window, share };
+        self.group_mut(id).push_notice(notice);
+        if granted > 0 {
+            self.lend(lease, granted);
+        }
     }
 
     /// The lease that a delta refers to. A claim ignores the bucket limit, because the advance may already be spent.
@@ -168,7 +214,7 @@ impl Ledger {
         }
     }
 
-    fn lendable(&self, lease: u32) -> Amount {
+    pub(in crate::ledger) fn lendable(&self, lease: u32) -> Amount {
         let lease = &self.leases[lease];
         let bucket = &self.buckets[lease.bucket];
         if bucket.window.end <= self.now
@@ -289,6 +335,9 @@ impl Ledger {
             }
         }
         for lease_slot in self.leases_of_groups(slot) {
+            if self.shares.is_share(lease_slot) && urgency != Urgency::Owed {
+                continue; // A share is resized instead.
+            }
             let lease = &mut self.leases[lease_slot];
             let is_due = match lease.recall {
                 Recall::No => true,

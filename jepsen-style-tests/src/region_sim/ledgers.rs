@@ -1,0 +1,228 @@
+//! The ledgers, their leaders and the network. A group commits while a majority of its voters runs. The global ledger
+//! commits after one round trip between regions.
+
+use tollgate_ratelimit::ledger::command::{NodeId, SessionId};
+use tollgate_ratelimit::ledger::outcome::{Applied, BatchResponse, LeaseNotification, Outcome};
+use tollgate_ratelimit::ledger::regions::{NodeFacts, NodeState, Notices, Phase, RegionCommand, Report, VOTERS};
+use tollgate_ratelimit::time::Timestamp;
+use tollgate_ratelimit::{Command, Ledger};
+
+use super::Version;
+use super::node::Life;
+use super::world::{GLOBAL, World};
+
+const REGION_NAMES: [&str; 3] = ["0", "1", "2"];
+/// A report or notice is sent again if nothing came of it within this time.
+const RESEND_MS: u64 = 2_000;
+
+/// A ledger and its Raft group.
+pub(super) struct Replica {
+    pub(super) ledger: Ledger,
+    pub(super) region: usize,
+    pub(super) voters: Vec<usize>,
+    /// The number of the last report and of the last notice that were sent, and when.
+    sent_report: (u64, u64),
+    sent_notices: (u64, u64),
+}
+
+pub(super) enum Message {
+    /// A command reaches a leader, which stamps it.
+    Proposed(SessionId, Command),
+    Committed(SessionId, Command, Timestamp),
+    Response(usize, SessionId, BatchResponse),
+    Notification(usize, SessionId, LeaseNotification),
+}
+
+impl Replica {
+    pub(super) fn new(region: usize, voters: Vec<usize>) -> Self {
+        Self { ledger: Ledger::new(1), region, voters, sent_report: (0, 0), sent_notices: (0, 0) }
+    }
+}
+
+impl World {
+    /// The time on a ledger's leader, or `None` if it has no quorum.
+    pub(super) fn leader_time(&self, id: SessionId) -> Option<Timestamp> {
+        if id == GLOBAL {
+            return Some(self.true_time());
+        }
+        let voters = &self.ledgers.get(&id)?.voters;
+        let mut running = voters.iter().map(|voter| &self.nodes[*voter]).filter(|voter| voter.is_up());
+        let (leader, _second) = (running.next()?, running.next()?);
+        Some(self.true_time().plus(leader.cluster_ahead_ms))
+    }
+
+    /// Sends a command from a region to a ledger.
+    pub(super) fn propose(&mut self, from: usize, id: SessionId, command: Command) {
+        if let Some(latency_ms) = self.ledgers.get(&id).and_then(|to| self.latency_ms(from, to.region)) {
+            self.network.push(self.now_ms + latency_ms, Message::Proposed(id, command));
+        }
+    }
+
+    /// Applies a command without delay. `None` if the ledger has no quorum.
+    pub(super) fn apply(&mut self, id: SessionId, command: &Command) -> Option<Outcome> {
+        let at = self.leader_time(id)?;
+        self.commit(id, command, at)
+    }
+
+    pub(super) fn deliver(&mut self, message: Message) {
+        let now = self.node_time();
+        match message {
+            Message::Proposed(id, command) => {
+                let Some(at) = self.leader_time(id) else { return };
+                let borrower = self.ledgers[&id].ledger.borrower();
+                if matches!(command, Command::Batches(_)) && borrower.is_some_and(|own| own.is_mandate_expired(at)) {
+                    return;
+                }
+                let quorum_ms = if id == GLOBAL { 2 * self.plan.latency_ms } else { 0 };
+                self.network.push(self.now_ms + quorum_ms, Message::Committed(id, command, at));
+            }
+            Message::Committed(id, command, at) => _ = self.commit(id, &command, at),
+            Message::Response(node, id, response) => self.handle_response(node, id, &response),
+            Message::Notification(node, id, notification) => {
+                if let Some(purse) = self.nodes[node].purses.get(&id) {
+                    purse.wallet.notify(&notification, now);
+                }
+            }
+        }
+    }
+
+    fn commit(&mut self, id: SessionId, command: &Command, at: Timestamp) -> Option<Outcome> {
+        let ledger = &mut self.ledgers.get_mut(&id)?.ledger;
+        if let Command::Batches(batches) = command {
+            let is_next = |session, sequence| ledger.sessions().any(|own| own.0 == session && own.3 + 1 == sequence);
+            let new = batches.iter().filter(|batch| is_next(batch.session, batch.sequence));
+            self.truth.reported += new.flat_map(|batch| &batch.rows).map(|(_, row)| row.requests).sum::<u64>();
+        }
+        let Applied { outcome, notifications } = ledger.apply(command, at);
+        if let Outcome::Answers(responses) = &outcome {
+            for response in responses {
+                self.send_to_node(id, response.session, |node| Message::Response(node, id, response.clone()));
+            }
+        }
+        for notification in notifications {
+            self.send_to_node(id, notification.session, |node| Message::Notification(node, id, notification));
+        }
+        Some(outcome)
+    }
+
+    fn send_to_node(&mut self, id: SessionId, session: SessionId, message: impl FnOnce(usize) -> Message) {
+        let owner = self.nodes.iter().position(|node| node.purses.get(&id).is_some_and(|own| own.session == session));
+        if let Some(node) = owner
+            && let Some(latency_ms) = self.latency_ms(self.ledgers[&id].region, self.nodes[node].region)
+        {
+            self.network.push(self.now_ms + latency_ms, message(node));
+        }
+    }
+
+    fn groups(&self) -> Vec<SessionId> {
+        self.ledgers.keys().copied().filter(|id| *id != GLOBAL).collect()
+    }
+
+    /// Forwards reports and notices, as each group's leader does.
+    pub(super) fn relay(&mut self) {
+        for id in self.groups() {
+            let Some(at) = self.leader_time(id) else { continue };
+            let Replica { ledger, region, voters, sent_report, sent_notices } = &self.ledgers[&id];
+            let (borrower, region, now_ms) = (ledger.borrower().expect("a group is a borrower"), *region, self.now_ms);
+            let (applied, is_due) = (borrower.notices_applied, borrower.is_due(at.max(ledger.now())));
+            let is_new = |report: &&Report| sent_report.0 < report.sequence || now_ms >= sent_report.1 + RESEND_MS;
+            let mut commands = Vec::new();
+            if let Some(report) = borrower.report.as_ref().filter(is_new) {
+                let voters: Vec<_> = voters.iter().map(|voter| NodeId(*voter as u64)).collect();
+                let (by, sessions) = (voters[0], ledger.last_sequences());
+                commands.push(RegionCommand::Report { group: id, voters, report: report.clone() });
+                if borrower.has_closed() && self.version == Version::Current {
+                    commands.push(RegionCommand::ListSessions { group: id, by, sessions });
+                }
+            }
+            let from = if now_ms >= sent_notices.1 + RESEND_MS { applied } else { sent_notices.0.max(applied) };
+            let pending = self.global().groups().get(&id).and_then(|group| group.notices(from));
+            let sequence = borrower.report.as_ref().map_or(0, |report| report.sequence);
+            let replica = self.ledgers.get_mut(&id).expect("the group exists");
+            if !commands.is_empty() {
+                replica.sent_report = (sequence, now_ms);
+            }
+            if let Some(pending) = pending.filter(|pending| !pending.notices.is_empty()) {
+                let since_ms = if from == applied { now_ms } else { replica.sent_notices.1 };
+                replica.sent_notices = (from + pending.notices.len() as u64, since_ms);
+                self.propose(0, id, RegionCommand::ApplyNotices(pending).into());
+            } else if is_due {
+                self.apply(id, &RegionCommand::ApplyNotices(Notices::none(applied)).into());
+            }
+            commands.into_iter().for_each(|command| self.propose(region, GLOBAL, command.into()));
+        }
+    }
+
+    /// The periodic work of all leaders.
+    pub(super) fn run_leaders(&mut self) {
+        let registered = self.nodes.iter().enumerate().filter(|(_, node)| node.life != Life::Forgotten);
+        let facts = registered.map(|(index, node)| NodeFacts {
+            id: NodeId(index as u64),
+            region: REGION_NAMES[node.region],
+            state: match node.life {
+                _ if node.is_leaving => NodeState::Ineligible,
+                Life::Running if !self.is_cut[node.region] => NodeState::Ready,
+                Life::Running | Life::Stopping { .. } | Life::Down | Life::Forgotten => NodeState::Away,
+            },
+            wants_no_group: !self.plan.has_groups,
+        });
+        let facts: Vec<_> = facts.collect();
+        let regions = facts.iter().map(|node| (node.id, node.region.to_owned())).collect();
+        self.ledgers.entry(GLOBAL).and_modify(|global| global.ledger.set_node_regions(regions));
+        for command in self.global().plan_groups(&facts) {
+            self.apply(GLOBAL, &command.into());
+        }
+        self.apply(GLOBAL, &Command::Tick);
+        let live = self.global().groups().iter().filter(|(_, group)| group.phase != Phase::Lost);
+        let new = live.filter(|(id, _)| !self.ledgers.contains_key(id)).map(|(id, group)| (*id, group.region.clone()));
+        for (id, region) in new.collect::<Vec<_>>() {
+            let region = region.parse().expect("a region is named by its index");
+            let voters = self.running_in(region).take(VOTERS).collect();
+            self.ledgers.insert(id, Replica::new(region, voters));
+            self.commit(id, &RegionCommand::ApplyNotices(Notices::none(0)).into(), self.true_time());
+        }
+        self.groups().into_iter().for_each(|id| self.run_group_leader(id));
+    }
+
+    fn run_group_leader(&mut self, id: SessionId) {
+        let region = self.ledgers[&id].region;
+        if self.global().is_group_ended(id) && !self.is_cut[region] {
+            return self.remove_group(id);
+        }
+        let Some(at) = self.leader_time(id) else { return };
+        self.apply(id, &Command::Tick);
+        let Replica { ledger, voters, .. } = &self.ledgers[&id];
+        let is_forgotten = |node: NodeId| (0..).zip(&self.nodes).any(|(id, own)| id == node.0 && own.life == Life::Forgotten);
+        let (forgotten, is_ahead) = (ledger.nodes_to_forget(is_forgotten), ledger.is_ahead_of(at));
+        let gone = voters.iter().position(|voter| self.nodes[*voter].life != Life::Running);
+        let spare = self.running_in(region).find(|node| !voters.contains(node));
+        if let Some((gone, spare)) = gone.zip(spare) {
+            self.ledgers.entry(id).and_modify(|replica| replica.voters[gone] = spare);
+        }
+        for node in forgotten {
+            self.apply(id, &Command::ForgetNode { node });
+        }
+        if is_ahead && self.version == Version::Current {
+            self.propose(region, GLOBAL, RegionCommand::Close { group: id }.into());
+        }
+    }
+
+    /// Removes the ledger of a group that has ended. A surviving voter first submits its rows.
+    fn remove_group(&mut self, id: SessionId) {
+        let Replica { ledger, voters, .. } = &self.ledgers[&id];
+        let reports = self.global().ended_group(id).map(|ended| ended.reports);
+        let rows = reports.and_then(|reports| ledger.borrower()?.unreported_rows(reports)).unwrap_or_default();
+        let survivor = voters.iter().find(|voter| self.nodes[**voter].is_up()).map(|voter| NodeId(*voter as u64));
+        let sessions = ledger.last_sequences();
+        if let Some(by) = survivor.filter(|_| reports.is_some()) {
+            self.apply(GLOBAL, &RegionCommand::ListSessions { group: id, by, sessions }.into());
+            let recover = RegionCommand::RecoverRows { group: id, source: None, part: 0, rows }.into();
+            for _retried in 0..2 {
+                self.apply(GLOBAL, &recover);
+            }
+        } else if survivor.is_none() {
+            self.truth.reported -= rows.iter().map(|(_, row)| row.requests).sum::<u64>(); // No copy is left.
+        }
+        self.ledgers.remove(&id);
+    }
+}

@@ -1,0 +1,46 @@
+//! Simulates three regions from a seed: real wallets, the real global and regional ledgers, and the real decisions
+//! about groups and clocks. Raft and the network are simulated, in steps of virtual time.
+//!
+//! ```text
+//!  plan ─▶ faults ─▶ node: wallets ── batches ──▶ ledgers: group ◀─ reports, notices ─▶ global
+//!    └───▶ requests ──▶ │
+//!                       ▼
+//!                     truth ─▶ properties
+//! ```
+
+mod faults;
+mod ledgers;
+mod node;
+pub mod plan;
+mod requests;
+mod truth;
+mod world;
+
+use std::ops::Range;
+use std::panic::{AssertUnwindSafe, catch_unwind};
+
+use self::plan::Plan;
+pub use self::truth::Outcome;
+use self::world::World;
+use crate::properties::Violation;
+use crate::seeds::{FailedSeed, run_all};
+
+/// The behavior to simulate.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Version {
+    /// The releases with data format 3. They violate most properties, which shows that the simulator detects that.
+    Format3,
+    /// This version.
+    Current,
+}
+
+/// Runs a plan until it ends or violates a property.
+pub fn run(plan: &Plan, version: Version) -> Result<Outcome, Violation> {
+    let result = catch_unwind(AssertUnwindSafe(|| World::new(plan.clone(), version).run()));
+    result.unwrap_or_else(|payload| Err(Violation::from_panic(&*payload)))
+}
+
+/// Runs the plan of each seed, and stops early after ten failures.
+pub fn campaign(seeds: &Range<u64>, threads: u64) -> Vec<FailedSeed> {
+    run_all(seeds, threads, 10, |seed| run(&Plan::new(seed), Version::Current).err())
+}

@@ -1,0 +1,264 @@
+//! Applies the ledger's response to one item: installs the lease in its allotment, and acts on the verdict.
+
+use std::sync::Arc;
+
+use super::allotment_state::{AllotmentState, NextLease};
+use super::send::{ItemContext, ItemTarget};
+use super::tracked::{Role, Totals, TrackedLease};
+use crate::ledger::command::{Item, LeaseId};
+use crate::ledger::outcome::{LeaseState, Rejected, Verdict};
+use crate::time::{NodeTime, Span, Timestamp};
+use crate::unit::{Amount, MAX_AMOUNT};
+use crate::wallet::allotment::CONTENDED_TTL_MS;
+use crate::wallet::denial::{DenialQuery, Denied};
+use crate::wallet::shared::SharedState;
+
+/// While the ledger recalls leases from other nodes, the lease request is retried after two round trips or this time,
+/// whichever is longer.
+const MIN_RETRY_MS: u64 = 20;
+
+/// Relates the cluster time of a response to this node's clock.
+#[derive(Clone, Copy)]
+pub(super) struct Clocks {
+    /// The cluster time at which the ledger applied the batch.
+    pub(super) at: Timestamp,
+    pub(super) sent_at: NodeTime,
+    pub(super) now: NodeTime,
+}
+
+impl Clocks {
+    /// The earliest node time at which cluster time can reach `moment`. Assumes that the batch was applied as soon as
+    /// it was sent.
+    fn earliest(self, moment: Timestamp) -> NodeTime {
+        self.sent_at.plus(moment.since(self.at))
+    }
+
+    /// The latest node time at which cluster time can reach `moment`. Assumes that the batch was applied just now.
+    fn latest(self, moment: Timestamp) -> NodeTime {
+        self.now.plus(moment.since(self.at))
+    }
+
+    /// The node time at which this node's own clock, which now shows `own`, reaches `moment`, but within the bounds
+    /// above. Between those bounds, a distant node would lose most of a one-second window.
+    fn likeliest(self, moment: Timestamp, own: Timestamp) -> NodeTime {
+        let at = NodeTime((self.now.0 + moment.0).saturating_sub(own.0));
+        at.max(self.earliest(moment)).min(self.latest(moment))
+    }
+}
+
+impl AllotmentState {
+    /// Acts on the result of a grant request. Denials are cached for at most `max_cache_ms`.
+    pub(super) fn apply_verdict(
+        &mut self,
+        (item, context): (&Item, ItemContext),
+        state: &LeaseState,
+        clocks: Clocks,
+        (round_trip_ms, max_cache_ms): (u64, u64),
+    ) {
+        let now = clocks.now;
+        match state.verdict {
+            Verdict::Granted => {}
+            Verdict::Share { size } => {
+                self.responded_at = now;
+                if let Some(lease) = self.find(state.lease) {
+                    self.set_share_size(lease, size, item.target.wanted());
+                }
+            }
+            Verdict::Wait | Verdict::Held if self.note_contention(now) => {}
+            Verdict::Wait => self.retry_at = now.plus(MIN_RETRY_MS.max(2 * round_trip_ms)),
+            Verdict::Held => self.deny(context, Denied::Contended, now.plus(CONTENDED_TTL_MS), now),
+            // The window has already ended at the ledger, so request the current one.
+            Verdict::Exhausted { until } if until <= clocks.at => self.end_window(state.lease, now),
+            Verdict::Exhausted { until } => {
+                let until = clocks.latest(until);
+                self.deny(context, Denied::Exhausted { until }, until.min(now.plus(max_cache_ms)), now);
+            }
+            Verdict::TooLarge { limit } => self.deny(context, Denied::TooLarge { limit }, now.plus(max_cache_ms), now),
+            Verdict::Unreachable => self.deny(context, Denied::Unreachable, now.plus(CONTENDED_TTL_MS), now),
+            Verdict::NotKept => {
+                self.pause_sharing(now);
+                self.deny_all(NodeTime(u64::MAX), now);
+            }
+        }
+    }
+
+    pub(super) fn mark_reported(&mut self, id: LeaseId, item: &Item, sent_at: NodeTime) {
+        if let Some(tracked) = self.find(id) {
+            let Item { settled, overrun, returned, .. } = *item;
+            let reported = &mut self.leases[tracked].reported;
+            if (settled, overrun) != (reported.settled, reported.overrun) {
+                self.reported_at = Some(sent_at);
+            }
+            *reported = Totals { settled, overrun, returned };
+            let share = &mut self.leases[tracked].share;
+            share.iter_mut().for_each(|share| share.refilled -= item.target.refilled());
+            share.take_if(|_| item.target.wanted() == 0);
+        }
+    }
+
+    /// Whether there is something to report that no dirty flag will signal: allowance spend from before the lease
+    /// arrived, or a lease that ended while the batch was in flight. A lease with open reservations is reported when
+    /// they end.
+    pub(super) fn has_unreported(&self, context: ItemContext) -> bool {
+        let current = self.current();
+        let is_left = |tracked: &TrackedLease| {
+            tracked.handle.balance.lease.avail() > 0 || tracked.handle.balance.is_final()
+        };
+        context.target == ItemTarget::Current && current.totals() != current.reported
+            || self.leases.iter().any(|tracked| tracked.role == Role::Ended && is_left(tracked))
+    }
+
+    pub(super) fn install(&mut self, (item, context): (&Item, ItemContext), state: &LeaseState, clocks: Clocks) {
+        let LeaseState { lease, window, granted, covered, scarce, .. } = *state;
+        let index = match (self.find(lease), context.target) {
+            (Some(known), _) => known,
+            (None, ItemTarget::Current) => self.install_current(lease, window),
+            (None, ItemTarget::Next) => self.install_next(lease, window, (item.target.wanted(), clocks.sent_at)),
+            (None, ItemTarget::Lease(_)) => return, // The lease was dropped in the meantime.
+        };
+        let own_time = self.current().handle.shared.cluster_time(clocks.now).filter(|_| self.is_sharing());
+        let tracked = &mut self.leases[index];
+        tracked.window = Some(window);
+        let more = tracked.install(granted, covered);
+        let balance = &tracked.handle.balance;
+        // No request waits for a shadow budget, so it is never scarce.
+        balance.set_scarce(scarce && self.allotment.terms().allowance() != MAX_AMOUNT);
+        let (from, mut until) = match own_time {
+            _ if window.end == Timestamp::NEVER => (clocks.latest(window.start), NodeTime(u64::MAX)),
+            Some(own) => (clocks.likeliest(window.start, own), clocks.likeliest(window.end, own)),
+            None => (clocks.latest(window.start), clocks.earliest(window.end)),
+        };
+        match (context.target, tracked.role) {
+            (ItemTarget::Next, Role::Next) => balance.set_period(from, until),
+            (ItemTarget::Current, Role::Current) => {
+                // The ledger says that this window is current, whatever this node's clock says.
+                if until <= clocks.now && window.end != Timestamp::NEVER {
+                    until = clocks.latest(window.end);
+                }
+                balance.set_period(NodeTime(0), until.max(clocks.now.plus(1)));
+            }
+            (ItemTarget::Lease(_) | ItemTarget::Next, Role::Current) => {
+                balance.set_period(NodeTime(0), until);
+            }
+            (ItemTarget::Lease(_) | ItemTarget::Current, Role::Next) | (_, Role::Ended) => return,
+        }
+        self.adjust_allowances();
+        if context.target != ItemTarget::Next {
+            self.on_grant(context, more, clocks.now);
+        }
+    }
+
+    /// Installs a window's first lease: into the current balance if that has no lease, or else into a new one.
+    fn install_current(&mut self, lease: LeaseId, window: Span) -> usize {
+        let is_prefetched =
+            |tracked: &&mut TrackedLease| tracked.role == Role::Next && tracked.window == Some(window);
+        for tracked in self.leases.iter_mut().filter(is_prefetched) {
+            tracked.role = Role::Ended; // The new lease replaces the one prefetched for this window.
+        }
+        if self.current().id().is_some() {
+            let shared = Arc::clone(&self.current().handle.shared);
+            self.retire_current();
+            self.make_current(TrackedLease::new(self.allotment.new_handle(0, &shared), Role::Current));
+            self.allotment.clear_denials();
+        }
+        self.current().handle.id.set(lease).expect("the current balance had no lease");
+        self.find(lease).expect("the lease ID was just set")
+    }
+
+    /// Installs a later window's lease. `asked` is the size of the share that was asked for, or 0, and when.
+    fn install_next(&mut self, lease: LeaseId, window: Span, asked: (Amount, NodeTime)) -> usize {
+        let shared = Arc::clone(&self.current().handle.shared);
+        let fresh = self.allotment.new_handle(0, &shared);
+        fresh.id.set(lease).expect("a fresh balance has no lease");
+        // The lease is not needed if the allotment has since returned its lease or is already in that window.
+        let current = self.current();
+        let is_wanted = current.id().is_some() && current.window != Some(window);
+        let is_wanted = is_wanted && (asked.0 > 0) == self.is_sharing();
+        let mut tracked = TrackedLease::new(fresh, if is_wanted { Role::Next } else { Role::Ended });
+        if is_wanted && asked.0 > 0 {
+            tracked.start_share(asked.0);
+            tracked.share.iter_mut().for_each(|share| share.asked = asked);
+        }
+        self.leases.push(tracked);
+        self.leases.len() - 1
+    }
+
+    fn on_grant(&mut self, context: ItemContext, more: Amount, now: NodeTime) {
+        self.granted(more);
+        let Some(request) = context.request else { return };
+        if more > 0 {
+            self.allotment.granted(request.need, now);
+        } else if request.want > 0 {
+            // Nothing is available for restocking now.
+            self.quiet_until = now.plus(CONTENDED_TTL_MS);
+        }
+    }
+
+    fn end_window(&mut self, lease: LeaseId, now: NodeTime) {
+        if let Some(tracked) = self.find(lease) {
+            self.leases[tracked].handle.balance.set_period(NodeTime(0), now);
+        }
+    }
+
+    /// Caches a denial, at most until the end of the window that it applies to.
+    fn deny(&mut self, context: ItemContext, reason: Denied, expires_at: NodeTime, now: NodeTime) {
+        let ends = self.current().window.map(|_| self.current().handle.balance.until());
+        let expires_at = ends.map_or(expires_at, |ends| expires_at.min(ends));
+        if let Some(request) = context.request.filter(|request| request.need > 0) {
+            let query = DenialQuery { amount: request.amount, need: request.need };
+            self.allotment.deny(query, reason, expires_at, now);
+        }
+    }
+
+    pub(super) fn drop_lease(&mut self, target: ItemTarget, shared: &Arc<SharedState>) {
+        let ItemTarget::Lease(id) = target else { return };
+        let Some(tracked) = self.find(id) else { return };
+        if self.leases[tracked].role == Role::Current {
+            self.leases[tracked].handle.balance.lease.withdraw(Amount::MAX);
+            self.release_lease(shared); // The unused allowance carries over.
+        } else {
+            self.leases[tracked].handle.balance.withdraw_all();
+        }
+        self.leases.retain(|tracked| tracked.id() != Some(id));
+    }
+
+    pub(super) fn reject(
+        &mut self,
+        context: ItemContext,
+        rejected: &Rejected,
+        now: NodeTime,
+        shared: &Arc<SharedState>,
+    ) {
+        match (context.target, rejected) {
+            (ItemTarget::Next, Rejected::UnknownBudget) => self.next = NextLease::Done,
+            (ItemTarget::Next, _) => self.next = self.postpone_prefetch(now),
+            (ItemTarget::Lease(_), _) => self.drop_lease(context.target, shared),
+            // The budget was deleted, so its unleased spend can no longer be reported.
+            (ItemTarget::Current, Rejected::UnknownBudget) => {
+                self.deny_all(now.plus(CONTENDED_TTL_MS), now);
+                if self.current().id().is_none() {
+                    self.release_lease(shared);
+                }
+            }
+            (ItemTarget::Current, _) => self.deny_all(now.plus(CONTENDED_TTL_MS), now),
+        }
+    }
+
+    fn deny_all(&self, expires_at: NodeTime, now: NodeTime) {
+        self.allotment.deny(DenialQuery { amount: 0, need: 0 }, Denied::NoBucket, expires_at, now);
+    }
+
+    /// Drops all leases. Open reservations settle into the old balances, which are never reported.
+    pub(super) fn drop_all_leases(&mut self, shared: &Arc<SharedState>) {
+        if self.current().id().is_some() {
+            self.release_lease(shared);
+        }
+        for tracked in &self.leases {
+            if tracked.role != Role::Current {
+                tracked.handle.balance.withdraw_all();
+            }
+        }
+        self.leases.retain(|tracked| tracked.role == Role::Current);
+        self.next = NextLease::NotBefore(NodeTime(0));
+    }
+}

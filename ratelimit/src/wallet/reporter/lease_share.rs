@@ -1,0 +1,95 @@
+//! The node's side of one standing share (see `ledger::shares`): refills it, and keeps it within its size.
+//!
+//! Spend from a rolling share stays outstanding at the ledger until the node has refilled it. The node then reports the
+//! spend and the refill together, so the ledger always counts the share's whole capacity as leased.
+
+use super::tracked::TrackedLease;
+use crate::time::{NodeTime, Timestamp};
+use crate::unit::Amount;
+use crate::window::{Minted, Rolling};
+
+/// The state of a lease that is a share.
+#[derive(Debug, Default)]
+pub(super) struct LeaseShare {
+    /// The size to ask for. 0 once the share has ended.
+    pub(super) wanted: Amount,
+    /// The size in the last item, and when that item was built.
+    pub(super) asked: (Amount, NodeTime),
+    /// The most that the ledger lets this node keep. `None` until it has responded.
+    pub(super) size: Option<Amount>,
+    /// Refilled and not yet reported.
+    pub(super) refilled: Amount,
+    /// The spend that was refilled or is left to the ledger.
+    reportable: Amount,
+    /// The spend that was waiting to be refilled at the time in `minted`.
+    deficit: Amount,
+    minted: Minted,
+}
+
+impl LeaseShare {
+    /// The total to report as settled. `None` if that is all spend.
+    pub(super) fn settled(&self) -> Option<Amount> {
+        (self.wanted > 0).then_some(self.reportable)
+    }
+}
+
+impl TrackedLease {
+    /// Makes the lease a share. No item for the lease may be in flight.
+    pub(super) fn start_share(&mut self, wanted: Amount) {
+        let share = self.share.get_or_insert_default();
+        // An earlier share may have a refill left to report.
+        let (refilled, reportable) = (share.refilled, self.reported.settled + share.refilled);
+        **share = LeaseShare { wanted, refilled, reportable, ..LeaseShare::default() };
+    }
+
+    /// Stops refilling. The next item makes this an ordinary lease.
+    pub(super) fn end_share(&mut self) {
+        self.handle.balance.set_refilled(false);
+        if let Some(share) = &mut self.share {
+            share.wanted = 0;
+        }
+    }
+
+    pub(super) fn is_share(&self) -> bool {
+        self.share.as_ref().is_some_and(|share| share.wanted > 0)
+    }
+
+    /// The part of the bucket that the lease occupies.
+    pub(super) fn capacity(&self) -> Amount {
+        let parts = self.handle.balance.lease.parts();
+        (parts.granted - parts.withdrawn).saturating_sub(self.totals().settled)
+    }
+
+    /// Gives up what exceeds the share's size: first spend that awaits a refill, then the available balance.
+    pub(super) fn trim_share(&mut self) {
+        let (capacity, lease) = (self.capacity(), &self.handle.balance.lease);
+        let Some(share) = self.share.as_mut().filter(|share| share.wanted > 0) else { return };
+        let excess = capacity.saturating_sub(share.size.unwrap_or(capacity));
+        let unrefilled = excess.min(lease.spent() - share.reportable);
+        share.reportable += unrefilled;
+        share.deficit = share.deficit.saturating_sub(unrefilled);
+        lease.withdraw(excess - unrefilled);
+    }
+
+    /// Refills a share of a rolling bucket, at its capacity per `fill_ms`.
+    pub(super) fn refill_share(&mut self, fill_ms: u64, now: NodeTime) {
+        let (capacity, lease) = (self.capacity(), &self.handle.balance.lease);
+        let Some(share) = self.share.as_mut().filter(|share| share.wanted > 0) else { return };
+        let rolling = Rolling { period_ms: fill_ms, burst: capacity };
+        // Only spend that was known at the last call counts, because a full bucket gains nothing.
+        let rate = capacity.min(share.size.unwrap_or(0));
+        let fresh = rolling.mint(rate, &mut share.minted, Timestamp(now.0), share.deficit);
+        lease.grant(lease.parts().granted + fresh);
+        share.refilled += fresh;
+        share.reportable += fresh;
+        share.deficit = lease.spent() - share.reportable;
+    }
+
+    /// When a share of a rolling bucket will have refilled another unit.
+    pub(super) fn next_refill(&self, fill_ms: u64, now: NodeTime) -> Option<NodeTime> {
+        let share = self.share.as_ref().filter(|share| share.wanted > 0 && share.deficit > 0)?;
+        let rate = self.capacity().min(share.size?);
+        let at = Rolling { period_ms: fill_ms, burst: rate }.available_at(rate, &share.minted, Timestamp(now.0), 1);
+        Some(NodeTime(at.0))
+    }
+}

@@ -1,0 +1,56 @@
+//! How quickly a budget's buckets refill. A bucket that refills within a few round trips cannot be served by ordinary
+//! leases, so its holders get standing shares instead (see `ledger::shares`).
+
+use super::{Period, Window};
+use crate::budget::Budget;
+use crate::unit::Amount;
+
+/// A bucket is fast if it refills completely within this time.
+const MAX_FAST_FILL_MS: u64 = 10_000;
+
+/// The way in which a budget's buckets refill.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub enum Refill {
+    /// Every minute or less often, or never.
+    #[default]
+    Rarely,
+    /// At the start of every second.
+    EverySecond,
+    /// Continuously.
+    Rolling {
+        /// The bucket's capacity.
+        burst: Amount,
+        /// The time in which an empty bucket fills, rounded up.
+        fill_ms: u64,
+    },
+}
+
+impl Refill {
+    /// The refill of a budget.
+    pub fn of(budget: &Budget) -> Self {
+        match &budget.window {
+            Window::Fixed(fixed) if fixed.every == Period::Second => Self::EverySecond,
+            Window::Fixed(_) | Window::Lifetime => Self::Rarely,
+            Window::Rolling(rolling) => {
+                let parts = u128::from(rolling.period_ms) * u128::from(rolling.burst);
+                let fill_ms = (budget.limit > 0).then(|| parts.div_ceil(u128::from(budget.limit)));
+                let fill_ms = fill_ms.and_then(|ms| u64::try_from(ms).ok()).unwrap_or(u64::MAX);
+                Self::Rolling { burst: rolling.burst, fill_ms }
+            }
+        }
+    }
+
+    /// The time in which an empty bucket fills, if that is at most ten seconds.
+    pub const fn fast_fill_ms(self) -> Option<u64> {
+        match self {
+            Self::EverySecond => Some(1_000),
+            Self::Rolling { fill_ms, .. } if fill_ms <= MAX_FAST_FILL_MS => Some(fill_ms),
+            Self::Rolling { .. } | Self::Rarely => None,
+        }
+    }
+
+    /// Whether this is a rolling window that fills within ten seconds.
+    pub const fn is_fast_rolling(self) -> bool {
+        matches!(self, Self::Rolling { .. }) && self.fast_fill_ms().is_some()
+    }
+}
