@@ -61,6 +61,11 @@ groups:
     labels: {severity: warning}
     annotations:
       summary: "{{ $labels.instance }} is missing {{ $value }} ledger volumes."
+  - alert: TollgateLedgerFilesDamaged
+    expr: increase(tollgate_ledger_files_damaged_total[1h]) > 0
+    labels: {severity: warning}
+    annotations:
+      summary: "{{ $labels.instance }} found damaged ledger files. Check its disk and tollgate volume list."
   - alert: TollgateExportBehind
     expr: tollgate_ledger_volumes_unexported > 0
     for: 30m

@@ -77,10 +77,9 @@ impl History {
 
     /// Responds to another node's ledger query.
     pub(crate) fn respond(&self, query: LedgerRequest) -> Vec<u8> {
-        let setup = &self.archiver.setup;
         let response = match query {
             LedgerRequest::Piece(digest, offset) => return self.archiver.read_chunk(digest, offset),
-            LedgerRequest::Has(digest) => json!(setup.folder.find(digest).is_some()),
+            LedgerRequest::Has(digest) => json!(self.archiver.has_intact(digest)),
             LedgerRequest::Holds => json!(self.archiver.local_volume_count()),
             LedgerRequest::Incidents(search) => json!(self.incidents.search(&search)),
         };

@@ -77,7 +77,8 @@ impl Export {
         if self.store.head(&path).await.is_ok_and(|metadata| metadata.size == volume.bytes) {
             return Ok(());
         }
-        let bytes = folder.read_verified(volume.digest).map_err(|error| format!("{path}: {error}"))?;
+        let bytes =
+            folder.read_chunk(volume.digest, 0, usize::MAX).map_err(|error| format!("{path}: {error}"))?;
         self.store.put(&path, bytes.into()).await.map(drop).map_err(|error| error.to_string())
     }
 }

@@ -1,36 +1,49 @@
-//! The volumes on this node's disk.
+//! The volumes on this node's disk. All reads are verified.
 //!
 //! ```text
 //! ledger/volumes/<digest>.parquet     committed volumes only, so that external tools can sum the whole folder
+//! ledger/volumes/<digest>.damaged     a damaged volume, kept until a good copy replaces it
 //! ledger/offered/<digest>.parquet     written or fetched, but not yet moved to `volumes`
-//! ledger/summaries/<digest>.parquet   derived locally from one volume, rebuilt if missing
-//! ledger/rollups/<digest>.parquet     derived locally from a month's volumes, rebuilt if missing
+//! ledger/summaries/<digest>.parquet   derived locally from one volume, rebuilt if missing or damaged
+//! ledger/rollups/<digest>.parquet     derived locally from a month's volumes, rebuilt if missing or damaged
 //! ```
+//!
+//! A volume's name is its SHA-256. A derived file has its SHA-256 in `<digest>.sha256`, and is not used without it.
 
 use std::fs::{self, File};
-use std::io::{self, Read as _, Seek as _, SeekFrom, Write as _};
+use std::io::{self, Write as _};
 use std::path::{Path, PathBuf};
+use std::sync::Arc;
+use std::sync::atomic::{AtomicU64, Ordering};
 
+use bytes::Bytes;
 use tollgate_cluster::state::archive::Digest;
 
 use crate::rollup::{PART_ROWS, Rollup};
+use crate::verify::{VerifiedFile, Verifier, damage, digest_of_file, is_damage};
 use crate::volume;
 
 const VOLUMES: &str = "volumes";
 const OFFERED: &str = "offered";
 const SUMMARIES: &str = "summaries";
 const ROLLUPS: &str = "rollups";
-/// The chunk size for transferring volumes between nodes.
-const CHUNK_BYTES: u64 = 512 << 10;
+/// The extension of a derived file's checksum.
+const CHECKSUM: &str = "sha256";
+/// The temporary file of the thread that writes everything but rollups.
+const PARTIAL: &str = "partial";
 
 /// The ledger folder. One thread writes rollups, and another writes all other files.
 #[derive(Clone, Debug)]
-pub struct Folder(PathBuf);
+pub struct Folder {
+    root: PathBuf,
+    verifier: Arc<Verifier>,
+    damaged_count: Arc<AtomicU64>,
+}
 
 impl Folder {
     /// The ledger folder inside a node's data folder.
     pub fn within(data: &Path) -> Self {
-        Self(data.join("ledger"))
+        Self { root: data.join("ledger"), verifier: Arc::default(), damaged_count: Arc::default() }
     }
 
     /// The path of a committed or offered volume, if this node has it.
@@ -55,9 +68,20 @@ impl Folder {
         self.path(ROLLUPS, name)
     }
 
+    /// Whether this node's only copy of a volume is damaged.
+    pub fn is_damaged(&self, digest: Digest) -> bool {
+        self.damaged(digest).exists() && self.find(digest).is_none()
+    }
+
+    /// How many times a read has found a damaged file.
+    pub fn damaged_count(&self) -> u64 {
+        self.damaged_count.load(Ordering::Relaxed)
+    }
+
     pub(crate) fn roll_up(&self, rollup: &Rollup) -> io::Result<()> {
-        let volumes: Vec<PathBuf> = rollup.volumes.iter().map(|digest| self.volume(*digest)).collect();
-        self.write_atomically("partial-rollup", &self.rollup(rollup.name), |file| {
+        let volumes =
+            rollup.volumes.iter().map(|digest| self.verify(*digest)).collect::<io::Result<Vec<_>>>()?;
+        self.write_derived("partial-rollup", &self.rollup(rollup.name), |file| {
             Ok(volume::rollup(&volumes, PART_ROWS, file)?)
         })
     }
@@ -66,63 +90,115 @@ impl Folder {
     /// is added.
     pub(crate) fn retain_rollups(&self, wanted: &[Rollup]) {
         let files =
-            fs::read_dir(self.0.join(ROLLUPS)).into_iter().flatten().flatten().map(|file| file.path());
-        for old in files.filter(|path| wanted.iter().all(|rollup| self.rollup(rollup.name) != *path)) {
-            let _retried_later = fs::remove_file(old);
+            fs::read_dir(self.root.join(ROLLUPS)).into_iter().flatten().flatten().map(|file| file.path());
+        for path in files {
+            if wanted.iter().all(|rollup| self.rollup(rollup.name) != path.with_extension("parquet")) {
+                let _retried_later = fs::remove_file(path);
+            }
         }
     }
 
     /// Durably stores an uncommitted volume. The file survives a power failure once this returns.
     pub fn offer(&self, digest: Digest, bytes: &[u8]) -> io::Result<()> {
-        self.write(&self.path(OFFERED, digest), bytes)
+        self.write_atomically(PARTIAL, &self.path(OFFERED, digest), |mut file| file.write_all(bytes))
     }
 
-    /// Moves a committed volume from `offered` to `volumes` and writes its summary.
+    /// Moves a committed volume from `offered` to `volumes`, verifies it and writes its summary.
     pub fn commit(&self, digest: Digest) -> io::Result<()> {
         if !self.volume(digest).exists() {
             rename(&self.path(OFFERED, digest), &self.volume(digest))?;
         }
-        if !self.summary(digest).exists() {
-            self.write(&self.summary(digest), &volume::summary(&self.volume(digest))?)?;
+        let volume = self.verify(digest)?;
+        let _may_not_exist = fs::remove_file(self.damaged(digest));
+        if !has_checksum(&self.summary(digest)) {
+            let summary = volume::summary(&volume)?;
+            self.write_derived(PARTIAL, &self.summary(digest), |mut file| file.write_all(&summary))?;
         }
         Ok(())
     }
 
+    /// Offers a damaged volume again if it is intact now, because the read error was transient or the file was repaired.
+    pub(crate) fn recover(&self, digest: Digest) -> io::Result<()> {
+        self.verifier.verify(&self.damaged(digest), digest)?;
+        rename(&self.damaged(digest), &self.path(OFFERED, digest))
+    }
+
     /// Removes files that were offered and never committed.
     pub(crate) fn remove_uncommitted(&self) {
-        let _may_not_exist = fs::remove_dir_all(self.0.join(OFFERED));
+        let _may_not_exist = fs::remove_dir_all(self.root.join(OFFERED));
     }
 
-    /// Reads a volume and verifies its digest. A damaged file is renamed, so that it is fetched again.
-    pub(crate) fn read_verified(&self, name: Digest) -> io::Result<Vec<u8>> {
-        let path = self.find(name).ok_or(io::ErrorKind::NotFound)?;
-        let bytes = fs::read(&path)?;
-        if digest(&bytes) == name {
-            return Ok(bytes);
+    /// Frees the checksums of files that no longer exist.
+    pub(crate) fn prune_checksums(&self) {
+        self.verifier.prune();
+    }
+
+    /// Opens a volume and compares all of it with its digest. A damaged file is set aside, so that it is fetched again.
+    pub(crate) fn verify(&self, digest: Digest) -> io::Result<VerifiedFile> {
+        let path = self.find(digest).ok_or(io::ErrorKind::NotFound)?;
+        self.verifier.verify(&path, digest).inspect_err(|error| self.set_aside(&path, digest, error))
+    }
+
+    /// Passes a volume to `read`. A damaged file is set aside, so that it is fetched again.
+    pub(crate) fn read_volume<T>(
+        &self,
+        digest: Digest,
+        read: impl FnOnce(&VerifiedFile) -> io::Result<T>,
+    ) -> io::Result<T> {
+        let path = self.find(digest).ok_or(io::ErrorKind::NotFound)?;
+        self.verifier.read(&path, digest, read).inspect_err(|error| self.set_aside(&path, digest, error))
+    }
+
+    /// Reads up to `max_bytes` of a volume.
+    pub(crate) fn read_chunk(&self, digest: Digest, offset: u64, max_bytes: usize) -> io::Result<Bytes> {
+        self.read_volume(digest, |file| file.read_at(offset, max_bytes))
+    }
+
+    /// Passes a summary or a rollup to `read`. A file that cannot be read is removed, so that it is rebuilt.
+    pub(crate) fn read_derived<T>(
+        &self,
+        path: &Path,
+        read: impl FnOnce(&VerifiedFile) -> io::Result<T>,
+    ) -> io::Result<T> {
+        let checksum = path.with_extension(CHECKSUM);
+        let digest = fs::read_to_string(&checksum).and_then(|text| text.parse::<Digest>().map_err(damage));
+        digest.and_then(|digest| self.verifier.read(path, digest, read)).inspect_err(|error| {
+            let _may_not_exist = [fs::remove_file(&checksum), fs::remove_file(path)];
+            if is_damage(error) {
+                self.damaged_count.fetch_add(1, Ordering::Relaxed);
+                tracing::warn!("{} is damaged and will be rebuilt: {error}", path.display());
+            }
+        })
+    }
+
+    fn set_aside(&self, path: &Path, digest: Digest, error: &io::Error) {
+        if is_damage(error) {
+            let _retried_by_the_next_read = rename(path, &self.damaged(digest));
+            self.damaged_count.fetch_add(1, Ordering::Relaxed);
+            tracing::error!("{} is damaged and will be fetched from another node: {error}", path.display());
         }
-        fs::rename(&path, path.with_extension("damaged"))?;
-        self.drop_summary(name);
-        Err(io::Error::other("the file is damaged and will be fetched again"))
     }
 
-    pub(crate) fn drop_summary(&self, digest: Digest) {
-        let _may_not_exist = fs::remove_file(self.summary(digest));
-    }
-
-    pub(crate) fn read_chunk(&self, digest: Digest, offset: u64) -> io::Result<Vec<u8>> {
-        let mut file = File::open(self.find(digest).ok_or(io::ErrorKind::NotFound)?)?;
-        file.seek(SeekFrom::Start(offset))?;
-        let mut chunk = Vec::new();
-        file.take(CHUNK_BYTES).read_to_end(&mut chunk)?;
-        Ok(chunk)
+    fn damaged(&self, digest: Digest) -> PathBuf {
+        self.volume(digest).with_extension("damaged")
     }
 
     fn path(&self, subfolder: &str, digest: Digest) -> PathBuf {
-        self.0.join(subfolder).join(format!("{digest}.parquet"))
+        self.root.join(subfolder).join(format!("{digest}.parquet"))
     }
 
-    fn write(&self, path: &Path, bytes: &[u8]) -> io::Result<()> {
-        self.write_atomically("partial", path, |mut file| file.write_all(bytes))
+    /// Writes a derived file, and then its checksum.
+    fn write_derived(
+        &self,
+        partial: &str,
+        path: &Path,
+        content: impl FnOnce(&File) -> io::Result<()>,
+    ) -> io::Result<()> {
+        let checksum = path.with_extension(CHECKSUM);
+        let _may_not_exist = fs::remove_file(&checksum);
+        self.write_atomically(partial, path, content)?;
+        let digest = digest_of_file(path)?.to_string();
+        self.write_atomically(partial, &checksum, |mut file| file.write_all(digest.as_bytes()))
     }
 
     fn write_atomically(
@@ -131,8 +207,8 @@ impl Folder {
         path: &Path,
         content: impl FnOnce(&File) -> io::Result<()>,
     ) -> io::Result<()> {
-        fs::create_dir_all(&self.0)?;
-        let partial = self.0.join(partial);
+        fs::create_dir_all(&self.root)?;
+        let partial = self.root.join(partial);
         let file = File::create(&partial)?;
         let written = content(&file).and_then(|()| file.sync_all());
         // Remove the partial file: on a full disk, the journal needs the space.
@@ -141,15 +217,14 @@ impl Folder {
     }
 }
 
+/// Whether a summary or a rollup exists and can be verified. Older versions wrote them without a checksum.
+pub(crate) fn has_checksum(derived: &Path) -> bool {
+    derived.exists() && derived.with_extension(CHECKSUM).exists()
+}
+
 /// Renames a file and syncs its parent folders up to the data folder, because they may be new.
 fn rename(from: &Path, to: &Path) -> io::Result<()> {
     to.parent().map_or(Ok(()), fs::create_dir_all)?;
     fs::rename(from, to)?;
     to.ancestors().skip(1).take(3).try_for_each(|folder| File::open(folder)?.sync_all())
-}
-
-pub(crate) fn digest(bytes: &[u8]) -> Digest {
-    let mut digest = [0; 32];
-    digest.copy_from_slice(ring::digest::digest(&ring::digest::SHA256, bytes).as_ref());
-    Digest(digest)
 }

@@ -21,5 +21,6 @@ pub mod query;
 mod rollup;
 pub mod survey;
 pub mod threads;
+mod verify;
 pub mod volume;
 pub mod warn;

@@ -10,9 +10,10 @@ use jiff::tz::TimeZone;
 use tollgate_cluster::state::archive::{Digest, Volume};
 
 use crate::archiver::Archiver;
-use crate::folder::{Folder, digest};
+use crate::folder::{Folder, has_checksum};
 use crate::query::Period;
 use crate::threads::{run_low_priority, spawn_periodic};
+use crate::verify::{digest, is_damage};
 
 /// The maximum number of hours that a time zone is behind and ahead of UTC.
 const MAX_ZONE_OFFSETS: (u32, u32) = (12, 14);
@@ -62,10 +63,13 @@ pub(crate) fn start(archiver: Arc<Archiver>) -> Result<(), String> {
         for rollup in all.iter().rev().filter(|rollup| rollup.is_due(folder)) {
             if !failed.contains(&rollup.name) {
                 // A damaged volume is fetched again. Any other failure is retried only after a restart.
-                let verify = |digest: &Digest| folder.read_verified(*digest).map(drop);
-                run_low_priority(|| rollup.volumes.iter().try_for_each(verify))?;
-                run_low_priority(|| folder.roll_up(rollup))
-                    .inspect_err(|_| _ = failed.insert(rollup.name))?;
+                run_low_priority(|| {
+                    folder.roll_up(rollup).inspect_err(|error| {
+                        if !is_damage(error) {
+                            failed.insert(rollup.name);
+                        }
+                    })
+                })?;
                 folder.retain_rollups(&all);
             }
         }
@@ -75,7 +79,7 @@ pub(crate) fn start(archiver: Arc<Archiver>) -> Result<(), String> {
 
 impl Rollup {
     fn is_due(&self, folder: &Folder) -> bool {
-        !folder.rollup(self.name).exists()
+        !has_checksum(&folder.rollup(self.name))
             && self.volumes.iter().all(|digest| folder.volume(*digest).exists())
     }
 }

@@ -12,8 +12,8 @@ use tollgate_ratelimit::unit::Unit;
 
 use crate::history::History;
 use crate::telemetry::metrics::{
-    BUDGET_FORECAST, BUDGET_LEFT, BUDGET_LIMIT, BUDGET_SPENT, INCIDENTS_DROPPED, LEDGER_ROWS, METADATA,
-    VOLUMES, VOLUMES_MISSING, VOLUMES_UNEXPORTED, WARNINGS_WAITING,
+    BUDGET_FORECAST, BUDGET_LEFT, BUDGET_LIMIT, BUDGET_SPENT, FILES_DAMAGED, INCIDENTS_DROPPED, LEDGER_ROWS,
+    METADATA, VOLUMES, VOLUMES_MISSING, VOLUMES_UNEXPORTED, WARNINGS_WAITING,
 };
 
 /// Renders the metrics in the Prometheus text format.
@@ -55,8 +55,11 @@ pub(crate) fn render(History { cluster, archiver, incidents, exported, .. }: &Hi
     ] {
         set(metric, &[], count as f64);
     }
-    let (name, help) = INCIDENTS_DROPPED;
-    recorder.describe_counter(name.into(), None, help.into());
-    recorder.register_counter(&Key::from_name(name), &METADATA).absolute(incidents.dropped());
+    for ((name, help), count) in
+        [(INCIDENTS_DROPPED, incidents.dropped()), (FILES_DAMAGED, setup.folder.damaged_count())]
+    {
+        recorder.describe_counter(name.into(), None, help.into());
+        recorder.register_counter(&Key::from_name(name), &METADATA).absolute(count);
+    }
     recorder.handle().render()
 }

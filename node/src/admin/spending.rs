@@ -82,6 +82,7 @@ pub(super) async fn ledger(Call { admin, uri, .. }: Call) -> Result<LedgerReply,
     let found = query.run(&history.archiver).map_err(|reason| match reason {
         LedgerQueryError::TooLarge(reason) => ApiError::bad_request(reason),
         LedgerQueryError::Unavailable(reason) => ApiError::unavailable(reason),
+        LedgerQueryError::Interrupted(_) => ApiError::unavailable(reason.to_string()),
     })?;
     let rows = found.lines.iter().map(|line| lines::to_json(query, line));
     if request.is_csv {

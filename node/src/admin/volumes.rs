@@ -28,6 +28,8 @@ struct VolumeStatus {
     bytes: u64,
     /// Whether this node has the file.
     here: bool,
+    /// Whether this node's file is damaged, and no other node has supplied a good copy yet.
+    damaged: bool,
 }
 
 pub(super) async fn list(Call { admin, .. }: Call) -> Json<VolumeList> {
@@ -44,6 +46,7 @@ pub(super) async fn list(Call { admin, .. }: Call) -> Json<VolumeList> {
         rows: one.rows,
         bytes: one.bytes,
         here: history.archiver.setup.folder.volume(one.digest).exists(),
+        damaged: history.archiver.setup.folder.is_damaged(one.digest),
     });
     Json(VolumeList {
         format,

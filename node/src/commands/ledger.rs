@@ -110,6 +110,7 @@ pub(crate) fn volumes(command: &VolumeCommand) -> ExitCode {
             ("ROWS", "rows"),
             ("BYTES", "bytes"),
             ("HERE", "here"),
+            ("DAMAGED", "damaged"),
         ];
         let exported =
             response["exported"].as_u64().map(|count| format!(", {count} exported")).unwrap_or_default();

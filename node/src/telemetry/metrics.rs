@@ -58,6 +58,10 @@ pub(crate) const VOLUMES_MISSING: (&str, &str) =
     ("tollgate.ledger.volumes_missing", "Ledger volumes that are missing on this node.");
 pub(crate) const VOLUMES_UNEXPORTED: (&str, &str) =
     ("tollgate.ledger.volumes_unexported", "Ledger volumes that this node has not exported yet.");
+pub(crate) const FILES_DAMAGED: (&str, &str) = (
+    "tollgate.ledger.files_damaged",
+    "Volumes, summaries and rollups that failed verification on this node.",
+);
 pub(crate) const INCIDENTS_DROPPED: (&str, &str) =
     ("tollgate.incidents.dropped", "Incidents that were dropped because they could not be stored.");
 

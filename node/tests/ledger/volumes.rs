@@ -61,9 +61,14 @@ async fn volumes_are_queryable_on_every_node_and_survive_file_loss() {
         .unwrap()
         .path();
     let complete = fs::read(&file).unwrap();
-    fs::write(&file, &complete[..complete.len() / 2]).unwrap();
-    eventually(company.node(other), "ledger --group-by user", "bob 2 ").await;
-    assert!(fs::read(&file).unwrap() == complete, "a damaged file is fetched again");
+    let mut flipped = complete.clone();
+    flipped[complete.len() - 20] ^= 4; // In the footer, which every query reads.
+    for damaged in [&complete[..complete.len() / 2], &flipped[..]] {
+        fs::write(&file, damaged).unwrap();
+        eventually(company.node(other), "ledger --group-by user", "bob 2 ").await;
+        assert!(fs::read(&file).unwrap() == complete, "a damaged file is fetched again");
+    }
+    assert!(!company.node(other).metrics().await.contains("tollgate_ledger_files_damaged_total 0"));
 
     until("the export", async || {
         let listed = company.node(other).admin_json("/v1/volumes").await;

@@ -8,6 +8,7 @@
 //! Each step names its volume number. Duplicate steps and steps from a deposed leader are ignored.
 
 use std::fmt;
+use std::str::FromStr;
 use std::sync::Arc;
 
 use serde::{Deserialize, Serialize};
@@ -99,5 +100,15 @@ impl Archive {
 impl fmt::Display for Digest {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.write_str(&hex::encode(self.0))
+    }
+}
+
+impl FromStr for Digest {
+    type Err = String;
+
+    fn from_str(text: &str) -> Result<Self, String> {
+        let mut bytes = [0; 32];
+        hex::decode_to_slice(text, &mut bytes).map_err(|error| format!("invalid SHA-256 digest: {error}"))?;
+        Ok(Self(bytes))
     }
 }

@@ -37,7 +37,7 @@ impl Closer {
             let is_due = cluster.with_state(|state| self.is_due(state.quota().rows(), state.quota().now()));
             return if is_due { step(Step::Seal) } else { Ok(()) };
         };
-        if let Some(volume) = closing.offered.filter(|volume| folder.read_verified(volume.digest).is_ok()) {
+        if let Some(volume) = closing.offered.filter(|volume| folder.verify(volume.digest).is_ok()) {
             if is_on_quorum(cluster, &volume)? {
                 step(Step::Commit(volume.digest))?;
                 tracing::info!(rows = volume.rows, "volume {} is closed", volume.digest);

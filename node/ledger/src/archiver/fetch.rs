@@ -7,9 +7,10 @@ use rand::seq::SliceRandom as _;
 use tollgate_cluster::state::archive::{Digest, Volume};
 
 use super::ArchiverSetup;
-use crate::cluster::LedgerRequest;
-use crate::folder::{Folder, digest};
+use crate::cluster::{Cluster, LedgerRequest};
+use crate::folder::{Folder, has_checksum};
 use crate::threads::run_low_priority;
+use crate::verify::digest;
 
 /// Time limit for starting fetches in one tick, so that closing a volume is not starved.
 const MAX_TICK_DURATION: Duration = Duration::from_secs(3);
@@ -25,12 +26,20 @@ pub(super) struct Fetcher {
     missing: BTreeSet<usize>,
     /// The index of the volume that was verified last, and the time of that check.
     last_check: (usize, Instant),
+    /// The folder's count of damaged files at the last tick.
+    damaged_count: u64,
 }
 
 impl Fetcher {
     pub(super) fn new(setup: &ArchiverSetup) -> Self {
         let checked = (rand::random::<u16>().into(), Instant::now());
-        Self { is_lazy: setup.is_lazy, scanned: 0, missing: BTreeSet::new(), last_check: checked }
+        Self {
+            is_lazy: setup.is_lazy,
+            scanned: 0,
+            missing: BTreeSet::new(),
+            last_check: checked,
+            damaged_count: 0,
+        }
     }
 
     pub(super) const fn rescan(&mut self) {
@@ -48,14 +57,19 @@ impl Fetcher {
             (self.last_check, self.scanned) = (((self.last_check.0 + 1) % volumes.len(), started), 0);
             let digest = volumes[self.last_check.0].digest;
             if folder.find(digest).is_some()
-                && let Err(error) = folder.read_verified(digest)
+                && let Err(error) = folder.verify(digest)
             {
                 tracing::warn!("volume {digest}: {error}");
             }
+            folder.prune_checksums();
+        }
+        let damaged_count = folder.damaged_count();
+        if damaged_count != self.damaged_count {
+            (self.damaged_count, self.scanned) = (damaged_count, 0);
         }
         // Finish a pass before starting the next, so that files that no node has do not block the others.
         if self.missing.is_empty() {
-            let is_present = |digest| folder.volume(digest).exists() && folder.summary(digest).exists();
+            let is_present = |digest| folder.volume(digest).exists() && has_checksum(&folder.summary(digest));
             self.missing
                 .extend((self.scanned..volumes.len()).filter(|index| !is_present(volumes[*index].digest)));
             self.scanned = volumes.len();
@@ -77,10 +91,7 @@ impl Fetcher {
 }
 
 fn commit(folder: &Folder, digest: Digest) -> Result<(), String> {
-    run_low_priority(|| {
-        let committed = folder.read_verified(digest).and_then(|_| folder.commit(digest));
-        committed.map_err(|error| format!("volume {digest}: {error}"))
-    })
+    run_low_priority(|| folder.commit(digest)).map_err(|error| format!("volume {digest}: {error}"))
 }
 
 /// Removes uncommitted files. Catches up first, because a lagging replica may not know that a file counts toward a
@@ -96,11 +107,23 @@ fn remove_uncommitted(setup: &ArchiverSetup) {
     }
 }
 
-/// Fetches a volume from a peer. Prefers peers that are visible in gossip and, among those, peers in this region.
+/// Stores a volume unless this node has it.
 fn fetch(ArchiverSetup { cluster, folder, .. }: &ArchiverSetup, volume: &Volume) -> Result<(), String> {
-    if folder.find(volume.digest).is_some() {
+    let name = volume.digest;
+    if folder.find(name).is_some() || folder.recover(name).is_ok() {
         return Ok(());
     }
+    match download(cluster, volume) {
+        Some(bytes) => folder.offer(name, &bytes).map_err(|error| format!("cannot write volume: {error}")),
+        None if folder.is_damaged(name) => {
+            Err(format!("volume {name} is damaged, and no reachable node has a good copy"))
+        }
+        None => Err(format!("no reachable node has volume {name}")),
+    }
+}
+
+/// Reads a volume from a peer. Prefers peers that are visible in gossip and, among those, peers in this region.
+fn download(cluster: &Cluster, volume: &Volume) -> Option<Vec<u8>> {
     let local = cluster.node();
     let mut others: Vec<_> = cluster.with_state(|state| {
         let others = state.nodes().all().filter(|(id, _)| *id != local.id());
@@ -120,10 +143,8 @@ fn fetch(ArchiverSetup { cluster, folder, .. }: &ArchiverSetup, volume: &Volume)
             bytes.extend_from_slice(&chunk);
         }
         if digest(&bytes) == volume.digest {
-            return folder
-                .offer(volume.digest, &bytes)
-                .map_err(|error| format!("cannot write volume: {error}"));
+            return Some(bytes);
         }
     }
-    Err(format!("no reachable node has volume {}", volume.digest))
+    None
 }

@@ -22,6 +22,8 @@ const FETCH_TIMEOUT: Duration = Duration::from_secs(10);
 /// How long an operator's request waits for a volume to close.
 const CLOSE_TIMEOUT: Duration = Duration::from_secs(45);
 const POLL_INTERVAL: Duration = Duration::from_millis(50);
+/// The chunk size for transferring volumes between nodes.
+const CHUNK_BYTES: usize = 512 << 10;
 
 /// The dependencies and options of an archiver.
 pub struct ArchiverSetup {
@@ -98,9 +100,14 @@ impl Archiver {
             .count()
     }
 
+    /// Whether this node has an intact copy of a volume. Reads the whole file.
+    pub fn has_intact(&self, digest: Digest) -> bool {
+        self.setup.folder.verify(digest).is_ok()
+    }
+
     /// Reads a chunk of a volume for a peer. Empty if the chunk cannot be read.
     pub fn read_chunk(&self, digest: Digest, offset: u64) -> Vec<u8> {
-        self.setup.folder.read_chunk(digest, offset).unwrap_or_default()
+        self.setup.folder.read_chunk(digest, offset, CHUNK_BYTES).unwrap_or_default().into()
     }
 
     /// Checks that this node can leave the cluster. Fails if no other node has as many volumes.
@@ -122,13 +129,18 @@ impl Archiver {
 
     /// Waits up to `FETCH_TIMEOUT` for `volumes` to be fetched and returns those that are still missing.
     pub(crate) fn wait_for_volumes(&self, mut volumes: Vec<Volume>) -> Vec<Volume> {
-        let deadline = Instant::now() + FETCH_TIMEOUT;
+        let (folder, deadline) = (&self.setup.folder, Instant::now() + FETCH_TIMEOUT);
+        let has_peers = self.setup.cluster.with_state(|state| state.nodes().all().nth(1).is_some());
         loop {
-            volumes.retain(|volume| !self.setup.folder.volume(volume.digest).exists());
-            if volumes.is_empty() || Instant::now() >= deadline {
+            volumes.retain(|volume| !folder.volume(volume.digest).exists());
+            if volumes.is_empty() {
                 return volumes;
             }
             self.needs_rescan.store(true, Ordering::Relaxed);
+            let may_arrive = has_peers || volumes.iter().any(|volume| folder.find(volume.digest).is_some());
+            if !may_arrive || Instant::now() >= deadline {
+                return volumes;
+            }
             std::thread::sleep(POLL_INTERVAL);
         }
     }

@@ -5,6 +5,7 @@ mod filter;
 pub(crate) mod sums;
 pub mod time;
 
+use std::io;
 use std::time::{Duration, Instant};
 
 use jiff::tz::TimeZone;
@@ -19,9 +20,10 @@ use self::sums::Sums;
 pub use self::time::Period;
 use crate::archiver::Archiver;
 use crate::cluster::Cluster;
-use crate::folder::Folder;
+use crate::folder::{Folder, has_checksum};
 use crate::rollup::{self, Rollup};
 use crate::threads::run_low_priority;
+use crate::verify::VerifiedFile;
 use crate::volume::{self, Consumers};
 
 /// The number of rows copied each time the state lock is taken. Copying them takes less than a millisecond.
@@ -34,6 +36,8 @@ const TOO_LARGE: &str =
     "the query exceeds 2 million lines or 5 minutes: use a shorter time range or group by fewer fields";
 /// The largest `top` for which an oversized query is retried one group at a time.
 const MAX_SEPARATE_GROUPS: usize = 50;
+/// One attempt finds the damaged summaries and rollups, one finds the damaged volumes, and one reads their replacements.
+const MAX_ATTEMPTS: usize = 3;
 
 /// A ledger query.
 #[derive(Clone, Debug)]
@@ -74,6 +78,9 @@ pub enum LedgerQueryError {
     /// This node temporarily cannot run the query.
     #[error("{0}")]
     Unavailable(String),
+    /// A file was damaged or removed while the query read it.
+    #[error("{0}; retry the query")]
+    Interrupted(String),
 }
 
 impl Default for Query {
@@ -93,6 +100,18 @@ impl Default for Query {
 impl Query {
     /// Runs the query on this node's replica and files.
     pub fn run(&self, archiver: &Archiver) -> Result<QueryResult, LedgerQueryError> {
+        let (started, mut attempts) = (Instant::now(), 1);
+        loop {
+            let result = self.attempt(archiver);
+            let may_retry = attempts < MAX_ATTEMPTS && started.elapsed() < MAX_QUERY_DURATION;
+            if !may_retry || !matches!(result, Err(LedgerQueryError::Interrupted(_))) {
+                return result;
+            }
+            attempts += 1;
+        }
+    }
+
+    fn attempt(&self, archiver: &Archiver) -> Result<QueryResult, LedgerQueryError> {
         match self.run_single_pass(archiver) {
             Err(LedgerQueryError::TooLarge(_))
                 if self.period.is_some() && self.top.is_some_and(|top| top <= MAX_SEPARATE_GROUPS) =>
@@ -143,8 +162,9 @@ impl Query {
             .collect();
         let missing = archiver.wait_for_volumes(volumes.clone());
         if let Some(first) = missing.first().filter(|_| !self.allow_partial) {
+            let cause = if setup.folder.is_damaged(first.digest) { ", which is damaged" } else { "" };
             return Err(LedgerQueryError::Unavailable(format!(
-                "this node lacks {} volumes in the time range, such as {}: retry later, query another node, or accept a partial result with partial=true (--partial)",
+                "this node lacks {} volumes in the time range, such as {}{cause}: retry later, query another node, or accept a partial result with partial=true (--partial)",
                 missing.len(),
                 first.digest
             )));
@@ -174,25 +194,26 @@ impl Query {
             }
             Ok(())
         };
-        for rollup in
-            rollups.iter().filter(|rollup| self.can_use_rollup(rollup) && folder.rollup(rollup.name).exists())
-        {
+        // After a failed read the sums are useless, but the query goes on to find all damaged files in one attempt.
+        let mut failure = None;
+        for rollup in rollups.iter().filter(|rollup| self.can_use_rollup(rollup)) {
             let path = folder.rollup(rollup.name);
-            if let Err(cause) = volume::scan(&path, self, sums) {
-                let _rebuilt_later = std::fs::remove_file(&path);
-                return Err(LedgerQueryError::Unavailable(format!(
-                    "cannot read rollup {}: {cause}; retry the query",
-                    rollup.name
-                )));
+            if !has_checksum(&path) {
+                continue;
+            }
+            if let Err(cause) = folder.read_derived(&path, |file| Ok(volume::scan(file, self, sums)?)) {
+                failure = Some(format!("cannot read rollup {}: {cause}", rollup.name));
             }
             volumes.retain(|volume| !rollup.volumes.contains(&volume.digest));
             check(sums)?;
         }
         for volume in &volumes {
-            self.add_volume(folder, volume, sums).map_err(LedgerQueryError::Unavailable)?;
+            if let Err(cause) = self.add_volume(folder, volume, sums) {
+                failure = Some(format!("cannot read volume {}: {cause}", volume.digest));
+            }
             check(sums)?;
         }
-        Ok(())
+        failure.map_or(Ok(()), |cause| Err(LedgerQueryError::Interrupted(cause)))
     }
 
     /// Sums the live table and returns the matching archive state. Returns `None` if the table was sealed for a volume,
@@ -210,20 +231,14 @@ impl Query {
         Some((sums, archive))
     }
 
-    fn add_volume(
-        &self,
-        folder: &Folder,
-        Volume { digest, .. }: &Volume,
-        sums: &mut Sums<'_>,
-    ) -> Result<(), String> {
-        let summary = Some(folder.summary(*digest)).filter(|path| !self.is_personal() && path.exists());
-        let path = summary.unwrap_or_else(|| folder.volume(*digest));
-        volume::scan(&path, self, sums).map_err(|cause| {
-            folder.drop_summary(*digest);
-            let cause =
-                folder.read_verified(*digest).map_or_else(|error| error.to_string(), |_| cause.to_string());
-            format!("cannot read volume {digest}: {cause}; retry the query")
-        })
+    fn add_volume(&self, folder: &Folder, volume: &Volume, sums: &mut Sums<'_>) -> io::Result<()> {
+        let summary = folder.summary(volume.digest);
+        let scan = |file: &VerifiedFile| volume::scan(file, self, sums).map_err(io::Error::from);
+        if !self.is_personal() && has_checksum(&summary) {
+            folder.read_derived(&summary, scan)
+        } else {
+            folder.read_volume(volume.digest, scan)
+        }
     }
 
     /// Whether the query uses a column that identifies callers. Summaries do not have those values.

@@ -164,3 +164,69 @@ fn no_row_group_is_skipped_that_has_a_match() {
     }
     assert!(!filter("consumer", "z").may_match_range((b"a/b", b"a/c")));
 }
+
+/// A folder with one committed volume of 37 requests.
+fn small_volume(data: &std::path::Path) -> (Folder, Volume) {
+    let mut rows = Rows::default();
+    rows.archive();
+    rows.add(&RowKey::detailed(&["x"; 12], 5), &Row { requests: 37, ..Row::default() });
+    let (volume, bytes) = volume::write(&rows, 0, &Consumers::default()).unwrap();
+    let folder = Folder::within(data);
+    folder.offer(volume.digest, &bytes).and_then(|()| folder.commit(volume.digest)).unwrap();
+    (folder, volume)
+}
+
+fn requests_by(field: &str, folder: &Folder, volume: Volume) -> Option<u64> {
+    let query = Query { group_by: vec![Field::parse(field).unwrap()], ..Query::default() };
+    let mut sums = Sums::new(&query);
+    query.add_files(folder, (&[], vec![volume]), &mut sums).ok()?;
+    Some(sums.lines().map(|line| line.counters.row().requests).sum())
+}
+
+/// Flips a bit wherever the file has the number of requests. Returns the original content.
+fn flip_requests(path: &std::path::Path) -> Vec<u8> {
+    let good = std::fs::read(path).unwrap();
+    let mut bad = good.clone();
+    for (at, _) in good.windows(8).enumerate().filter(|(_, bytes)| **bytes == 37_u64.to_le_bytes()) {
+        bad[at + 2] ^= 4;
+    }
+    assert_ne!(bad, good);
+    std::fs::write(path, bad).unwrap();
+    good
+}
+
+#[test]
+fn a_damaged_or_unverifiable_summary_is_rebuilt() {
+    let data = tempfile::tempdir().unwrap();
+    let (folder, volume) = small_volume(data.path());
+    let summary = folder.summary(volume.digest);
+    assert_eq!(requests_by("model", &folder, volume), Some(37));
+    let good = flip_requests(&summary);
+    assert_eq!(requests_by("model", &folder, volume), None);
+    assert_eq!(requests_by("model", &folder, volume), Some(37), "the next attempt reads the volume");
+    folder.commit(volume.digest).unwrap();
+    assert_eq!((std::fs::read(&summary).unwrap(), folder.damaged_count()), (good.clone(), 1));
+
+    flip_requests(&summary);
+    std::fs::remove_file(summary.with_extension("sha256")).unwrap();
+    assert_eq!(requests_by("model", &folder, volume), Some(37), "older versions wrote no checksum");
+    folder.commit(volume.digest).unwrap();
+    assert_eq!((std::fs::read(&summary).unwrap(), folder.damaged_count()), (good, 1));
+}
+
+#[test]
+fn a_damaged_volume_is_kept_and_never_served() {
+    let data = tempfile::tempdir().unwrap();
+    let (folder, volume) = small_volume(data.path());
+    let path = folder.volume(volume.digest);
+    let good = flip_requests(&path);
+    assert_eq!(requests_by("consumer", &folder, volume), None);
+    assert!(folder.is_damaged(volume.digest) && folder.recover(volume.digest).is_err());
+
+    std::fs::write(path.with_extension("damaged"), good).unwrap();
+    folder.recover(volume.digest).and_then(|()| folder.commit(volume.digest)).unwrap();
+    assert_eq!(requests_by("consumer", &folder, volume), Some(37));
+
+    flip_requests(&path);
+    assert!(folder.read_chunk(volume.digest, 0, usize::MAX).is_err() && folder.is_damaged(volume.digest));
+}

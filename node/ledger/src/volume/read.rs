@@ -1,8 +1,5 @@
 //! Aggregates Parquet files. Decodes only the row groups that may match a query and the columns that it uses.
 
-use std::fs::File;
-use std::path::Path;
-
 use parquet::bloom_filter::Sbbf;
 use parquet::data_type::{ByteArray, ByteArrayType, DataType, Int64Type};
 use parquet::errors::{ParquetError, Result};
@@ -14,6 +11,7 @@ use super::{FIRST_COUNTER_COLUMN, HOUR_MS, START_COLUMN, UNTIL_COLUMN};
 use crate::counters::{COUNTER_NAMES, PROVISIONAL, REQUESTS};
 use crate::query::sums::Sums;
 use crate::query::{Filter, MAX_LINES, Query, is_provisional};
+use crate::verify::VerifiedFile;
 
 /// The batch size for line lookups. The lines of one batch fit in the CPU cache.
 const STAGED_ROWS: usize = 512;
@@ -23,19 +21,18 @@ pub(crate) type Caller = (ByteArray, ByteArray);
 pub(crate) type CallerRange<'a> = (Option<&'a Caller>, Option<&'a Caller>);
 
 /// Adds the matching rows of a volume, summary or rollup to `sums`.
-pub(crate) fn scan(path: &Path, query: &Query, sums: &mut Sums<'_>) -> Result<()> {
-    scan_callers(path, query, (None, None), sums)
+pub(crate) fn scan(file: &VerifiedFile, query: &Query, sums: &mut Sums<'_>) -> Result<()> {
+    scan_callers(file, query, (None, None), sums)
 }
 
 /// Like `scan`, but only for callers from `from` (inclusive) to `until` (exclusive).
 pub(crate) fn scan_callers(
-    path: &Path,
+    file: &VerifiedFile,
     query: &Query,
     (from, until): CallerRange<'_>,
     sums: &mut Sums<'_>,
 ) -> Result<()> {
-    let file = File::open(path)?;
-    let reader = SerializedFileReader::new(file.try_clone()?)?;
+    let reader = SerializedFileReader::new(file.clone())?;
     for (index, group) in reader.metadata().row_groups().iter().enumerate() {
         if group.num_columns() < FIRST_COUNTER_COLUMN + COUNTER_NAMES.len() {
             return Err(ParquetError::General("the file has too few columns".to_owned()));
@@ -46,7 +43,7 @@ pub(crate) fn scan_callers(
         let is_outside = bounds(group.column(Column::Consumer as usize)).is_some_and(|(min, max)| {
             from.is_some_and(|from| max < from.0.data()) || until.is_some_and(|until| until.0.data() < min)
         });
-        if is_outside || !query.filters.iter().all(|filter| may_match(filter, group, &file)) {
+        if is_outside || !query.filters.iter().all(|filter| may_match(filter, group, file)) {
             continue;
         }
         let mut rows: Vec<usize> = (0..usize::try_from(group.num_rows())?).collect();
@@ -63,8 +60,8 @@ pub(crate) fn scan_callers(
 }
 
 /// Samples the caller of every `step`-th row.
-pub(crate) fn sample_callers(path: &Path, step: usize) -> Result<Vec<Caller>> {
-    let (reader, mut samples) = (SerializedFileReader::new(File::open(path)?)?, Vec::new());
+pub(crate) fn sample_callers(file: &VerifiedFile, step: usize) -> Result<Vec<Caller>> {
+    let (reader, mut samples) = (SerializedFileReader::new(file.clone())?, Vec::new());
     // Copy the values, so that their Parquet pages can be freed.
     let copy = |value: ByteArray| ByteArray::from(value.data().to_vec());
     for index in 0..reader.num_row_groups() {
@@ -79,7 +76,7 @@ fn callers_of(group: &dyn RowGroupReader) -> Result<Vec<Caller>> {
     Ok(column(Column::Consumer)?.into_iter().zip(column(Column::EndUser)?).collect())
 }
 
-fn may_match(filter: &Filter, group: &RowGroupMetaData, file: &File) -> bool {
+fn may_match(filter: &Filter, group: &RowGroupMetaData, file: &VerifiedFile) -> bool {
     let chunk = group.column(filter.field.column() as usize);
     let is_in_bloom = |name: &str| {
         Sbbf::read_from_column_chunk(chunk, file).ok().flatten().is_none_or(|bloom| bloom.check(name))

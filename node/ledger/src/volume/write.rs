@@ -2,7 +2,6 @@
 
 use std::fs::File;
 use std::io::Write;
-use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 use parquet::basic::{Compression, ZstdLevel};
@@ -18,9 +17,9 @@ use tollgate_ratelimit::ledger::rows::{Column, ColumnValues, Cursor, Rows};
 use super::read::{sample_callers, scan_callers};
 use super::{Consumers, FlatRow, HOUR_MS, scan};
 use crate::counters::COUNTER_NAMES;
-use crate::folder::digest;
 use crate::query::sums::Sums;
 use crate::query::{Field, MAX_LINES, Period, Query};
+use crate::verify::{VerifiedFile, digest};
 
 /// The row group size. A query for one caller decodes this many rows per volume.
 const GROUP_ROWS: usize = 8_192;
@@ -50,7 +49,7 @@ pub fn write(rows: &Rows, number: usize, consumers: &Consumers) -> Result<(Volum
 }
 
 /// Builds the summary of a volume.
-pub(crate) fn summary(volume: &Path) -> Result<Vec<u8>> {
+pub(crate) fn summary(volume: &VerifiedFile) -> Result<Vec<u8>> {
     let columns = || Column::ALL.into_iter().filter(|column| !column.is_personal());
     let query = Query {
         group_by: columns().map(Field::Column).collect(),
@@ -66,7 +65,7 @@ pub(crate) fn summary(volume: &Path) -> Result<Vec<u8>> {
 
 /// Writes the sums of `volumes` over their whole time range, grouped by all columns. Each output row has the hour of
 /// its newest input row. Callers are processed in ranges of about `part_rows` rows to bound memory use.
-pub(crate) fn rollup(volumes: &[PathBuf], part_rows: usize, output: &File) -> Result<()> {
+pub(crate) fn rollup(volumes: &[VerifiedFile], part_rows: usize, output: &File) -> Result<()> {
     const SAMPLES_PER_PART: usize = 512;
     let mut samples = Vec::new();
     for volume in volumes {
