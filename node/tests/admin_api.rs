@@ -40,6 +40,9 @@ const CALLS: &[(&str, &str, &str, u16)] = &[
     ("POST /v1/budgets/give",        "", r#"{"budget": "trial", "amount": 5, "reason": "test"}"#, 200),
     ("GET /v1/budgets/log",          "", "", 200),
     ("POST /v1/volumes/close",       "", "", 200),
+    ("POST /v1/volumes/retention",   "", r#"{"keep": "400d"}"#, 409), // It is not confirmed.
+    ("POST /v1/volumes/retention",   "", r#"{"keep": "1d", "confirm": true}"#, 422),
+    ("POST /v1/volumes/retention",   "", r#"{"keep": "400d", "confirm": true}"#, 200),
     ("GET /v1/volumes",              "", "", 200),
     ("PUT /v1/resources",            "", CONSUMER, 200),
     ("PUT /v1/resources",            "", UNKNOWN_FIELD, 422),

@@ -42,7 +42,7 @@ async fn data_folders_of_every_release_open() {
     }
 }
 
-fn faketime() -> Option<PathBuf> {
+pub(crate) fn faketime() -> Option<PathBuf> {
     let per_architecture = fs::read_dir("/usr/lib").ok()?.flatten().map(|entry| entry.path());
     let folders = per_architecture.chain(["/usr/lib", "/usr/lib64"].map(PathBuf::from));
     folders.map(|folder| folder.join("faketime/libfaketimeMT.so.1")).find(|library| library.exists())

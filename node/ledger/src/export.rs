@@ -14,7 +14,7 @@ use object_store::client::{
 use object_store::local::LocalFileSystem;
 use object_store::path::Path;
 use object_store::{ClientOptions, ObjectStore, ObjectStoreExt as _, RetryConfig};
-use tollgate_cluster::state::archive::Volume;
+use tollgate_cluster::state::archive::{Archive, Digest, Volume};
 
 use crate::archiver::Archiver;
 use crate::folder::Folder;
@@ -53,12 +53,16 @@ impl Export {
         Ok(Self { store: Box::new(store), prefix: Path::default() })
     }
 
-    /// Starts the export thread. Returns a counter of the volumes known to be at the destination.
+    /// Starts the export thread. Returns a counter of the unexpired volumes known to be at the destination.
     pub fn start(self, archiver: Arc<Archiver>) -> Result<Arc<AtomicUsize>, String> {
         let exported = Arc::new(AtomicUsize::new(0));
-        let (count, mut done) = (Arc::clone(&exported), BTreeSet::new());
+        let (count, mut done) = (Arc::clone(&exported), BTreeSet::<Digest>::new());
         threads::spawn_periodic("ledger export", EXPORT_INTERVAL, move || {
-            let (volumes, folder) = (archiver.archive().volumes, &archiver.setup.folder);
+            let (Archive { volumes, expired, .. }, folder) = (archiver.archive(), &archiver.setup.folder);
+            for digest in expired.iter() {
+                done.remove(digest);
+            }
+            count.store(done.len(), Ordering::Relaxed);
             for volume in volumes.iter() {
                 if !done.contains(&volume.digest) && folder.volume(volume.digest).exists() {
                     outbound::runtime()?.block_on(self.copy(folder, volume))?;

@@ -86,8 +86,8 @@ impl Folder {
         })
     }
 
-    /// Removes all rollups except `wanted`. A month's rollup is superseded when another week completes or a late volume
-    /// is added.
+    /// Removes all rollups except `wanted`. A month's rollup is superseded when another week completes or a volume
+    /// is added or expires.
     pub(crate) fn retain_rollups(&self, wanted: &[Rollup]) {
         let files =
             fs::read_dir(self.root.join(ROLLUPS)).into_iter().flatten().flatten().map(|file| file.path());
@@ -121,6 +121,21 @@ impl Folder {
     pub(crate) fn recover(&self, digest: Digest) -> io::Result<()> {
         self.verifier.verify(&self.damaged(digest), digest)?;
         rename(&self.damaged(digest), &self.path(OFFERED, digest))
+    }
+
+    /// Deletes all files of an expired volume.
+    pub(crate) fn delete(&self, digest: Digest) -> io::Result<()> {
+        let summary = self.summary(digest);
+        let checksum = summary.with_extension(CHECKSUM);
+        for path in [self.path(OFFERED, digest), self.volume(digest), self.damaged(digest), checksum, summary]
+        {
+            match fs::remove_file(&path) {
+                Ok(()) => tracing::info!("ledger retention: deleted {}", path.display()),
+                Err(error) if error.kind() == io::ErrorKind::NotFound => {}
+                Err(error) => return Err(error),
+            }
+        }
+        Ok(())
     }
 
     /// Removes files that were offered and never committed.

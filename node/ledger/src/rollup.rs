@@ -59,7 +59,11 @@ pub(crate) fn expected(volumes: &[Volume]) -> Vec<Rollup> {
 pub(crate) fn start(archiver: Arc<Archiver>) -> Result<(), String> {
     let mut failed = BTreeSet::new();
     spawn_periodic("rollups", BUILD_INTERVAL, move || {
-        let (folder, all) = (&archiver.setup.folder, expected(&archiver.archive().volumes));
+        let (folder, archive) = (&archiver.setup.folder, archiver.archive());
+        let mut all = expected(&archive.volumes);
+        // No query covers all of a month that has begun to expire.
+        all.retain(|rollup| archive.retention.first_hour <= rollup.hours.0);
+        folder.retain_rollups(&all);
         for rollup in all.iter().rev().filter(|rollup| rollup.is_due(folder)) {
             if !failed.contains(&rollup.name) {
                 // A damaged volume is fetched again. Any other failure is retried only after a restart.
@@ -70,7 +74,6 @@ pub(crate) fn start(archiver: Arc<Archiver>) -> Result<(), String> {
                         }
                     })
                 })?;
-                folder.retain_rollups(&all);
             }
         }
         Ok(())

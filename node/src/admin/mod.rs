@@ -19,6 +19,7 @@ pub(crate) mod refusals;
 mod regions;
 mod reply;
 pub(crate) mod resources;
+mod retention;
 mod route;
 mod router;
 mod routes;

@@ -8,7 +8,7 @@ use super::reply::{Content, JSON};
 use super::route::{Kind, Route};
 use super::{
     adjustments, audit, budgets, explain, forecast, incidents, keys, nodes, openapi, refusals, regions,
-    resources, secrets, spending, status, volumes,
+    resources, retention, secrets, spending, status, volumes,
 };
 
 pub(super) static ROUTES: LazyLock<Vec<Route>> =
@@ -36,6 +36,8 @@ fn usage() -> Vec<Route> {
         Route::new(Method::GET, "/v1/volumes", volumes::list, "List the files that hold older ledger rows."),
         Route::new(Method::POST, "/v1/volumes/close", volumes::close, "Write all current ledger rows to a volume.")
             .audited(),
+        Route::new(Method::POST, "/v1/volumes/retention", retention::set, "Set how long the cluster keeps volumes.")
+            .body([Content::of::<retention::RetentionChange>(JSON)]),
         Route::new(Method::GET, "/v1/incidents", incidents::list, "Search all nodes for refused, interrupted and failed-over requests.")
             .query(incidents::parameters()),
         Route::new(Method::GET, "/v1/refusals", refusals::list, "List the latest refused and budget-truncated requests of all nodes.")

@@ -4,7 +4,7 @@ mod lines;
 mod request;
 
 use axum::response::Response;
-use http::StatusCode;
+use http::{HeaderValue, StatusCode};
 use schemars::JsonSchema;
 use serde::Serialize;
 use tollgate_cluster::wallet::clock;
@@ -17,10 +17,13 @@ use super::Admin;
 use super::nodes::catch_up;
 use super::reply::{ApiError, Content, JSON, Reply, response};
 use super::route::Call;
+use super::volumes::format_hour;
 
 /// The maximum size of a response body.
 const MAX_RESPONSE_BYTES: usize = 250 << 20;
 const CSV: &str = "text/csv; charset=utf-8";
+/// The response header that says up to which hour the requested range has expired. CSV has no notes.
+const EXPIRED_HEADER: &str = "x-tollgate-expired-before";
 
 #[derive(Serialize, JsonSchema)]
 struct LedgerReport {
@@ -50,11 +53,16 @@ enum Freshness {
 pub(super) struct LedgerReply {
     media_type: &'static str,
     text: String,
+    expired_before: Option<String>,
 }
 
 impl Reply for LedgerReply {
     fn into_response(self) -> Response {
-        response(StatusCode::OK, self.media_type, self.text)
+        let mut response = response(StatusCode::OK, self.media_type, self.text);
+        if let Some(hour) = self.expired_before.and_then(|hour| HeaderValue::try_from(hour).ok()) {
+            response.headers_mut().insert(EXPIRED_HEADER, hour);
+        }
+        response
     }
 
     fn responses() -> Vec<(StatusCode, Content)> {
@@ -84,12 +92,13 @@ pub(super) async fn ledger(Call { admin, uri, .. }: Call) -> Result<LedgerReply,
         LedgerQueryError::Unavailable(reason) => ApiError::unavailable(reason),
         LedgerQueryError::Interrupted(_) => ApiError::unavailable(reason.to_string()),
     })?;
+    let expired_before = found.expired_before.map(format_hour);
     let rows = found.lines.iter().map(|line| lines::to_json(query, line));
     if request.is_csv {
         let columns = lines::csv_columns(query);
         let text =
             join_rows(lines::csv_header(&columns), rows.map(|row| lines::csv_line(&columns, &row)), "")?;
-        return Ok(LedgerReply { media_type: CSV, text });
+        return Ok(LedgerReply { media_type: CSV, text, expired_before });
     }
     let suspects = query.filters.iter().filter(|_| found.lines.is_empty() && found.missing == 0);
     let report = LedgerReport {
@@ -104,6 +113,7 @@ pub(super) async fn ledger(Call { admin, uri, .. }: Call) -> Result<LedgerReply,
     Ok(LedgerReply {
         media_type: JSON,
         text: join_rows(prefix, rows.map(|row| row.to_string()), ",")? + "]}\n",
+        expired_before,
     })
 }
 
@@ -134,7 +144,18 @@ fn notes(query: &Query, found: &QueryResult) -> Vec<String> {
         (is_shifted, "rows are UTC hours: the hour spanning local midnight counts as the previous day"),
         (query.hours.1 <= query.hours.0, "the time range is empty: until is exclusive"),
     ];
-    notes.into_iter().filter(|(applies, _)| *applies).map(|(_, note)| note.to_owned()).collect()
+    let expired = found.expired_before.map(|hour| {
+        format!(
+            "usage before {} is excluded because the ledger's retention has deleted it",
+            format_hour(hour)
+        )
+    });
+    notes
+        .into_iter()
+        .filter(|(applies, _)| *applies)
+        .map(|(_, note)| note.to_owned())
+        .chain(expired)
+        .collect()
 }
 
 /// Returns a message if a filter matches nothing in the configuration or the entire ledger. This distinguishes a typo

@@ -8,6 +8,7 @@ use tollgate_ratelimit::ledger::rows::{Granularity, TimePeriod};
 
 use super::reply::{ApiError, Json, JsonResult};
 use super::route::Call;
+use crate::history::History;
 
 #[derive(Serialize, JsonSchema)]
 pub(super) struct VolumeList {
@@ -16,6 +17,10 @@ pub(super) struct VolumeList {
     rows_in_memory: usize,
     /// The number of exported volumes, if this node exports.
     exported: Option<usize>,
+    /// The number of days for which volumes are kept. Null keeps everything.
+    retention_days: Option<u32>,
+    /// The number of volumes that the retention has deleted.
+    expired: usize,
     volumes: Vec<VolumeStatus>,
 }
 
@@ -33,16 +38,18 @@ struct VolumeStatus {
 }
 
 pub(super) async fn list(Call { admin, .. }: Call) -> Json<VolumeList> {
-    let history = &admin.gateway.history;
+    describe(&admin.gateway.history)
+}
+
+pub(super) fn describe(history: &History) -> Json<VolumeList> {
     let (format, rows, archive) = history.cluster.with_state(|state| {
         let format = state.cluster().map(|cluster| cluster.format);
         (format, state.quota().rows().count(), state.history().archive.clone())
     });
-    let hour = |hour| TimePeriod::of(Granularity::Hour, hour).to_string();
     let volumes = archive.volumes.iter().map(|one| VolumeStatus {
         digest: one.digest.to_string(),
-        since: hour(one.first_hour),
-        until: hour(one.end_hour),
+        since: format_hour(one.first_hour),
+        until: format_hour(one.end_hour),
         rows: one.rows,
         bytes: one.bytes,
         here: history.archiver.setup.folder.volume(one.digest).exists(),
@@ -51,6 +58,8 @@ pub(super) async fn list(Call { admin, .. }: Call) -> Json<VolumeList> {
     Json(VolumeList {
         format,
         volumes: volumes.collect(),
+        retention_days: archive.retention.days,
+        expired: archive.expired.len(),
         rows_in_memory: rows + archive.closing.map_or(0, |closing| closing.rows.count()),
         exported: history.exported.as_ref().map(|count| count.load(Ordering::Relaxed)),
     })
@@ -59,4 +68,8 @@ pub(super) async fn list(Call { admin, .. }: Call) -> Json<VolumeList> {
 pub(super) async fn close(call: Call) -> JsonResult<VolumeList> {
     call.admin.gateway.history.archiver.close().map_err(ApiError::unavailable)?;
     Ok(list(call).await)
+}
+
+pub(super) fn format_hour(hour: u32) -> String {
+    TimePeriod::of(Granularity::Hour, hour).to_string()
 }

@@ -4,10 +4,10 @@ use std::process::ExitCode;
 
 use http::Method;
 use serde::Deserialize;
-use serde_json::Value;
 use serde_json::value::RawValue;
+use serde_json::{Value, json};
 
-use super::admin_client::call_admin;
+use super::admin_client::{RequestBody, call_admin, call_admin_with_body};
 use super::fail;
 use super::inspect::{escape_query, format_value, print, show, table, usd};
 use crate::settings::{LedgerArgs, VolumeCommand};
@@ -33,13 +33,8 @@ fn report(args: &LedgerArgs) -> Result<ExitCode, String> {
             .map_err(|error| format!("invalid admin API response: {error}"))
     };
     let text = get(if args.csv { "&format=csv" } else { "" })?;
-    // CSV cannot carry the report's notes. If the report may have notes, a second, ungrouped query fetches them.
-    let response =
-        match (args.csv, text.lines().nth(1).is_none() || args.partial || args.times.time_zone.is_some()) {
-            (false, _) => read(&text)?,
-            (true, true) => read(&get("&group_by=")?)?,
-            (true, false) => LedgerResponse::default(),
-        };
+    // CSV cannot carry the report's notes, so a second, ungrouped query fetches them.
+    let response = if args.csv { read(&get("&group_by=")?)? } else { read(&text)? };
     let printed = print(&if args.csv || args.query_args.json { text } else { format_report(&response) });
     for note in &response.notes {
         eprintln!("tollgate: note: {note}");
@@ -96,10 +91,16 @@ fn format_report(response: &LedgerResponse) -> String {
 }
 
 pub(crate) fn volumes(command: &VolumeCommand) -> ExitCode {
-    let (VolumeCommand::List(args) | VolumeCommand::Close(args)) = command;
-    if matches!(command, VolumeCommand::Close(_))
-        && let Err(message) = call_admin(&args.target, Method::POST, "/v1/volumes/close")
-    {
+    let (args, changed) = match command {
+        VolumeCommand::List(args) => (args, Ok(String::new())),
+        VolumeCommand::Close(args) => (args, call_admin(&args.target, Method::POST, "/v1/volumes/close")),
+        VolumeCommand::Retention { keep, confirm, query_args: args } => {
+            let body = json!({"keep": keep, "confirm": confirm}).to_string().into();
+            let body = Some(RequestBody { content_type: "application/json", body });
+            (args, call_admin_with_body(&args.target, Method::POST, "/v1/volumes/retention", body))
+        }
+    };
+    if let Err(message) = changed {
         return fail(&message);
     }
     show(args, "/v1/volumes", |response| {
@@ -115,8 +116,12 @@ pub(crate) fn volumes(command: &VolumeCommand) -> ExitCode {
         let exported =
             response["exported"].as_u64().map(|count| format!(", {count} exported")).unwrap_or_default();
         let (format, rows) = (format_value(&response["format"]), format_value(&response["rows_in_memory"]));
+        let retention = response["retention_days"]
+            .as_u64()
+            .map_or_else(|| "forever".to_owned(), |days| format!("{days}d"));
+        let expired = response["expired"].as_u64().unwrap_or(0);
         format!(
-            "{}\ndata format {format}, {rows} rows in memory{exported}\n",
+            "{}\ndata format {format}, {rows} rows in memory{exported}\nretention {retention}, {expired} volumes expired\n",
             table(&response["volumes"], &columns)
         )
     })

@@ -98,6 +98,17 @@ pub(crate) enum VolumeCommand {
     List(QueryArgs),
     /// Write all rows recorded so far to a new volume.
     Close(QueryArgs),
+    /// Set how long the cluster keeps volumes. Older volumes are permanently deleted from all nodes.
+    Retention {
+        /// A number of days, such as 400d, or `forever`. The minimum is 7d.
+        keep: String,
+        /// Apply a change that shortens the retention or deletes volumes. Without this flag, the command only reports
+        /// what such a change would delete.
+        #[arg(long)]
+        confirm: bool,
+        #[command(flatten)]
+        query_args: QueryArgs,
+    },
 }
 
 /// Arguments of `tollgate explain`.

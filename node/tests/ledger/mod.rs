@@ -2,6 +2,7 @@
 
 mod explain;
 mod monitoring;
+mod retention;
 mod volumes;
 
 use std::sync::{Arc, Mutex};

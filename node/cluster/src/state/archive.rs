@@ -5,7 +5,8 @@
 //!  the ledger's table ── Seal ─▶ closing ── Offer: nodes fetch the file ── Commit ─▶ a volume
 //! ```
 //!
-//! Each step names its volume number. Duplicate steps and steps from a deposed leader are ignored.
+//! Each step names its volume number. Duplicate steps and steps from a deposed leader are ignored. Expired volumes
+//! keep their numbers.
 
 use std::fmt;
 use std::str::FromStr;
@@ -14,6 +15,8 @@ use std::sync::Arc;
 use serde::{Deserialize, Serialize};
 use tollgate_ratelimit::Ledger;
 use tollgate_ratelimit::ledger::rows::Rows;
+
+use super::retention::Retention;
 
 /// Enough for ten volumes per day for 270 years.
 const MAX_VOLUMES: usize = 1_000_000;
@@ -60,16 +63,25 @@ pub struct Closing {
 /// The committed volumes and the volume being closed. Cheap to clone.
 #[derive(Clone, Debug, Default)]
 pub struct Archive {
-    /// The committed volumes, indexed by volume number.
+    /// The committed volumes that have not expired, ordered by volume number.
     pub volumes: Arc<Vec<Volume>>,
     /// The next volume, if one is being closed.
     pub closing: Option<Closing>,
+    /// The volumes that have expired, in the order of their expiry. Nodes delete exactly these files.
+    pub expired: Arc<Vec<Digest>>,
+    /// How long volumes are kept.
+    pub retention: Retention,
 }
 
 impl Archive {
+    /// The number of volumes committed so far, including expired ones. It is also the number of the next volume.
+    pub fn committed(&self) -> usize {
+        self.expired.len() + self.volumes.len()
+    }
+
     /// The number of tables sealed so far.
     pub fn sealed(&self) -> usize {
-        self.volumes.len() + usize::from(self.closing.is_some())
+        self.committed() + usize::from(self.closing.is_some())
     }
 
     /// The volume that is waiting to be stored by a quorum.
@@ -78,7 +90,7 @@ impl Archive {
     }
 
     pub(super) fn step(&mut self, ledger: &mut Ledger, number: usize, step: Step) {
-        if number != self.volumes.len() || number >= MAX_VOLUMES {
+        if number != self.committed() || number >= MAX_VOLUMES {
             return;
         }
         match (step, &mut self.closing) {
@@ -94,6 +106,19 @@ impl Archive {
             }
             (Step::Seal | Step::Offer(_) | Step::Commit(_), _) => {}
         }
+    }
+
+    /// Replaces the retention, and removes the volumes that expire under it.
+    pub(super) fn expire(&mut self, mut retention: Retention) {
+        Arc::make_mut(&mut self.volumes).retain(|volume| {
+            let expires = retention.expires(volume.end_hour);
+            if expires {
+                retention.first_hour = retention.first_hour.max(volume.end_hour);
+                Arc::make_mut(&mut self.expired).push(volume.digest);
+            }
+            !expires
+        });
+        self.retention = retention;
     }
 }
 

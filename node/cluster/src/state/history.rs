@@ -11,7 +11,9 @@ use tollgate_ratelimit::time::Timestamp;
 use tollgate_ratelimit::unit::Amount;
 use tollgate_ratelimit::wire::snapshot::{Chunk, SnapshotError, Writer};
 
-use super::archive::{Archive, Step, Volume};
+use super::archive::{Archive, Digest, Step, Volume};
+use super::refused::Refused;
+use super::retention::{self, Retention};
 use super::warnings::{BucketWindow, Level, Warning, Warnings};
 
 /// The first data format that has a history.
@@ -28,6 +30,8 @@ const AUDIT: u8 = 108;
 const SPENDING: u8 = 109;
 const CROSSED: u8 = 110;
 const PENDING_WARNINGS: u8 = 111;
+const RETENTION: u8 = 112;
+const EXPIRED: u8 = 113;
 /// Added to the ledger's section numbers for the rows of the closing volume, which therefore use sections 120 to 123.
 const ROWS_SHIFT: u8 = 100;
 
@@ -44,6 +48,10 @@ pub enum Record {
     Levels(Vec<Level>),
     /// All warnings up to and including this ID were delivered.
     Delivered((u64, u32)),
+    /// Sets the number of days for which volumes are kept, and expires older ones. Since format 4.
+    Retention(Option<u32>, AuditEntry),
+    /// Expires the volumes of one more day, if that is due. Since format 4.
+    Expire,
 }
 
 /// An audit log entry for an operator's change.
@@ -72,6 +80,19 @@ pub struct History {
     pub warnings: Warnings,
 }
 
+impl Record {
+    /// Fails if a cluster with this data format must not apply the record.
+    pub(super) fn check(&self, format: u32) -> Result<(), Refused> {
+        match self {
+            Self::Retention(days, _) => retention::check(format, *days),
+            Self::Expire => retention::check(format, None),
+            Self::Volume(..) | Self::Audit(_) | Self::Samples(_) | Self::Levels(_) | Self::Delivered(_) => {
+                Ok(())
+            }
+        }
+    }
+}
+
 impl AuditEntry {
     /// Truncates the strings to the length that the state stores.
     #[must_use]
@@ -93,6 +114,15 @@ impl History {
             Record::Samples(samples) => self.warnings.sample(ledger.now(), samples),
             Record::Levels(levels) => self.warnings.record_levels(index, ledger.now(), levels),
             Record::Delivered(last) => self.warnings.pending.retain(|warning| warning.id > *last),
+            Record::Retention(days, change) => {
+                self.archive.expire(self.archive.retention.with_days(*days, ledger.now()));
+                self.audit(change);
+            }
+            Record::Expire => {
+                if let Some(retention) = self.archive.retention.advanced(ledger.now()) {
+                    self.archive.expire(retention);
+                }
+            }
         }
     }
 
@@ -104,13 +134,17 @@ impl History {
     }
 
     pub(super) fn write<W: Write>(&self, out: &mut Writer<W>) -> Result<(), SnapshotError> {
-        let Self { archive: Archive { volumes, closing }, audit, warnings } = self;
+        let Self { archive: Archive { volumes, closing, expired, retention }, audit, warnings } = self;
         let Warnings { spending, pending, crossed } = warnings;
         volumes.iter().try_for_each(|volume| out.item(VOLUMES, volume))?;
         if let Some(closing) = closing {
             out.item(CLOSING, &closing.offered)?;
             closing.rows.write_shifted(out, ROWS_SHIFT)?;
         }
+        if *retention != Retention::default() {
+            out.item(RETENTION, retention)?;
+        }
+        expired.iter().try_for_each(|digest| out.item(EXPIRED, digest))?;
         audit.iter().try_for_each(|change| out.item(AUDIT, change))?;
         spending.iter().try_for_each(|bucket| out.item(SPENDING, &bucket))?;
         crossed.iter().try_for_each(|level| out.item(CROSSED, &level))?;
@@ -118,12 +152,14 @@ impl History {
     }
 
     pub(super) fn restore_chunk(&mut self, chunk: &Chunk) -> Result<(), SnapshotError> {
-        let Archive { volumes, closing } = &mut self.archive;
+        let Archive { volumes, closing, expired, retention } = &mut self.archive;
         match chunk.section {
             VOLUMES => Arc::make_mut(volumes).extend(chunk.items::<Volume>()?),
             CLOSING => {
                 closing.get_or_insert_default().offered = chunk.items::<Option<Volume>>()?.pop().flatten();
             }
+            RETENTION => *retention = chunk.items::<Retention>()?.pop().unwrap_or_default(),
+            EXPIRED => Arc::make_mut(expired).extend(chunk.items::<Digest>()?),
             AUDIT => self.audit.extend(chunk.items::<Arc<AuditEntry>>()?),
             SPENDING => self.warnings.spending.extend(chunk.items()?),
             CROSSED => self.warnings.crossed.extend(chunk.items()?),

@@ -1,13 +1,15 @@
-//! Tests of archive volumes and budget warnings. The state is restored from a snapshot after each step.
+//! Tests of archive volumes, retention and budget warnings. The state is restored from a snapshot after each step.
 
+use rand::rngs::StdRng;
+use rand::{RngExt as _, SeedableRng as _};
 use tollgate_ratelimit::budget::{BucketName, BudgetId, Key};
 use tollgate_ratelimit::ledger::command::{Adjustment, Command};
 use tollgate_ratelimit::ledger::rows::{self, RowKey};
+use tollgate_ratelimit::time::{DAY_MS, HOUR_MS};
 use tollgate_ratelimit::wire::snapshot::Reader;
 
 use super::*;
 use crate::raft::types::Member;
-use crate::state::archive::Digest;
 use crate::state::cluster::{Bootstrap, Change, Secrets, Setting};
 use crate::state::{Applied, Proposal, State};
 
@@ -75,7 +77,7 @@ fn archiving_never_loses_or_duplicates_rows() {
     let mut state = bootstrapped(1);
     for (index, (proposal, want, why)) in (3..).zip(steps) {
         apply(&mut state, index, &proposal);
-        let Archive { volumes, closing } = &state.history.archive;
+        let Archive { volumes, closing, .. } = &state.history.archive;
         let closing = closing.as_ref().map_or(0, |closing| closing.rows.count());
         assert_eq!((state.quota.rows().count(), closing, volumes.len()), want, "{why}");
     }
@@ -103,5 +105,110 @@ fn each_threshold_crossing_warns_once() {
         apply(&mut state, index, &Proposal::Record(record));
         let waiting: Vec<u8> = state.history.warnings.pending.iter().map(|one| one.level.percent).collect();
         assert_eq!(waiting, want, "{why}");
+    }
+}
+
+fn tick(at_ms: u64) -> Proposal {
+    Proposal::Quota { at: Timestamp(at_ms), commands: vec![Command::Tick] }
+}
+
+fn retain(days: Option<u32>) -> Proposal {
+    let [by, action, resource, detail] = ["me", "changed", "retention", ""].map(str::to_owned);
+    Proposal::Record(Record::Retention(days, AuditEntry { at: Timestamp(0), by, action, resource, detail }))
+}
+
+/// Commits a volume with this number, which ends at `end_hour`.
+fn close(state: &mut State, number: u8, end_hour: u32) -> Volume {
+    let volume = Volume { digest: Digest([number; 32]), bytes: 1, rows: 1, first_hour: 0, end_hour };
+    for step in [Step::Seal, Step::Offer(volume), Step::Commit(volume.digest)] {
+        apply(state, 3, &Proposal::Record(Record::Volume(number.into(), step)));
+    }
+    volume
+}
+
+#[test]
+fn retention_needs_format_4_and_a_plausible_value() {
+    for (format, days, is_valid) in [
+        (3, Some(30), false),
+        (3, None, false),
+        (4, Some(6), false),
+        (4, Some(36_501), false),
+        (4, Some(7), true),
+    ] {
+        let mut state = bootstrapped(format);
+        let before = bytes(&state);
+        let applied = apply(&mut state, 3, &retain(days));
+        assert_eq!((applied == Applied::Nothing, bytes(&state) != before), (is_valid, is_valid), "{days:?}");
+    }
+}
+
+#[test]
+fn the_cutoff_follows_the_clock_slowly() {
+    let mut state = bootstrapped(4);
+    for day in 0..20 {
+        close(&mut state, day, (u32::from(day) + 1) * 24);
+    }
+    let expire = || Proposal::Record(Record::Expire);
+    #[rustfmt::skip]
+    let steps = [
+        // day  hour  entry             expired
+        (20,    0,    expire(),         0,  "everything is kept by default"),
+        (20,    0,    retain(Some(10)), 10, "a change applies at once"),
+        (20,    23,   expire(),         10, "the same day"),
+        (21,    0,    expire(),         11, "the next day"),
+        (400,   0,    expire(),         12, "a clock that is far ahead costs one day"),
+        (22,    0,    expire(),         12, "and no more after it is corrected"),
+        (400,   1,    expire(),         13, "one day per hour if it is not"),
+        (400,   1,    retain(None),     13, "expired volumes do not return"),
+        (500,   0,    expire(),         13, "the others are kept"),
+    ];
+    for (day, hour, proposal, want, why) in steps {
+        apply(&mut state, 3, &tick(day * DAY_MS + hour * HOUR_MS));
+        apply(&mut state, 3, &proposal);
+        let Archive { volumes, expired, retention, .. } = &state.history.archive;
+        assert_eq!((expired.len(), volumes.len()), (want, 20 - want), "{why}");
+        assert_eq!(retention.first_hour as usize, want * 24, "{why}");
+    }
+}
+
+#[test]
+fn random_histories_expire_only_old_volumes_and_keep_the_numbering() {
+    for seed in 0..30 {
+        let mut random = StdRng::seed_from_u64(seed);
+        let (mut state, mut now, mut all) = (bootstrapped(4), Timestamp(100 * DAY_MS), Vec::new());
+        for _ in 0..80 {
+            now = now.plus(random.random_range(0..2 * DAY_MS));
+            apply(&mut state, 3, &tick(now.0));
+            let before = state.history.archive.clone();
+            match random.random_range(0..8_u8) {
+                0 => {
+                    let days = Some(random.random_range(5..40_u32)).filter(|days| *days < 35);
+                    apply(&mut state, 3, &retain(days));
+                }
+                // Late rows put volumes out of order.
+                1..=3 => {
+                    let number = u8::try_from(all.len()).unwrap();
+                    all.push(close(&mut state, number, now.hour() - random.random_range(0..500_u32)));
+                }
+                // A step from a deposed leader.
+                4 if !all.is_empty() => {
+                    let step = Record::Volume(random.random_range(0..all.len()), Step::Seal);
+                    apply(&mut state, 3, &Proposal::Record(step));
+                }
+                _ => {
+                    apply(&mut state, 3, &Proposal::Record(Record::Expire));
+                }
+            }
+            let archive = &state.history.archive;
+            let (expired, kept): (Vec<Volume>, Vec<Volume>) =
+                all.iter().copied().partition(|volume| archive.expired.contains(&volume.digest));
+            assert_eq!((&*archive.volumes, archive.sealed()), (&kept, all.len()), "seed {seed}");
+            assert!(archive.expired.starts_with(&before.expired), "seed {seed}");
+            let last_end = expired.iter().map(|volume| volume.end_hour).max().unwrap_or(0);
+            assert_eq!(archive.retention.first_hour, last_end, "seed {seed}");
+            for volume in expired.iter().filter(|volume| !before.expired.contains(&volume.digest)) {
+                assert!(volume.end_hour <= (now.day() - archive.retention.days.unwrap()) * 24, "seed {seed}");
+            }
+        }
     }
 }

@@ -20,6 +20,7 @@ mod proposal;
 pub mod quota;
 pub mod refused;
 pub mod resources;
+pub mod retention;
 pub mod snapshot;
 pub mod warnings;
 
@@ -139,6 +140,7 @@ impl State {
                 (applied, Part::Resources)
             }
             Proposal::Record(record) => {
+                record.check(self.cluster.as_ref().map_or(0, |cluster| cluster.format))?;
                 self.history.record(index, &mut self.quota, record);
                 return Ok(Effect::new(Applied::Nothing, None));
             }

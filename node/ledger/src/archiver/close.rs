@@ -1,10 +1,10 @@
 //! Closes volumes on the leader by moving rows through the steps of [`tollgate_cluster::state::archive`]. A new leader
-//! resumes from the replicated state.
+//! resumes from the replicated state. The leader also expires old volumes.
 
 use std::collections::BTreeSet;
 
 use tollgate_cluster::state::State;
-use tollgate_cluster::state::archive::{Archive, Step, Volume};
+use tollgate_cluster::state::archive::{Step, Volume};
 use tollgate_cluster::state::history::Record;
 use tollgate_ratelimit::ledger::rows::Rows;
 use tollgate_ratelimit::time::Timestamp;
@@ -31,9 +31,13 @@ impl Closer {
         if !cluster.node().is_leader() || !cluster.with_state(State::keeps_history) {
             return Ok(());
         }
-        let Archive { volumes, closing } = setup.archive();
-        let step = |step| cluster.record(Record::Volume(volumes.len(), step));
-        let Some(closing) = closing else {
+        let archive = setup.archive();
+        if archive.retention.advanced(cluster.with_state(|state| state.quota().now())).is_some() {
+            cluster.record(Record::Expire)?;
+        }
+        let number = archive.committed();
+        let step = |step| cluster.record(Record::Volume(number, step));
+        let Some(closing) = archive.closing else {
             let is_due = cluster.with_state(|state| self.is_due(state.quota().rows(), state.quota().now()));
             return if is_due { step(Step::Seal) } else { Ok(()) };
         };
@@ -45,7 +49,7 @@ impl Closer {
             return Ok(());
         }
         let Some(consumers) = consumers() else { return Ok(()) };
-        let (volume, bytes) = run_low_priority(|| volume::write(&closing.rows, volumes.len(), &consumers))?;
+        let (volume, bytes) = run_low_priority(|| volume::write(&closing.rows, number, &consumers))?;
         folder.offer(volume.digest, &bytes).map_err(|error| format!("cannot write volume: {error}"))?;
         step(Step::Offer(volume))
     }

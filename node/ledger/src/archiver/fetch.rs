@@ -1,4 +1,4 @@
-//! Runs on every node: fetches missing volumes from peers and verifies the local ones.
+//! Runs on every node: fetches missing volumes from peers, verifies the local ones and deletes the expired ones.
 
 use std::collections::BTreeSet;
 use std::time::{Duration, Instant};
@@ -28,6 +28,8 @@ pub(super) struct Fetcher {
     last_check: (usize, Instant),
     /// The folder's count of damaged files at the last tick.
     damaged_count: u64,
+    /// The number of expired volumes whose files were deleted.
+    deleted: usize,
 }
 
 impl Fetcher {
@@ -39,6 +41,7 @@ impl Fetcher {
             missing: BTreeSet::new(),
             last_check: checked,
             damaged_count: 0,
+            deleted: 0,
         }
     }
 
@@ -47,12 +50,13 @@ impl Fetcher {
     }
 
     pub(super) fn tick(&mut self, setup: &ArchiverSetup) -> Result<(), String> {
+        let (archive, folder) = (setup.archive(), &setup.folder);
+        let deleted = self.delete_expired(folder, &archive.expired);
         if self.is_lazy {
-            return Ok(());
+            return deleted;
         }
-        let (archive, folder, started) = (setup.archive(), &setup.folder, Instant::now());
-        let volumes = &archive.volumes;
-        let mut outcome = archive.offered().map_or(Ok(()), |volume| fetch(setup, &volume));
+        let (volumes, started) = (&archive.volumes, Instant::now());
+        let mut outcome = archive.offered().map_or(Ok(()), |volume| fetch(setup, &volume)).and(deleted);
         if self.last_check.1.elapsed() >= CHECK_INTERVAL && !volumes.is_empty() {
             (self.last_check, self.scanned) = (((self.last_check.0 + 1) % volumes.len(), started), 0);
             let digest = volumes[self.last_check.0].digest;
@@ -87,6 +91,19 @@ impl Fetcher {
             remove_uncommitted(setup);
         }
         outcome
+    }
+
+    /// Starts with the first expired volume after a restart, because this node may have been down when it expired.
+    fn delete_expired(&mut self, folder: &Folder, expired: &[Digest]) -> Result<(), String> {
+        for digest in expired.iter().skip(self.deleted) {
+            // The remaining volumes have new indexes.
+            (self.missing, self.scanned) = (BTreeSet::new(), 0);
+            folder
+                .delete(*digest)
+                .map_err(|error| format!("cannot delete expired volume {digest}: {error}"))?;
+            self.deleted += 1;
+        }
+        Ok(())
     }
 }
 

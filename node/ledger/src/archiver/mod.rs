@@ -78,13 +78,13 @@ impl Archiver {
             state.history().archive.sealed() + usize::from(state.quota().rows().count() > 0)
         });
         while Instant::now() < deadline {
-            let Archive { volumes, closing } = self.archive();
-            if volumes.len() >= target_count {
-                self.wait_for_volumes(volumes.last().copied().into_iter().collect());
+            let archive = self.archive();
+            if archive.committed() >= target_count {
+                self.wait_for_volumes(archive.volumes.last().copied().into_iter().collect());
                 return Ok(());
             }
-            if closing.is_none() {
-                cluster.record(Record::Volume(volumes.len(), Step::Seal))?;
+            if archive.closing.is_none() {
+                cluster.record(Record::Volume(archive.committed(), Step::Seal))?;
             }
             std::thread::sleep(POLL_INTERVAL);
         }

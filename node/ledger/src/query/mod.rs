@@ -67,6 +67,8 @@ pub struct QueryResult {
     pub missing: usize,
     /// Whether some rows cover whole days or months and extend beyond the requested range or period.
     pub is_coarse: bool,
+    /// The first hour that the result covers, if the requested range starts earlier and has partly expired.
+    pub expired_before: Option<u32>,
 }
 
 /// The reason why a query failed.
@@ -78,7 +80,7 @@ pub enum LedgerQueryError {
     /// This node temporarily cannot run the query.
     #[error("{0}")]
     Unavailable(String),
-    /// A file was damaged or removed while the query read it.
+    /// A file was damaged or expired while the query ran.
     #[error("{0}; retry the query")]
     Interrupted(String),
 }
@@ -111,7 +113,16 @@ impl Query {
         }
     }
 
+    /// Starts the range after the last expired row. Earlier rows may remain in newer volumes, but their sums would be
+    /// incomplete.
     fn attempt(&self, archiver: &Archiver) -> Result<QueryResult, LedgerQueryError> {
+        let first_hour = archiver.archive().retention.first_hour;
+        let query = Self { hours: (self.hours.0.max(first_hour), self.hours.1), ..self.clone() };
+        let expired_before = (self.hours.0 < first_hour).then_some(first_hour);
+        Ok(QueryResult { expired_before, ..query.run_unexpired(archiver)? })
+    }
+
+    fn run_unexpired(&self, archiver: &Archiver) -> Result<QueryResult, LedgerQueryError> {
         match self.run_single_pass(archiver) {
             Err(LedgerQueryError::TooLarge(_))
                 if self.period.is_some() && self.top.is_some_and(|top| top <= MAX_SEPARATE_GROUPS) =>
@@ -145,11 +156,16 @@ impl Query {
     fn run_single_pass(&self, archiver: &Archiver) -> Result<QueryResult, LedgerQueryError> {
         let setup = &archiver.setup;
         let consumers = (setup.consumers)().unwrap_or_default();
-        let (mut sums, Archive { volumes, closing }) = loop {
+        let (mut sums, Archive { volumes, closing, retention, .. }) = loop {
             if let Some(read) = self.sum_live_table(&setup.cluster, &consumers) {
                 break read;
             }
         };
+        if self.hours.0 < retention.first_hour {
+            return Err(LedgerQueryError::Interrupted(
+                "a volume in the time range has just expired".to_owned(),
+            ));
+        }
         if let Some(closing) = closing {
             let mut cursor = Cursor::default();
             while sums.add(&closing.rows.entries(&mut cursor, CHUNK_ROWS), &consumers) {}
@@ -176,6 +192,7 @@ impl Query {
                 is_coarse: sums.is_coarse,
                 lines: sums.lines().collect(),
                 missing: missing.len(),
+                expired_before: None,
             }))
         });
         result.map_err(LedgerQueryError::Unavailable)?

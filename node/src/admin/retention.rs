@@ -1,0 +1,94 @@
+//! Sets the ledger's retention. A change that can delete history must be confirmed.
+
+use schemars::JsonSchema;
+use serde::Deserialize;
+use tollgate_cluster::state::archive::Archive;
+use tollgate_cluster::state::history::{AuditEntry, Record};
+use tollgate_cluster::state::retention;
+use tollgate_cluster::wallet::clock;
+use tollgate_ratelimit::ledger::rows::{Granularity, TimePeriod};
+use tollgate_ratelimit::time::Timestamp;
+
+use super::reply::{ApiError, JsonResult};
+use super::route::Call;
+use super::volumes::{self, VolumeList};
+
+/// A change of the ledger's retention.
+#[derive(Deserialize, JsonSchema)]
+#[serde(deny_unknown_fields)]
+pub(super) struct RetentionChange {
+    /// A number of days, such as `400d`, or `forever`.
+    keep: String,
+    /// Required if the change shortens the retention or deletes volumes.
+    #[serde(default)]
+    confirm: bool,
+}
+
+/// Handles `/v1/volumes/retention`.
+pub(super) async fn set(Call { admin, operator, body, .. }: Call) -> JsonResult<VolumeList> {
+    let RetentionChange { keep, confirm } = body.json().await?;
+    let (days, history) = (parse(&keep).map_err(ApiError::bad_request)?, &admin.gateway.history);
+    let cluster = &history.cluster;
+    cluster.catch_up().map_err(ApiError::unavailable)?;
+    let (format, now, archive) = cluster.with_state(|state| {
+        let format = state.cluster().map_or(0, |cluster| cluster.format);
+        (format, state.quota().now(), state.history().archive.clone())
+    });
+    retention::check(format, days).map_err(|refused| ApiError::unprocessable(refused.to_string()))?;
+    if let Some(loss) = describe_loss(&archive, days, now).filter(|_| !confirm) {
+        return Err(ApiError::conflict(format!(
+            "{loss}. Nothing was changed: repeat with confirm (--confirm)"
+        )));
+    }
+    let entry = AuditEntry {
+        at: clock::stamp(),
+        by: operator,
+        action: "changed".to_owned(),
+        resource: "ledger retention".to_owned(),
+        detail: format!("{} to {}", format_days(archive.retention.days), format_days(days)),
+    };
+    let written = cluster.record(Record::Retention(days, entry));
+    written.and_then(|()| cluster.catch_up()).map_err(ApiError::unavailable)?;
+    Ok(volumes::describe(history))
+}
+
+/// Formats a retention as operators write it.
+fn format_days(days: Option<u32>) -> String {
+    days.map_or_else(|| "forever".to_owned(), |days| format!("{days}d"))
+}
+
+/// Requires the unit, so that a number of months or years is not read as days.
+fn parse(text: &str) -> Result<Option<u32>, String> {
+    if text == "forever" {
+        return Ok(None);
+    }
+    let days = text.strip_suffix('d').and_then(|number| number.parse::<u32>().ok());
+    days.map(Some).ok_or_else(|| format!("retention: expected days, such as 400d, or forever; got `{text}`"))
+}
+
+/// Describes what a change deletes. Returns `None` if it deletes nothing now and shortens nothing.
+fn describe_loss(archive: &Archive, days: Option<u32>, now: Timestamp) -> Option<String> {
+    let (next, days) = (archive.retention.with_days(days, now), days?);
+    let expiring = || archive.volumes.iter().filter(|volume| next.expires(volume.end_hour));
+    let (count, rows) = (expiring().count(), expiring().map(|volume| volume.rows).sum::<u64>());
+    let cutoff = TimePeriod::of(Granularity::Day, now.day().saturating_sub(days).saturating_mul(24));
+    (count > 0 || archive.retention.days.is_none_or(|current| days < current)).then(|| {
+        format!(
+            "a retention of {days} days permanently deletes usage before {cutoff} from all nodes: {count} volumes \
+             with {rows} rows now, and one more day every day"
+        )
+    })
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_retention_needs_its_unit() {
+        assert_eq!([parse("400d"), parse("forever")], [Ok(Some(400)), Ok(None)]);
+        for text in ["", "d", "12", "12m", "1y", "-7d", "7.5d", "never", "99999999999d"] {
+            assert!(parse(text).is_err(), "{text}");
+        }
+    }
+}
