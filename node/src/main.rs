@@ -49,6 +49,8 @@ fn main() -> ExitCode {
         Command::Node(command) => commands::inspect::nodes(&command),
         Command::Rotate(command) => commands::inspect::rotate(&command),
         Command::Snapshot(target) => commands::inspect::snapshot(&target),
+        Command::Backup(args) => commands::backup::backup(&args),
+        Command::Restore(args) => commands::backup::restore(&args),
         Command::Crds => commands::crds::run(),
         Command::Completions { shell } => commands::help::completions(shell),
         Command::Man { all: Some(folder), .. } => commands::help::write_man_pages(&folder),

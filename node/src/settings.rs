@@ -1,5 +1,6 @@
 //! The command-line interface. Doc comments on commands and arguments become `--help` and the man pages.
 
+mod backup;
 mod keys;
 mod ledger;
 mod prices;
@@ -13,6 +14,7 @@ use std::time::Duration;
 use clap::{Args, Parser, Subcommand};
 use tollgate_runtime::clock;
 
+pub(crate) use backup::{BackupArgs, RestoreArgs};
 pub(crate) use keys::{CreateKeyArgs, KeyCommand};
 pub(crate) use ledger::{AuditArgs, Explain, HistoryArgs, LedgerArgs, TimeRange, VolumeCommand};
 pub(crate) use prices::{FallbackArgs, ImportArgs, PricesCommand};
@@ -99,6 +101,10 @@ pub(crate) enum Command {
     Rotate(RotateCommand),
     /// Write a Raft snapshot to a node's data directory, for use at its next start.
     Snapshot(AdminArgs),
+    /// Copy a running cluster's state and ledger to a directory or to S3.
+    Backup(BackupArgs),
+    /// Prepare the data directory of a new cluster's first node from a backup.
+    Restore(RestoreArgs),
     /// Print the Kubernetes custom resource definitions (CRDs) as YAML.
     Crds,
     /// Print a shell completion script: `source <(tollgate completions bash)`.

@@ -15,6 +15,7 @@ const UNKNOWN_FIELD: &str = r#"{"apiVersion": "tollgate.dev/v1alpha1", "kind": "
     "spec": {"tame": "chat"}}"#;
 const NEW_KEY: &str = r#"{"consumer": "carol",
     "add": {"name": "a", "hash": "sha256:0123456789abcdef0123456789abcdef0123456789abcdef0123456789abcdef"}}"#;
+const BACKUP_KEY: &str = r#"{"key": "0123456789abcdef0123456789abcdef0123456789abcdef0123456789abcdef"}"#;
 
 /// Calls in order: method and path in the document, the path to call if it differs, request body, expected status.
 #[rustfmt::skip]
@@ -57,6 +58,9 @@ const CALLS: &[(&str, &str, &str, u16)] = &[
     ("GET /v1/resources/{kind}/{name}",                "/v1/resources/GatewayClass//other", "", 200),
     ("GET /v1/resources/{kind}/{name}",                "/v1/resources/GatewayClass/%FF", "", 400),
     ("DELETE /v1/resources/{kind}/{name}",             "/v1/resources/GatewayClass/other", "", 200),
+    ("POST /v1/backup",              "", BACKUP_KEY, 200),
+    ("POST /v1/backup",              "", r#"{"key": "short"}"#, 400),
+    ("GET /v1/backup/volumes/{digest}/{part}",         "/v1/backup/volumes/not-a-digest/0", "", 400),
     ("GET /v1/nodes",                "", "", 200),
     ("POST /v1/nodes/{id}/promote",  "", "", 200),
     ("POST /v1/nodes/{id}/forget",   "", "", 409), // It is running.
@@ -101,7 +105,11 @@ async fn every_operation_is_routed_needs_the_token_and_matches_its_schemas() {
         assert_eq!(response.status, *status, "{name}: {}", response.text());
         let key = if *status < 300 { status.to_string() } else { "default".to_owned() };
         let media_type = response.header("content-type").unwrap();
-        let body = if media_type == "application/json" { response.json() } else { json!(response.text()) };
+        let body = if media_type == "application/json" {
+            response.json()
+        } else {
+            json!(String::from_utf8_lossy(&response.body))
+        };
         let schema = &operation["responses"][key]["content"][media_type]["schema"];
         validate(&document, schema, &body).unwrap_or_else(|error| panic!("response of {name}: {error}"));
     }

@@ -10,11 +10,13 @@
 //!  wallet ──▶ transport ──▶ raft          reports this node's spending to the leader
 //!  consensus                              one Raft group on this node: its log, replica and handlers
 //!  regional                               a second Raft group in a large region, which grants leases there
+//!  backup                                 encrypted copies of the state, and new clusters that start from one
 //! ```
 //!
 //! This is a separate crate so that openraft's generics are compiled once, and so that it cannot depend on request
 //! handling.
 
+pub mod backup;
 pub mod clock;
 pub mod cluster_metrics;
 mod consensus;

@@ -117,6 +117,20 @@ impl Folder {
         Ok(())
     }
 
+    /// Durably stores a committed volume from a backup, unless `content` fails.
+    pub(crate) fn import(
+        &self,
+        digest: Digest,
+        content: impl FnOnce(&File) -> io::Result<()>,
+    ) -> io::Result<()> {
+        self.write_atomically(PARTIAL, &self.volume(digest), content)
+    }
+
+    /// Deletes the whole folder.
+    pub(crate) fn clear(&self) -> io::Result<()> {
+        if self.root.exists() { fs::remove_dir_all(&self.root) } else { Ok(()) }
+    }
+
     /// Offers a damaged volume again if it is intact now, because the read error was transient or the file was repaired.
     pub(crate) fn recover(&self, digest: Digest) -> io::Result<()> {
         self.verifier.verify(&self.damaged(digest), digest)?;

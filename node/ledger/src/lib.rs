@@ -1,8 +1,9 @@
-//! The parts of the ledger outside the replicated state: files, queries, exports and notifications.
+//! The parts of the ledger outside the replicated state: files, queries, exports, backups and notifications.
 //!
 //! ```text
 //!  state ─▶ archiver ─▶ volume ─▶ folder ─┬▶ other nodes
 //!    │                                    ├▶ export      a folder, or S3
+//!    ├────────────────────────────────────┼▶ backup      a folder, or S3
 //!    ├────────────────────────────────────┴▶ query       usage and cost
 //!    └────▶ survey ─▶ warn                               forecasts, webhooks
 //!  requests ─▶ incidents                                 refused, truncated, failed over
@@ -11,6 +12,7 @@
 //! This crate uses blocking calls on dedicated threads. Client requests never wait for it.
 
 pub mod archiver;
+pub mod backup;
 pub mod cluster;
 pub mod counters;
 pub mod export;
@@ -19,6 +21,7 @@ pub mod incidents;
 pub mod outbound;
 pub mod query;
 mod rollup;
+mod store;
 pub mod survey;
 pub mod threads;
 mod verify;

@@ -5,6 +5,7 @@
 
 mod adjustments;
 pub(crate) mod audit;
+pub(crate) mod backup;
 mod budget_metrics;
 mod budgets;
 mod dashboard;

@@ -7,8 +7,8 @@ use http::Method;
 use super::reply::{Content, JSON};
 use super::route::{Kind, Route};
 use super::{
-    adjustments, audit, budgets, explain, forecast, incidents, keys, nodes, openapi, refusals, regions,
-    resources, retention, secrets, spending, status, volumes,
+    adjustments, audit, backup, budgets, explain, forecast, incidents, keys, nodes, openapi, refusals,
+    regions, resources, retention, secrets, spending, status, volumes,
 };
 
 pub(super) static ROUTES: LazyLock<Vec<Route>> =
@@ -99,6 +99,10 @@ fn cluster() -> Vec<Route> {
             .query(secrets::JOIN_TOKEN_PARAMETERS).audited(),
         Route::new(Method::POST, "/v1/cluster/gossip-key", secrets::gossip_key, "Rotate the gossip encryption key.")
             .audited(),
+        Route::new(Method::POST, backup::PATH, backup::state, "Get an encrypted copy of the replicated state.")
+            .kind(Kind::LedgerQuery).body([Content::of::<backup::BackupRequest>(JSON)]),
+        Route::new(Method::GET, "/v1/backup/volumes/{digest}/{part}", backup::volume, "Get 6 MiB of a volume. The first part is 0.")
+            .kind(Kind::LedgerQuery),
         Route::new(Method::POST, "/v1/snapshot", nodes::snapshot, "Write a Raft snapshot on this node."),
     ]
 }

@@ -9,12 +9,15 @@ use hyper_util::client::legacy::Client;
 use hyper_util::client::legacy::connect::HttpConnector;
 use hyper_util::rt::TokioExecutor;
 
+use crate::admin::backup;
 use crate::settings::AdminArgs;
 
 /// Timeout for a whole request, including the response body.
 const TIMEOUT: Duration = Duration::from_mins(1);
 /// Maximum size of a response body.
 const MAX_BYTES: usize = 256 << 20;
+/// Maximum size of the state in a backup.
+const MAX_STATE_BYTES: usize = 2 << 30;
 
 /// A request body and its content type.
 pub(super) struct RequestBody {
@@ -39,17 +42,22 @@ pub(super) fn call_admin_with_body(
 
 /// A response of the admin API.
 pub(super) struct AdminResponse {
-    status: StatusCode,
-    text: String,
+    pub(super) status: StatusCode,
+    body: Bytes,
 }
 
 impl AdminResponse {
     /// Returns the body on success, and otherwise the node's error message.
     pub(super) fn into_text(self, target: &AdminArgs) -> Result<String, String> {
+        self.into_bytes(target).map(|body| String::from_utf8_lossy(&body).into_owned())
+    }
+
+    /// Like `into_text`, for a binary body.
+    pub(super) fn into_bytes(self, target: &AdminArgs) -> Result<Bytes, String> {
         if self.status.is_success() {
-            return Ok(self.text);
+            return Ok(self.body);
         }
-        Err(error_message(&self.text).unwrap_or_else(|| format!("{}: {}", target.admin, self.status)))
+        Err(error_message(&self.body).unwrap_or_else(|| format!("{}: {}", target.admin, self.status)))
     }
 }
 
@@ -61,7 +69,7 @@ pub(super) fn send_request(
     payload: Option<RequestBody>,
 ) -> Result<AdminResponse, String> {
     let runtime = tollgate_ledger::outbound::runtime()?;
-    let timeout = if path.starts_with("/v1/ledger") {
+    let timeout = if path.starts_with("/v1/ledger") || path.starts_with(backup::PATH) {
         TIMEOUT + tollgate_ledger::query::MAX_QUERY_DURATION
     } else {
         TIMEOUT
@@ -83,7 +91,7 @@ async fn exchange(
     if let Some(token) = admin_token {
         request = request.header(header::AUTHORIZATION, format!("Bearer {token}"));
     }
-    if let Ok(name) = std::env::var("TOLLGATE_OPERATOR").or_else(|_| std::env::var("USER")) {
+    if let Some(name) = operator_name() {
         request = request.header(crate::admin::audit::OPERATOR_HEADER, super::inspect::escape_query(&name));
     }
     if let Some(payload) = &payload {
@@ -97,10 +105,15 @@ async fn exchange(
         format!("cannot reach {admin}{cause}; is a node running there?")
     })?;
     let status = response.status();
-    let body = Limited::new(response.into_body(), MAX_BYTES).collect().await;
+    let max_bytes = if path == backup::PATH { MAX_STATE_BYTES } else { MAX_BYTES };
+    let body = Limited::new(response.into_body(), max_bytes).collect().await;
     let body = body.map_err(|error| format!("{admin}: cannot read the response: {error}"))?.to_bytes();
-    let text = String::from_utf8_lossy(&body).into_owned();
-    Ok(AdminResponse { status, text })
+    Ok(AdminResponse { status, body })
+}
+
+/// The operator's name for the audit log.
+pub(super) fn operator_name() -> Option<String> {
+    std::env::var("TOLLGATE_OPERATOR").or_else(|_| std::env::var("USER")).ok()
 }
 
 /// Builds the URL of an admin API path. The scheme is optional, so the address given to `tollgate run --admin` also
@@ -113,8 +126,8 @@ fn admin_url(admin: &str, path: &str) -> Result<Uri, String> {
 }
 
 /// Extracts the message from an error response.
-fn error_message(text: &str) -> Option<String> {
-    let value: serde_json::Value = serde_json::from_str(text).ok()?;
+fn error_message(body: &[u8]) -> Option<String> {
+    let value: serde_json::Value = serde_json::from_slice(body).ok()?;
     value.pointer("/error/message")?.as_str().map(str::to_owned)
 }
 

@@ -2,6 +2,7 @@
 
 mod admin_client;
 pub(crate) mod audit;
+pub(crate) mod backup;
 pub(crate) mod budget;
 pub(crate) mod crds;
 pub(crate) mod explain;

@@ -24,11 +24,7 @@ impl Run {
 
     /// The data directory.
     pub(crate) fn data(&self) -> Result<PathBuf, String> {
-        let variable = |name| std::env::var_os(name).filter(|value| !value.is_empty()).map(PathBuf::from);
-        let data_home = || variable("XDG_DATA_HOME").or_else(|| Some(variable("HOME")?.join(".local/share")));
-        let directory = self.data.clone().or_else(|| Some(data_home()?.join("tollgate")));
-        directory
-            .ok_or_else(|| "cannot choose a data directory because HOME is not set: pass --data".to_owned())
+        data_directory(self.data.clone())
     }
 
     /// The value of `--voters`, if given.
@@ -47,4 +43,12 @@ impl Run {
     pub(crate) fn reserved_budget_wait(&self) -> Duration {
         self.admission_wait.unwrap_or(Duration::from_secs(5))
     }
+}
+
+/// The value of `--data`, or its default.
+pub(super) fn data_directory(data: Option<PathBuf>) -> Result<PathBuf, String> {
+    let variable = |name| std::env::var_os(name).filter(|value| !value.is_empty()).map(PathBuf::from);
+    let data_home = || variable("XDG_DATA_HOME").or_else(|| Some(variable("HOME")?.join(".local/share")));
+    let directory = data.or_else(|| Some(data_home()?.join("tollgate")));
+    directory.ok_or_else(|| "cannot choose a data directory because HOME is not set: pass --data".to_owned())
 }

@@ -1,5 +1,6 @@
 //! Ledger queries, run with the CLI against real nodes.
 
+mod backup;
 mod explain;
 mod monitoring;
 mod retention;

@@ -9,6 +9,7 @@ import itertools
 import json
 import os
 import shutil
+import subprocess
 import threading
 import time
 from http.server import BaseHTTPRequestHandler, ThreadingHTTPServer
@@ -24,6 +25,11 @@ from processes import TOLLGATE, WORK, Node, address, get, start, until
 
 ROOT = Path(__file__).resolve().parents[3]
 MARKUP = "<img src=x onerror=alert(1)>"
+S3 = {
+    "AWS_ENDPOINT": f"http://{address()}",
+    "AWS_ACCESS_KEY_ID": "trial-id",
+    "AWS_SECRET_ACCESS_KEY": "trial-secret",
+}
 spans: list[Any] = []
 
 
@@ -39,7 +45,7 @@ class Backend(BaseHTTPRequestHandler):
 
 
 def cluster() -> list[Node]:
-    provider, collector, store = address(), address(), address()
+    provider, collector, store = address(), address(), S3["AWS_ENDPOINT"].removeprefix("http://")
     start("provider", [TOLLGATE, "simulate-provider", "--listen", provider])
     (WORK / "s3/bills").mkdir(parents=True)
     start("s3", ["rclone", "serve", "s3", "s3", "--addr", store, "--auth-key", "trial-id,trial-secret"])
@@ -61,9 +67,7 @@ def cluster() -> list[Node]:
         "ALICE_KEY": "sk-alice",
         "BOB_KEY": "sk-bob",
         "OTEL_EXPORTER_OTLP_ENDPOINT": f"http://{collector}",
-        "AWS_ENDPOINT": f"http://{store}",
-        "AWS_ACCESS_KEY_ID": "trial-id",
-        "AWS_SECRET_ACCESS_KEY": "trial-secret",
+        **S3,
     }
     options = ["-f", ROOT / "node/tests/ledger/company.yaml", "--ledger-export", "s3://bills/llm"]
     first = Node(Path(os.environ.get("TOLLGATE_TEST_DATA", WORK / "one")), *options, **variables)
@@ -140,6 +144,15 @@ def exported(node: Node) -> bool:
     return listed["rows_in_memory"] == 0 and listed["exported"] == len(listed["volumes"])
 
 
+def backup_to_s3(node: Node) -> None:
+    environment = {**S3, "PATH": os.environ["PATH"], "TOLLGATE_BACKUP_PASSPHRASE": "a passphrase for the trial"}
+    for words in [("backup", "--admin", node.admin), ("restore", "--data", str(WORK / "restored"))]:
+        subprocess.run([TOLLGATE, *words, "s3://bills/backups"], env=environment, check=True)
+    query = "v1/ledger?group_by=team&route=chat"
+    assert get(f"{Node(WORK / 'restored').admin}/{query}")["rows"] == get(f"{node.admin}/{query}")["rows"]
+    print("a cluster restored from the S3 bucket has the same ledger")
+
+
 def main() -> None:
     print(f"logs and screenshots are in {WORK}")
     nodes, over = cluster(), threading.Event()
@@ -154,6 +167,7 @@ def main() -> None:
     costs = [one.value.int_value for span in spans for one in span.attributes if one.key == "tollgate.cost_nano_usd"]
     assert sum(costs) == get(f"{nodes[1].admin}/v1/ledger?group_by=&route=chat")["rows"][0]["cost_nano_usd"]
     print(f"the collector passed on {len(spans)} spans, whose costs are the ledger's")
+    backup_to_s3(nodes[1])
 
 
 main()

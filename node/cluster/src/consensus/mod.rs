@@ -3,6 +3,7 @@
 
 mod duplicate;
 mod events;
+pub(crate) mod seed;
 
 use std::fmt;
 use std::io;

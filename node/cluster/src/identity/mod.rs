@@ -6,6 +6,7 @@
 //!    identity    cluster, node, incarnation, cluster secret, certificate and key; replaced atomically
 //!    joining     request ID and key of a join in progress, so that a retry is recognized as the same node
 //!    join-token  the token that other nodes use to join
+//!    restored    the state from a backup, until the node's first start
 //! ```
 //!
 //! **Certificate authority.** The first node creates the cluster CA. Any node must be able to admit a new one, so the

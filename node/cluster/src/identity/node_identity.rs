@@ -15,6 +15,8 @@ use super::record::FileFormat;
 use super::secret::ClusterSecret;
 use super::token::{Fingerprint, JoinToken, TokenHash, unix_seconds};
 use super::{ClusterId, JoiningNode, Leaf, NodeName};
+use crate::state::ciphertext::Ciphertext;
+use crate::state::cluster::{self, Secrets};
 
 const FILE: FileFormat = FileFormat { name: "identity", magic: *b"TGID", format: 1 };
 const TOKEN: &str = "join-token";
@@ -155,6 +157,24 @@ impl NodeIdentity {
     /// The encrypted CA key for the cluster's first entry, if this node bootstrapped the cluster.
     pub fn encrypted_authority_key(&self) -> Option<&[u8]> {
         self.stored.encrypted_authority_key.as_deref()
+    }
+
+    /// The credentials in the first state of the cluster that this node created.
+    pub(crate) fn initial_secrets(&self) -> Result<Secrets, FolderError> {
+        let authority = self.encrypted_authority_key().map(|key| cluster::Authority {
+            certificate: self.stored.authority.clone(),
+            key: Ciphertext(key.to_vec()),
+        });
+        Ok(Secrets {
+            join_token: self.token()?.map(|token| token.hash().0),
+            authority,
+            gossip_keys: Vec::new(),
+        })
+    }
+
+    /// The locked data folder.
+    pub(crate) const fn folder(&self) -> &Folder {
+        &self.folder
     }
 
     /// The node's certificate from the cluster CA, with its private key.

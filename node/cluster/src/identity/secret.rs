@@ -23,6 +23,8 @@ pub enum Purpose {
     Resources,
     /// The IDs of clients' MCP sessions.
     Sessions,
+    /// The state in a backup. The secret is the backup's key.
+    Backup,
 }
 
 /// The first byte of encrypted data. It is followed by a random nonce, the ciphertext and the tag.
@@ -32,6 +34,11 @@ impl ClusterSecret {
     /// Generates the secret of a new cluster.
     pub fn random() -> Self {
         Self(rand::random())
+    }
+
+    /// Uses a backup's key in place of a cluster's secret.
+    pub(crate) const fn from_key(key: [u8; 32]) -> Self {
+        Self(key)
     }
 
     /// Derives the key for a purpose, using HKDF-SHA256 (RFC 5869) with the cluster ID as salt.
@@ -104,6 +111,7 @@ impl Purpose {
             Self::GossipKeys => "tollgate gossip keys v1",
             Self::Resources => "tollgate resources v1",
             Self::Sessions => "tollgate sessions v1",
+            Self::Backup => "tollgate backup v1",
         }
     }
 }

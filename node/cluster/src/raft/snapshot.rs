@@ -52,6 +52,11 @@ impl<C: RaftTypes> RaftSnapshotBuilder<C> for SnapshotBuilder {
     }
 }
 
+/// Stores a snapshot of a state that no Raft group has applied.
+pub(crate) fn store(state: State, meta: SnapshotMetadata, snapshots: &SnapshotStore) -> io::Result<()> {
+    write(&AppliedState { state, meta }, snapshots).map(drop)
+}
+
 fn write(applied: &AppliedState, snapshots: &SnapshotStore) -> io::Result<(SnapshotMetadata, SnapshotFile)> {
     let position = postcard::to_stdvec(&applied.meta).map_err(io::Error::other)?;
     let writer = applied.state.write(position, snapshots.begin()?).map_err(io::Error::other)?;

@@ -11,14 +11,14 @@ use tokio::time::{Instant, sleep};
 use super::inquiry::Inquiry;
 use super::join_hooks::join_hooks;
 use super::settings::{MissingAdvertiseAddress, Settings};
+use crate::backup::prepare_first_start;
 use crate::consensus::{Consensus, ConsensusError};
 use crate::identity::folder::{Folder, FolderError};
 use crate::identity::node_identity::{NodeIdentity, OpenedFolder};
 use crate::identity::{Admitted, JoiningNode};
 use crate::planted;
 use crate::raft::types::Member;
-use crate::state::ciphertext::Ciphertext;
-use crate::state::cluster::{self, Bootstrap, FORMAT, Secrets};
+use crate::state::cluster::{Bootstrap, FORMAT};
 use crate::state::nodes::FIRST_NODE;
 use crate::state::{Applied, Proposal};
 use crate::sync::lock;
@@ -82,6 +82,7 @@ pub(super) async fn start(settings: &mut Settings, listener: TcpListener) -> Res
         zone: settings.zone.clone(),
     };
     let folder = Folder::open(&settings.data).map_err(StartError::Folder)?;
+    prepare_first_start(&folder, &member).map_err(StartError::Failed)?;
     match NodeIdentity::open(folder).map_err(StartError::Folder)? {
         OpenedFolder::Existing(identity) => {
             let is_bootstrap_node = identity.encrypted_authority_key().is_some();
@@ -166,18 +167,12 @@ async fn bootstrap(started: &Started, voters: Option<u8>) -> Result<(), StartErr
     let failed = |error: &dyn fmt::Display| StartError::Failed(error.to_string());
     let bootstrap = {
         let identity = lock(identity);
-        let token = identity.token().map_err(StartError::Folder)?;
-        let key =
-            identity.encrypted_authority_key().ok_or_else(|| failed(&"the data folder has no CA key"))?;
-        let authority =
-            cluster::Authority { certificate: identity.authority().to_vec(), key: Ciphertext(key.to_vec()) };
-        let join_token = token.map(|token| token.hash().0);
         Bootstrap {
             cluster: identity.name().cluster.bytes(),
             format: FORMAT,
             first: member.clone(),
             voters: voters.unwrap_or(DEFAULT_VOTERS),
-            secrets: Secrets { join_token, authority: Some(authority), gossip_keys: Vec::new() },
+            secrets: identity.initial_secrets().map_err(StartError::Folder)?,
         }
     };
     let members = BTreeMap::from([(FIRST_NODE, member.clone())]);

@@ -12,6 +12,7 @@
 //! panics. The same proposals produce the same [`snapshot`] bytes on every node.
 
 pub mod archive;
+mod backup;
 pub mod ciphertext;
 pub mod cluster;
 pub mod history;

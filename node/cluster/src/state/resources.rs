@@ -149,6 +149,20 @@ impl Resources {
         Ok(())
     }
 
+    pub(super) fn reencrypt(
+        &mut self,
+        convert: impl Fn(&ResourceKey, &Ciphertext) -> Result<Ciphertext, String>,
+    ) -> Result<(), String> {
+        for (key, resource) in &mut self.all {
+            if let Manifest::Encrypted(old) = &resource.manifest {
+                let manifest = Manifest::Encrypted(convert(key, old)?);
+                self.bytes = self.bytes + manifest.size() - resource.manifest.size();
+                *resource = Arc::new(Resource { revision: resource.revision, manifest });
+            }
+        }
+        Ok(())
+    }
+
     pub(super) fn restore(&mut self, key: ResourceKey, resource: Resource) {
         self.bytes += resource.manifest.size();
         self.all.insert(key, Arc::new(resource));

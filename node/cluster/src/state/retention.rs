@@ -41,6 +41,13 @@ impl Retention {
         is_due.then(|| Self { cutoff_day: self.cutoff_day + 1, moved_at: now, ..self })
     }
 
+    /// Keeps the cutoff where it is for an hour after `now`.
+    pub(super) const fn pause(&mut self, now: Timestamp) {
+        if self.days.is_some() {
+            self.moved_at = now;
+        }
+    }
+
     /// Whether a volume that ends at this hour expires.
     pub const fn expires(&self, end_hour: u32) -> bool {
         self.days.is_some() && end_hour.div_ceil(24) <= self.cutoff_day

@@ -140,7 +140,7 @@ fn fetch(ArchiverSetup { cluster, folder, .. }: &ArchiverSetup, volume: &Volume)
 }
 
 /// Reads a volume from a peer. Prefers peers that are visible in gossip and, among those, peers in this region.
-fn download(cluster: &Cluster, volume: &Volume) -> Option<Vec<u8>> {
+pub(super) fn download(cluster: &Cluster, volume: &Volume) -> Option<Vec<u8>> {
     let local = cluster.node();
     let mut others: Vec<_> = cluster.with_state(|state| {
         let others = state.nodes().all().filter(|(id, _)| *id != local.id());

@@ -7,12 +7,14 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::{Duration, Instant};
 
+use bytes::Bytes;
 use tollgate_cluster::state::archive::{Archive, Digest, Step, Volume};
 use tollgate_cluster::state::history::Record;
 
 pub use self::close::VOLUME_ROWS;
 use crate::cluster::{Cluster, LedgerRequest};
 use crate::folder::Folder;
+use crate::store::{PART_BYTES, part_of};
 use crate::volume::Consumers;
 use crate::{rollup, threads};
 
@@ -108,6 +110,16 @@ impl Archiver {
     /// Reads a chunk of a volume for a peer. Empty if the chunk cannot be read.
     pub fn read_chunk(&self, digest: Digest, offset: u64) -> Vec<u8> {
         self.setup.folder.read_chunk(digest, offset, CHUNK_BYTES).unwrap_or_default().into()
+    }
+
+    /// Reads a part of a committed volume for a backup. If this node has no intact copy, reads it from a peer. Returns
+    /// `None` if no reachable node has the volume.
+    pub fn read_part(&self, digest: Digest, index: usize) -> Option<Bytes> {
+        let offset = index.saturating_mul(PART_BYTES) as u64;
+        self.setup.folder.read_chunk(digest, offset, PART_BYTES).ok().or_else(|| {
+            let volume = self.archive().volumes.iter().find(|volume| volume.digest == digest).copied()?;
+            Some(part_of(&Bytes::from(fetch::download(&self.setup.cluster, &volume)?), index))
+        })
     }
 
     /// Checks that this node can leave the cluster. Fails if no other node has as many volumes.

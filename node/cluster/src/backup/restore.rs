@@ -1,0 +1,79 @@
+//! Prepares a data folder from a backup.
+//!
+//! The file `restored` is empty while the restore runs, so that no node starts from half of it. It then holds the state
+//! until the node's first start, which knows the node's name and address and turns the file into a Raft snapshot.
+
+use std::fs::{self, File};
+use std::io::{self, BufReader};
+use std::path::Path;
+use std::time::SystemTime;
+
+use super::Backup;
+use crate::consensus::seed;
+use crate::identity::ClusterId;
+use crate::identity::folder::Folder;
+use crate::identity::node_identity::NodeIdentity;
+use crate::state::State;
+use crate::state::history::AuditEntry;
+use crate::state::nodes::{FIRST_NODE, Member};
+use crate::state::snapshot::Restored;
+
+const RESTORED: &str = "restored";
+/// A folder with only these entries counts as empty. A new file system has `lost+found`.
+const IGNORED: [&str; 2] = ["lock", "lost+found"];
+
+/// A locked data folder that is being restored.
+pub struct RestoreFolder(Folder);
+
+impl RestoreFolder {
+    /// Locks a folder that is empty, or that holds only an unfinished restore.
+    pub fn begin(path: &Path) -> Result<Self, String> {
+        let is_unfinished = fs::metadata(path.join(RESTORED)).is_ok_and(|file| file.len() == 0);
+        let mut names = fs::read_dir(path).into_iter().flatten().flatten().map(|entry| entry.file_name());
+        if !is_unfinished && names.any(|name| IGNORED.iter().all(|ignored| name != *ignored)) {
+            return Err(format!("{} is not empty: restore into a new or empty directory", path.display()));
+        }
+        let folder = Folder::open(path).map_err(|error| error.to_string())?;
+        folder.replace(RESTORED, &[]).map_err(|error| error.to_string())?;
+        Ok(Self(folder))
+    }
+
+    /// Creates the identity of a new cluster's first node, and stores the state for its first start. Adds `entry` to the
+    /// audit log. Returns the new cluster's ID.
+    pub fn finish(self, mut backup: Backup, entry: &AuditEntry) -> Result<ClusterId, String> {
+        let identity = NodeIdentity::bootstrap(self.0, FIRST_NODE, SystemTime::now())
+            .map_err(|error| error.to_string())?;
+        let (cluster, secrets) =
+            (identity.name().cluster, identity.initial_secrets().map_err(|error| error.to_string())?);
+        backup.reencrypt(cluster, identity.secret().clone())?;
+        backup.state.move_to_cluster(cluster.bytes(), secrets, entry);
+        identity.folder().replace(RESTORED, &backup.snapshot()?).map_err(|error| error.to_string())?;
+        Ok(cluster)
+    }
+}
+
+/// If the folder was just restored, creates its Raft log and first snapshot. Can be repeated after a crash.
+pub(crate) fn prepare_first_start(folder: &Folder, member: &Member) -> Result<(), String> {
+    let (data, path) = (folder.path(), folder.path().join(RESTORED));
+    let failed = |error: &dyn std::fmt::Display| format!("{}: {error}", path.display());
+    let file = match File::open(&path) {
+        Ok(file) => file,
+        Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(()),
+        Err(error) => return Err(failed(&error)),
+    };
+    if file.metadata().is_ok_and(|file| file.len() == 0) {
+        return Err(format!(
+            "the restore into {} did not finish: run `tollgate restore` again",
+            data.display()
+        ));
+    }
+    let Restored { mut state, position } =
+        State::read(BufReader::new(file), rand::random()).map_err(|error| failed(&error))?;
+    let index = <[u8; 8]>::try_from(position).map_err(|_| failed(&"invalid log index"))?;
+    state.register_first(member.clone()).map_err(|error| error.to_string())?;
+    seed::create(data, state, u64::from_le_bytes(index), member).map_err(|error| error.to_string())?;
+    // The removal must be durable before Raft writes to the log.
+    fs::remove_file(&path).and_then(|()| File::open(data)?.sync_all()).map_err(|error| failed(&error))?;
+    tracing::info!("starting a new cluster from the restored state");
+    Ok(())
+}

@@ -1,0 +1,51 @@
+//! Turns one cluster's state into the first state of another. These changes are made to a copy, never through the log.
+
+use super::ciphertext::Ciphertext;
+use super::cluster::Secrets;
+use super::history::AuditEntry;
+use super::nodes::{FIRST_NODE, Member, Nodes, Registration};
+use super::resources::ResourceKey;
+use super::{Refused, State};
+
+impl State {
+    /// Removes the CA, the gossip keys and the join token's hash, which a new cluster must not share with this one.
+    pub(crate) fn remove_credentials(&mut self) {
+        if let Some(cluster) = &mut self.cluster {
+            cluster.secrets = Secrets::default();
+        }
+    }
+
+    /// Replaces the text of each encrypted resource. Revisions do not change.
+    pub(crate) fn reencrypt(
+        &mut self,
+        convert: impl Fn(&ResourceKey, &Ciphertext) -> Result<Ciphertext, String>,
+    ) -> Result<(), String> {
+        self.resources.reencrypt(convert)
+    }
+
+    /// Moves the state to a new cluster that has no nodes yet.
+    pub(crate) fn move_to_cluster(&mut self, id: [u8; 16], secrets: Secrets, entry: &AuditEntry) {
+        if let Some(cluster) = &mut self.cluster {
+            (cluster.id, cluster.secrets, cluster.preferred) = (id, secrets, Vec::new());
+        }
+        self.nodes = Nodes::default();
+        self.quota.release_all();
+        if let Some(closing) = &mut self.history.archive.closing {
+            closing.offered = None; // A backup has the rows but not the file, so the new leader writes it again.
+        }
+        // The backup may be old, so the operator gets time to keep its oldest volumes.
+        self.history.archive.retention.pause(entry.at);
+        if self.keeps_history() {
+            self.history.audit(entry);
+        }
+        self.configure_ledger();
+    }
+
+    /// Registers the first node after [`move_to_cluster`](Self::move_to_cluster).
+    pub(crate) fn register_first(&mut self, member: Member) -> Result<(), Refused> {
+        let first = Registration { request: self.cluster_id(), member };
+        self.nodes.register(FIRST_NODE, &first)?;
+        self.configure_ledger();
+        Ok(())
+    }
+}

@@ -1,0 +1,136 @@
+//! Writes a backup. The state is one consistent copy, and the volumes that it names never change.
+
+use std::io;
+
+use bytes::Bytes;
+use ring::digest::{Context, SHA256};
+use tollgate_cluster::backup::{Backup, BackupKey};
+use tollgate_cluster::state::archive::{Digest, Volume};
+use tollgate_runtime::clock;
+
+use super::manifest::{FORMAT, Manifest};
+use super::{OnMissing, Report, read_verified, state_name, volume_name};
+use crate::store::{Store, part_count, part_of};
+use crate::verify::{damage, digest, finish, is_damage};
+
+const MIN_PASSPHRASE_CHARS: usize = 16;
+/// Volumes are not encrypted, so only the owner may access a new folder.
+const FOLDER_MODE: u32 = 0o700;
+
+/// Returns the encrypted state.
+type FetchState<'a> = dyn Fn(&BackupKey) -> Result<Bytes, String> + 'a;
+/// Returns the part of a volume with this index, or `None` if no node has the volume.
+type FetchPart<'a> = dyn Fn(Digest, usize) -> Result<Option<Bytes>, String> + 'a;
+
+/// The node that a backup is read from.
+pub struct BackupSource<'a> {
+    /// Fetches the encrypted state.
+    pub state: &'a FetchState<'a>,
+    /// Fetches a part of a volume.
+    pub part: &'a FetchPart<'a>,
+}
+
+/// The settings of a backup.
+pub struct BackupOptions<'a> {
+    /// A folder, or `s3://bucket/prefix`.
+    pub destination: &'a str,
+    /// The passphrase that the state is encrypted with.
+    pub passphrase: &'a str,
+    /// Whether to read the volumes that are already at the destination. Otherwise only their sizes are compared.
+    pub verify: bool,
+    /// What to do about a volume that neither the cluster nor the destination has.
+    pub on_missing: OnMissing,
+}
+
+/// Adds a backup to the destination.
+pub fn create(source: &BackupSource<'_>, options: &BackupOptions<'_>) -> Result<Report, String> {
+    if options.passphrase.chars().count() < MIN_PASSPHRASE_CHARS {
+        return Err(format!("the passphrase must have at least {MIN_PASSPHRASE_CHARS} characters"));
+    }
+    let store = Store::create(options.destination, FOLDER_MODE)?;
+    let salt = format!("{:032x}", rand::random::<u128>());
+    let key = BackupKey::derive(options.passphrase, &salt);
+    let id = clock::now().strftime("%Y%m%dT%H%M%S%.3fZ").to_string();
+    let state = (source.state)(&key)?;
+    // Decrypting also proves that this version can restore the state.
+    let (cluster, volumes) =
+        Backup::decrypt(&state, &key).map(|backup| (backup.cluster(), backup.volumes().to_vec()))?;
+    let mut report = Report { id, cluster, volumes: volumes.len(), copied: 0, skipped: Vec::new() };
+    // The oldest volumes come first, because they may expire soon.
+    for volume in &volumes {
+        if !is_stored(&store, volume, options).map_err(|error| error.to_string())? {
+            report.add(copy(source, &store, volume), options.on_missing)?;
+        }
+    }
+    let state_bytes = state.len() as u64;
+    let written = store.write(&state_name(&report.id), state_bytes, |index| Ok(part_of(&state, index)));
+    written.map_err(|error| error.to_string())?;
+    let manifest = Manifest {
+        format: FORMAT,
+        cluster: cluster.to_string(),
+        salt,
+        state_bytes,
+        state_sha256: digest(&state).to_string(),
+        volumes: volumes.iter().map(|volume| volume.digest.to_string()).collect(),
+    };
+    manifest.write(&store, &report.id)?;
+    Ok(report)
+}
+
+fn is_stored(store: &Store, volume: &Volume, options: &BackupOptions<'_>) -> io::Result<bool> {
+    let name = volume_name(volume.digest);
+    if !options.verify {
+        return Ok(store.has(&name, volume.bytes));
+    }
+    match read_verified(store, &name, (volume.bytes, volume.digest), io::sink()) {
+        Ok(()) => Ok(true),
+        Err(error) if is_damage(&error) => Ok(false),
+        Err(error) => Err(error),
+    }
+}
+
+/// Streams a volume to the store. The last part is written only if the digest matches.
+fn copy(source: &BackupSource<'_>, store: &Store, volume: &Volume) -> io::Result<()> {
+    let (name, mut context) = (volume.digest, Context::new(&SHA256));
+    store.write(&volume_name(name), volume.bytes, |index| {
+        let part = (source.part)(name, index).map_err(io::Error::other)?;
+        let part = part.ok_or_else(|| damage(format!("no reachable node has volume {name}")))?;
+        context.update(&part);
+        if index + 1 == part_count(volume.bytes) && finish(context.clone()) != name {
+            return Err(io::Error::other(format!("volume {name} was damaged in transit")));
+        }
+        Ok(part)
+    })
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::store::PART_BYTES;
+
+    #[test]
+    fn a_large_volume_appears_only_when_it_is_complete_and_intact() {
+        let folder = tempfile::tempdir().unwrap();
+        let store = Store::open(folder.path().to_str().unwrap()).unwrap();
+        let bytes = Bytes::from(vec![7; PART_BYTES + 3]);
+        let (name, size) = (digest(&bytes), bytes.len() as u64);
+        let volume = Volume { digest: name, bytes: size, rows: 1, first_hour: 0, end_hour: 1 };
+        #[rustfmt::skip]
+        let rows = [
+            // the second part                    can be skipped
+            (Err("no response".to_owned()),       Err(false)),
+            (Ok(None),                            Err(true)),
+            (Ok(Some(Bytes::from_static(b"bad"))), Err(false)),
+            (Ok(Some(part_of(&bytes, 1))),        Ok(())),
+        ];
+        for (second, want) in rows {
+            let part = |_: Digest, index: usize| {
+                if index == 0 { Ok(Some(part_of(&bytes, 0))) } else { second.clone() }
+            };
+            let source = BackupSource { state: &|_| Ok(Bytes::new()), part: &part };
+            assert_eq!(copy(&source, &store, &volume).map_err(|error| is_damage(&error)), want);
+            assert_eq!(store.size(&volume_name(name)).unwrap(), want.ok().map(|()| size));
+        }
+        read_verified(&store, &volume_name(name), (size, name), io::sink()).unwrap();
+    }
+}

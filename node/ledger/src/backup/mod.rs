@@ -1,0 +1,91 @@
+//! Backups in a folder or an S3-compatible store.
+//!
+//! ```text
+//! volumes/<digest>.parquet   shared by all backups in this location
+//! states/<id>                the encrypted replicated state
+//! manifests/<id>.json        written last: a backup exists once it has a manifest
+//! ```
+//!
+//! A backup only adds files or replaces damaged ones, so an interrupted backup leaves the earlier ones restorable.
+
+mod create;
+mod manifest;
+mod restore;
+
+use std::io;
+
+use tollgate_cluster::identity::ClusterId;
+use tollgate_cluster::state::archive::Digest;
+
+pub use self::create::{BackupOptions, BackupSource, create};
+pub use self::restore::{RestoreOptions, restore};
+use crate::store::Store;
+use crate::verify::{damage, is_damage};
+
+/// What a backup or a restore has done.
+#[derive(Debug)]
+pub struct Report {
+    /// The backup's ID, which is its UTC time.
+    pub id: String,
+    /// The cluster that the backup was taken from.
+    pub cluster: ClusterId,
+    /// The number of volumes in the cluster's ledger.
+    pub volumes: usize,
+    /// The number of volumes that were transferred.
+    pub copied: usize,
+    /// For each volume that a partial backup or restore left out, the cause.
+    pub skipped: Vec<String>,
+}
+
+/// What to do about a volume that is missing or damaged.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum OnMissing {
+    /// Stop with an error.
+    Fail,
+    /// Continue without it.
+    Skip,
+}
+
+impl Report {
+    /// Records the result of copying a volume. Only a missing or damaged volume can be skipped.
+    fn add(&mut self, copied: io::Result<()>, on_missing: OnMissing) -> Result<(), String> {
+        match copied {
+            Ok(()) => self.copied += 1,
+            Err(error) if !is_damage(&error) => return Err(error.to_string()),
+            Err(error) if on_missing == OnMissing::Skip => self.skipped.push(error.to_string()),
+            Err(error) => return Err(format!("{error}; --partial continues without it")),
+        }
+        Ok(())
+    }
+}
+
+fn volume_name(digest: Digest) -> String {
+    format!("volumes/{digest}.parquet")
+}
+
+fn state_name(id: &str) -> String {
+    format!("states/{id}")
+}
+
+/// Copies a file to `output`. Reports damage if the file is missing, or has another size or digest.
+fn read_verified(
+    store: &Store,
+    name: &str,
+    (size, digest): (u64, Digest),
+    output: impl io::Write,
+) -> io::Result<()> {
+    match store.size(name)? {
+        None => Err(damage(format!("{name} is missing from the backup"))),
+        Some(found) if found != size => {
+            Err(damage(format!("{name} is damaged: expected {size} bytes, got {found}")))
+        }
+        Some(_) => {
+            let is_intact = store.read(name, size, output)? == digest;
+            if is_intact {
+                Ok(())
+            } else {
+                Err(damage(format!("{name} is damaged: its SHA-256 does not match")))
+            }
+        }
+    }
+}

@@ -1,0 +1,69 @@
+//! Restores a backup into an empty data folder. Every file is verified.
+
+use std::path::Path;
+
+use tollgate_cluster::backup::{Backup, BackupKey, RestoreFolder};
+use tollgate_cluster::state::archive::Digest;
+use tollgate_cluster::state::history::AuditEntry;
+use tollgate_cluster::wallet::clock;
+
+use super::manifest::{self, Manifest};
+use super::{OnMissing, Report, read_verified, state_name, volume_name};
+use crate::folder::Folder;
+use crate::store::Store;
+
+/// The settings of a restore.
+pub struct RestoreOptions<'a> {
+    /// A folder, or `s3://bucket/prefix`.
+    pub source: &'a str,
+    /// The backup's ID. The default is the newest backup.
+    pub id: Option<&'a str>,
+    /// The passphrase that the backup was created with.
+    pub passphrase: &'a str,
+    /// The new node's data folder.
+    pub data: &'a Path,
+    /// The operator's name, for the audit log.
+    pub operator: &'a str,
+    /// What to do about a volume that is missing from the backup or damaged.
+    pub on_missing: OnMissing,
+}
+
+/// Prepares the data folder of a new cluster's first node.
+pub fn restore(options: &RestoreOptions<'_>) -> Result<Report, String> {
+    let store = Store::open(options.source)?;
+    let id = match options.id {
+        Some(id) => id.to_owned(),
+        None => manifest::list(&store)?
+            .pop()
+            .ok_or_else(|| format!("{} has no finished backup", options.source))?,
+    };
+    let backup =
+        read_state(&store, &id, options.passphrase).map_err(|error| format!("backup {id}: {error}"))?;
+    let (cluster, volumes) = (backup.cluster(), backup.volumes());
+    let mut report = Report { id, cluster, volumes: volumes.len(), copied: 0, skipped: Vec::new() };
+
+    let (target, folder) = (RestoreFolder::begin(options.data)?, Folder::within(options.data));
+    // An unfinished restore may have left volumes of another backup.
+    folder.clear().map_err(|error| format!("{}: {error}", options.data.display()))?;
+    for volume in volumes {
+        let (name, expected) = (volume_name(volume.digest), (volume.bytes, volume.digest));
+        let copied = folder.import(volume.digest, |file| read_verified(&store, &name, expected, file));
+        report.add(copied, options.on_missing)?;
+    }
+    let entry = AuditEntry {
+        at: clock::stamp(),
+        by: options.operator.to_owned(),
+        action: "restore".to_owned(),
+        resource: "cluster".to_owned(),
+        detail: format!("from backup {} of cluster {cluster}", report.id),
+    };
+    target.finish(backup, &entry)?;
+    Ok(report)
+}
+
+fn read_state(store: &Store, id: &str, passphrase: &str) -> Result<Backup, String> {
+    let Manifest { salt, state_bytes, state_sha256, .. } = Manifest::read(store, id)?;
+    let (expected, mut state) = ((state_bytes, state_sha256.parse::<Digest>()?), Vec::new());
+    read_verified(store, &state_name(id), expected, &mut state).map_err(|error| error.to_string())?;
+    Backup::decrypt(&state, &BackupKey::derive(passphrase, &salt))
+}

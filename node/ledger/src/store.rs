@@ -1,0 +1,168 @@
+//! Blocking access to a folder or an S3-compatible store, for exports and backups. A file appears only when it is
+//! complete. File names may contain `/`.
+
+use std::fs::DirBuilder;
+use std::io::{self, Write};
+use std::os::unix::fs::DirBuilderExt as _;
+use std::time::Duration;
+
+use bytes::Bytes;
+use http_body_util::BodyExt as _;
+use object_store::aws::AmazonS3Builder;
+use object_store::client::{
+    HttpClient, HttpConnector, HttpError, HttpErrorKind, HttpRequest, HttpResponse, HttpService,
+};
+use object_store::local::LocalFileSystem;
+use object_store::path::Path;
+use object_store::{ClientOptions, ObjectStore, ObjectStoreExt as _, RetryConfig};
+use ring::digest::{Context, SHA256};
+use tollgate_cluster::state::archive::Digest;
+
+use crate::{outbound, verify};
+
+/// Larger files are transferred in parts of this size. S3 requires at least 5 MiB, and the HTTP client accepts 8 MiB.
+pub(crate) const PART_BYTES: usize = 6 << 20;
+const CALL_TIMEOUT: Duration = Duration::from_mins(2);
+
+/// A folder, or a prefix in a bucket.
+pub(crate) struct Store {
+    objects: Box<dyn ObjectStore>,
+    prefix: Path,
+}
+
+impl Store {
+    /// Like `open`, but creates a missing folder with the permissions `mode`.
+    pub(crate) fn create(location: &str, mode: u32) -> Result<Self, String> {
+        if let Some(folder) = folder_of(location) {
+            let created = DirBuilder::new().recursive(true).mode(mode).create(folder);
+            created.map_err(|error| format!("{folder}: {error}"))?;
+        }
+        Self::open(location)
+    }
+
+    /// Opens a folder, or `s3://bucket/prefix` with settings from the `AWS_*` environment variables.
+    pub(crate) fn open(location: &str) -> Result<Self, String> {
+        if let Some(folder) = folder_of(location) {
+            let objects = LocalFileSystem::new_with_prefix(folder).map_err(|error| error.to_string())?;
+            return Ok(Self { objects: Box::new(objects.with_fsync(true)), prefix: Path::default() });
+        }
+        let rest = location.strip_prefix("s3://").filter(|rest| !rest.is_empty() && !rest.starts_with('/'));
+        let rest = rest.ok_or("expected a folder or s3://BUCKET/PREFIX")?;
+        let (bucket, prefix) = rest.split_once('/').unwrap_or((rest, ""));
+        let builder = AmazonS3Builder::from_env()
+            .with_bucket_name(bucket)
+            .with_http_connector(StoreClient)
+            .with_retry(RetryConfig { max_retries: 2, ..RetryConfig::default() });
+        Ok(Self {
+            objects: Box::new(builder.build().map_err(|error| error.to_string())?),
+            prefix: prefix.into(),
+        })
+    }
+
+    /// The size of a file, or `None` if it does not exist.
+    pub(crate) fn size(&self, name: &str) -> io::Result<Option<u64>> {
+        block_on(async {
+            match self.objects.head(&self.path(name)).await {
+                Ok(metadata) => Ok(Some(metadata.size)),
+                Err(object_store::Error::NotFound { .. }) => Ok(None),
+                Err(error) => Err(error),
+            }
+        })
+    }
+
+    /// Whether a file of this size is known to exist. With write-only credentials, it never is.
+    pub(crate) fn has(&self, name: &str, size: u64) -> bool {
+        self.size(name).is_ok_and(|found| found == Some(size))
+    }
+
+    /// The names of the files in a folder, in any order.
+    pub(crate) fn list(&self, folder: &str) -> io::Result<Vec<String>> {
+        let listed = block_on(self.objects.list_with_delimiter(Some(&self.path(folder))))?;
+        Ok(listed.objects.iter().filter_map(|file| file.location.filename()).map(str::to_owned).collect())
+    }
+
+    /// Copies a file of this size to `output`. Returns its digest.
+    pub(crate) fn read(&self, name: &str, size: u64, mut output: impl Write) -> io::Result<Digest> {
+        let (path, mut context) = (self.path(name), Context::new(&SHA256));
+        for start in (0..size).step_by(PART_BYTES) {
+            let part = block_on(self.objects.get_range(&path, start..size.min(start + PART_BYTES as u64)))?;
+            context.update(&part);
+            output.write_all(&part)?;
+        }
+        Ok(verify::finish(context))
+    }
+
+    /// Creates or replaces a file with one request.
+    pub(crate) fn put(&self, name: &str, bytes: Bytes) -> io::Result<()> {
+        block_on(self.objects.put(&self.path(name), bytes.into())).map(drop)
+    }
+
+    /// Creates or replaces a file of this size. Calls `part` with the index of each part, in order. If `part` fails,
+    /// nothing changes.
+    pub(crate) fn write(
+        &self,
+        name: &str,
+        size: u64,
+        mut part: impl FnMut(usize) -> io::Result<Bytes>,
+    ) -> io::Result<()> {
+        let count = part_count(size);
+        if count == 1 {
+            return self.put(name, part(0)?);
+        }
+        let mut upload = block_on(self.objects.put_multipart(&self.path(name)))?;
+        let sent = (0..count).try_for_each(|index| {
+            let bytes = part(index)?;
+            block_on(async { upload.put_part(bytes.into()).await })
+        });
+        let completed = sent.and_then(|()| block_on(upload.complete()));
+        if completed.is_err() {
+            let _best_effort = block_on(upload.abort());
+        }
+        completed.map(drop)
+    }
+
+    fn path(&self, name: &str) -> Path {
+        name.split('/').fold(self.prefix.clone(), Path::join)
+    }
+}
+
+/// The number of parts in a file of this size.
+pub(crate) fn part_count(size: u64) -> usize {
+    usize::try_from(size.div_ceil(PART_BYTES as u64)).unwrap_or(usize::MAX).max(1)
+}
+
+/// The part of `bytes` with this index. It is empty after the last part.
+pub(crate) fn part_of(bytes: &Bytes, index: usize) -> Bytes {
+    let start = index.saturating_mul(PART_BYTES).min(bytes.len());
+    bytes.slice(start..bytes.len().min(start + PART_BYTES))
+}
+
+fn folder_of(location: &str) -> Option<&str> {
+    if location.contains("://") { location.strip_prefix("file://") } else { Some(location) }
+}
+
+fn block_on<T>(call: impl Future<Output = object_store::Result<T>>) -> io::Result<T> {
+    outbound::runtime().map_err(io::Error::other)?.block_on(call).map_err(io::Error::other)
+}
+
+/// The store's HTTP client.
+#[derive(Debug)]
+struct StoreClient;
+
+impl HttpConnector for StoreClient {
+    fn connect(&self, _: &ClientOptions) -> object_store::Result<HttpClient> {
+        Ok(HttpClient::new(Self))
+    }
+}
+
+#[async_trait::async_trait]
+impl HttpService for StoreClient {
+    async fn call(&self, request: HttpRequest) -> Result<HttpResponse, HttpError> {
+        let (parts, body) = request.into_parts();
+        let request = http::Request::from_parts(parts, body.collect().await?.to_bytes());
+        let response = outbound::call(request, CALL_TIMEOUT).await;
+        Ok(response
+            .map_err(|error| HttpError::new_boxed(HttpErrorKind::Request, error.into()))?
+            .map(Into::into))
+    }
+}

@@ -1,0 +1,71 @@
+//! `tollgate backup` and `tollgate restore`.
+
+use std::process::ExitCode;
+
+use http::{Method, StatusCode};
+use serde_json::json;
+use tollgate_cluster::backup::BackupKey;
+use tollgate_cluster::state::archive::Digest;
+use tollgate_ledger::backup::{self, BackupOptions, BackupSource, OnMissing, Report, RestoreOptions};
+
+use super::admin_client::{RequestBody, operator_name, send_request};
+use super::inspect::print_result;
+use crate::admin::backup::PATH;
+use crate::settings::{BackupArgs, RestoreArgs};
+
+pub(crate) fn backup(args: &BackupArgs) -> ExitCode {
+    print_result(create(args))
+}
+
+pub(crate) fn restore(args: &RestoreArgs) -> ExitCode {
+    print_result(prepare_data(args))
+}
+
+fn create(args: &BackupArgs) -> Result<String, String> {
+    let BackupArgs { destination, passphrase, verify, partial, target } = args;
+    let state = |key: &BackupKey| {
+        let body = json!({"key": key.to_hex()}).to_string().into();
+        let body = Some(RequestBody { content_type: "application/json", body });
+        send_request(target, Method::POST, PATH, body)?.into_bytes(target)
+    };
+    let part = |digest: Digest, index: usize| {
+        let response = send_request(target, Method::GET, &format!("{PATH}/volumes/{digest}/{index}"), None)?;
+        if response.status == StatusCode::NOT_FOUND {
+            Ok(None)
+        } else {
+            response.into_bytes(target).map(Some)
+        }
+    };
+    let passphrase = passphrase.read()?;
+    let on_missing = if *partial { OnMissing::Skip } else { OnMissing::Fail };
+    let options = BackupOptions { destination, passphrase: &passphrase, verify: *verify, on_missing };
+    let report = backup::create(&BackupSource { state: &state, part: &part }, &options)?;
+    Ok(format!("wrote {}\n", summarize(&report)))
+}
+
+fn prepare_data(args: &RestoreArgs) -> Result<String, String> {
+    let (data, passphrase) = (args.data()?, args.passphrase.read()?);
+    let operator = operator_name().unwrap_or_else(|| "somebody".to_owned());
+    let report = backup::restore(&RestoreOptions {
+        source: &args.source,
+        id: args.backup.as_deref(),
+        passphrase: &passphrase,
+        data: &data,
+        operator: &operator,
+        on_missing: if args.partial { OnMissing::Skip } else { OnMissing::Fail },
+    })?;
+    Ok(format!(
+        "restored {}\nStart the new cluster with: tollgate run --data {}\nOther nodes join it with the token in {}\n",
+        summarize(&report),
+        data.display(),
+        data.join("join-token").display()
+    ))
+}
+
+/// Also prints a warning for each skipped volume.
+fn summarize(Report { id, cluster, volumes, copied, skipped }: &Report) -> String {
+    for cause in skipped {
+        eprintln!("tollgate: warning: {cause}");
+    }
+    format!("backup {id} of cluster {cluster}: {volumes} volumes, {copied} copied, {} skipped", skipped.len())
+}
