@@ -14,6 +14,7 @@ mod member;
 mod peer;
 mod quota;
 mod request;
+mod revocation;
 mod settings;
 mod shared_health;
 mod startup;

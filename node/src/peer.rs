@@ -8,6 +8,8 @@ use serde::{Deserialize, Serialize};
 use serde_json::value::RawValue;
 use tollgate_ledger::cluster::{LedgerRequest, PREFIX};
 
+use crate::revocation::RevocationRequest;
+
 /// A request from another node.
 #[derive(Debug, Serialize, Deserialize)]
 pub(crate) enum PeerRequest {
@@ -21,6 +23,9 @@ pub(crate) enum PeerRequest {
     /// A query for the refusals of one consumer or of all. Only version 0.1.0 sends it.
     #[serde(rename = "consumer")]
     Refusals(Option<String>),
+    /// Spreads or confirms the revocation of an API key.
+    #[serde(rename = "revocation")]
+    Revocation(RevocationRequest),
 }
 
 impl PeerRequest {
@@ -35,7 +40,7 @@ impl PeerRequest {
     pub(crate) fn encode(&self) -> Bytes {
         match self {
             Self::Ledger(query) => query.encode(),
-            Self::McpResponse(_) | Self::Refusals(_) => {
+            Self::McpResponse(_) | Self::Refusals(_) | Self::Revocation(_) => {
                 serde_json::to_vec(self).expect("these variants are plain JSON").into()
             }
         }
@@ -50,6 +55,7 @@ mod tests {
     fn the_released_encodings_are_unchanged() {
         let digest = format!("{:?}", [7; 32]).replace(' ', "");
         let search = r#"{"filters":[["kind","cut"]],"near_ms":null,"since_ms":1,"until_ms":2}"#;
+        let key = r#"{"hash":"sha256:00","revision":9,"by":"a","node":"b","at_ms":1}"#;
         #[rustfmt::skip]
         let rows = [
             (r#"ledger:"Holds""#,                        "Ledger(Holds"),
@@ -59,6 +65,9 @@ mod tests {
             (r#"{"mcp_answer":{"id":"a","result":{}}}"#, "McpResponse("),
             (r#"{"consumer":"a/b"}"#,                    "Refusals(Some("),
             (r#"{"consumer":null}"#,                     "Refusals(None"),
+            (&format!(r#"{{"revocation":{{"add":{key}}}}}"#), "Revocation(Add("),
+            (r#"{"revocation":"list"}"#,                 "Revocation(List"),
+            (r#"{"revocation":{"confirm":9}}"#,          "Revocation(Confirm("),
         ];
         for (bytes, variant) in rows {
             let request = PeerRequest::decode(bytes.as_bytes()).unwrap();

@@ -164,7 +164,7 @@ impl Node {
         let count = std::thread::available_parallelism().map_or(1, usize::from);
         let workers =
             Workers::start(count).map_err(|error| format!("cannot start the worker threads: {error}"))?;
-        let config = Config::default();
+        let config = Config::open(&settings.data()?)?;
         let store = Arc::new(Store::new(Arc::clone(&member), config::default_resources()));
         let upstreams = upstreams(settings, count, &member);
         let breakers = upstreams.breakers();
@@ -270,6 +270,7 @@ fn serve_admin(listener: std::net::TcpListener, admin_state: Admin) -> Result<()
 
 fn serve_clients(settings: &Run, listener: TcpListener, context: ListenerContext) -> Result<(), String> {
     let address = listener.local_addr().map_err(|error| error.to_string())?;
+    admin::revocation::peers::fetch_at_startup(&context.gateway);
     let (_never, closed) = watch::channel(false);
     let spawner = context.spawner.clone();
     let node_address = Address { port: address.port(), is_node_address: true };
@@ -302,12 +303,14 @@ fn require_usable_config(settings: &Run, config: &Config) -> Result<(), String> 
 /// Handles the requests of other nodes.
 fn peer_handler(gateway: &Gateway) -> InquiryHandler {
     let (pending_calls, history) = (gateway.mcp.pending_calls.clone(), Arc::clone(&gateway.history));
+    let config = gateway.config.clone();
     Arc::new(move |request: &[u8]| match PeerRequest::decode(request) {
         Ok(PeerRequest::Ledger(query)) => history.respond(query),
         Ok(PeerRequest::McpResponse(response)) => pending_calls.deliver_from_peer(&response),
         Ok(PeerRequest::Refusals(consumer)) => {
             admin::refusals::for_older_peer(&history.incidents, consumer.as_deref())
         }
+        Ok(PeerRequest::Revocation(request)) => admin::revocation::peers::respond(&config, request),
         // The sender cannot parse an empty reply, and reports that this node runs another version.
         Err(_unknown) => Vec::new(),
     })

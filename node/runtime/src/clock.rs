@@ -19,7 +19,12 @@ pub fn now() -> jiff::Timestamp {
 
 /// The current time in RFC 3339 format with second precision, as Kubernetes writes it.
 pub fn rfc3339() -> String {
-    let seconds = i64::try_from(unix_ms() / 1_000).unwrap_or(i64::MAX);
+    format_time(unix_ms())
+}
+
+/// Formats Unix milliseconds in RFC 3339 format with second precision.
+pub fn format_time(unix_ms: u64) -> String {
+    let seconds = i64::try_from(unix_ms / 1_000).unwrap_or(i64::MAX);
     jiff::Timestamp::from_second(seconds).unwrap_or(jiff::Timestamp::MAX).to_string()
 }
 

@@ -2,6 +2,7 @@
 
 use std::collections::HashMap;
 
+use http::StatusCode;
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
@@ -9,12 +10,16 @@ use tollgate_cluster::state::resources::ResourceKey;
 use tollgate_crds::{KeyRecord, ResourceSource};
 use tollgate_ledger::query::{Field, LedgerQueryError, Query};
 use tollgate_ratelimit::ledger::rows::{Column, Granularity, TimePeriod};
+use tollgate_runtime::clock;
 
 use super::Admin;
 use super::reply::{ApiError, Json, JsonResult};
 use super::resources::{ChangeOptions, ChangeRequest, ChangeResult, change};
+use super::revocation::report::RevocationReport;
+use super::revocation::{self, LocalRevocation};
 use super::route::Call;
-use crate::config::entry::ResourceMap;
+use crate::config::entry::{ResourceMap, Source, StoredResource};
+use crate::revocation::Revocation;
 
 /// The search for each key's last use goes back through the newest volumes until it has covered this many rows.
 const SEARCHED_ROWS: u64 = 1_000_000;
@@ -30,7 +35,8 @@ pub(super) struct KeyChange {
     add: Option<Value>,
     /// A key to expire: its `name` and `notAfter`.
     end: Option<KeyExpiry>,
-    /// The name of a key to revoke immediately.
+    /// The name of a key to revoke immediately. If this is the only change and the cluster leader is unreachable, the
+    /// key is revoked on the reachable nodes, and the response is a 503 with `error.revocation`.
     remove: Option<String>,
 }
 
@@ -39,6 +45,15 @@ pub(super) struct KeyChange {
 struct KeyExpiry {
     name: String,
     not_after: String,
+}
+
+#[derive(Serialize, JsonSchema)]
+pub(super) struct KeyChangeResult {
+    #[serde(flatten)]
+    change: ChangeResult,
+    /// Set if a key was removed.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    revocation: Option<RevocationReport>,
 }
 
 #[derive(Serialize, JsonSchema)]
@@ -54,27 +69,34 @@ struct KeyStatus {
     not_after_ms: Option<u64>,
     /// The hour of the last request with this key.
     last_used: Option<String>,
+    /// Whether the key was revoked during a partition and is not deleted yet. This node rejects it.
+    revoked: bool,
 }
 
 /// Lists the keys of all consumers.
 pub(super) async fn list(Call { admin, .. }: Call) -> Json<KeyList> {
     let config = admin.gateway.config.latest();
-    let mut keys: Vec<&KeyRecord> = config.snapshot.quota.consumers.keys().collect();
-    keys.sort_by(|one, other| one.key.cmp(&other.key));
+    let consumers = &config.snapshot.quota.consumers;
+    let mut keys: Vec<(&KeyRecord, bool)> = consumers.keys().map(|record| (record, false)).collect();
+    keys.extend(consumers.revoked_keys().map(|record| (record, true)));
+    keys.sort_by(|(one, _), (other, _)| one.key.cmp(&other.key));
     // List keys even if the ledger query fails, because an operator may need to revoke one.
     let last = last_used(&admin)
         .inspect_err(|error| tracing::warn!("cannot determine when keys were last used: {error}"))
         .unwrap_or_default();
-    let statuses = keys.into_iter().map(|KeyRecord { consumer, key, not_after_s, .. }| {
-        let name = key.strip_prefix(&*consumer.full_name).unwrap_or(key).trim_start_matches('/');
-        KeyStatus {
-            consumer: consumer.full_name.clone(),
-            key: name.to_owned(),
-            not_after_ms: not_after_s.map(|at| at * 1_000),
-            last_used: last.get(&**key).cloned(),
-        }
+    let statuses = keys.into_iter().map(|(record, revoked)| KeyStatus {
+        consumer: record.consumer.full_name.clone(),
+        key: short_name(record).to_owned(),
+        not_after_ms: record.not_after_s.map(|at| at * 1_000),
+        last_used: last.get(&*record.key).cloned(),
+        revoked,
     });
     Json(KeyList { keys: statuses.collect() })
+}
+
+/// The key's name within its Consumer.
+fn short_name(KeyRecord { consumer, key, .. }: &KeyRecord) -> &str {
+    key.strip_prefix(&*consumer.full_name).unwrap_or(key).trim_start_matches('/')
 }
 
 /// Maps each key's full name to the hour of its last use.
@@ -98,18 +120,67 @@ fn last_used(admin: &Admin) -> Result<HashMap<String, String>, LedgerQueryError>
 }
 
 /// Adds, expires or removes a key.
-pub(super) async fn edit(Call { admin, operator, body, .. }: Call) -> JsonResult<ChangeResult> {
-    let request = ChangeRequest::Keys(body.json().await?);
-    change(&admin, &request, ChangeOptions::DEFAULT, &operator).await
+pub(super) async fn edit(Call { admin, operator, body, .. }: Call) -> JsonResult<KeyChangeResult> {
+    let request: KeyChange = body.json().await?;
+    let (removes_key, fallback) = (request.remove.is_some(), request.local_revocation(&admin, &operator));
+    if let Some(local) = &fallback
+        && revocation::is_partitioned(&admin).await
+    {
+        return Err(revocation::revoke_locally(&admin, local).await);
+    }
+    let result = change(&admin, &ChangeRequest::Keys(request), ChangeOptions::DEFAULT, &operator).await;
+    if let Some(local) = &fallback
+        && result.as_ref().is_err_and(|error| error.has_status(StatusCode::SERVICE_UNAVAILABLE))
+    {
+        return Err(revocation::revoke_locally(&admin, local).await);
+    }
+    let Json(change) = result?;
+    let revocation =
+        if removes_key { Some(revocation::confirm(&admin, change.revision).await) } else { None };
+    Ok(Json(KeyChangeResult { change, revocation }))
 }
 
 impl KeyChange {
-    /// Returns the Consumer with this change applied.
-    pub(super) fn updated_consumer(&self, resources: &ResourceMap) -> Result<ResourceSource, ApiError> {
-        let (namespace, name) = self.consumer.split_once('/').unwrap_or((DEFAULT_NAMESPACE, &self.consumer));
+    /// A change that removes this key.
+    pub(super) fn removal(record: &KeyRecord) -> Self {
+        let (consumer, name) = (record.consumer.full_name.clone(), short_name(record).to_owned());
+        Self { consumer, add: None, end: None, remove: Some(name) }
+    }
+
+    /// Returns the key to revoke without the leader, if this change only removes a key that this node knows.
+    fn local_revocation(&self, admin: &Admin, by: &str) -> Option<LocalRevocation> {
+        let name = self.remove.as_ref().filter(|_| self.add.is_none() && self.end.is_none())?;
+        let (active, (namespace, consumer)) = (admin.gateway.config.latest(), self.consumer_name());
+        let key = format!("{namespace}/{consumer}/{name}");
+        let revocation = Revocation {
+            hash: active.snapshot.quota.consumers.hash_of(&key)?,
+            revision: active.view.revision,
+            by: by.to_owned(),
+            node: admin.gateway.member.node.member().name.clone(),
+            at_ms: clock::unix_ms(),
+        };
+        let resources = &active.view.resources;
+        let is_deletable = self.stored_consumer(resources)?.entry.source == Source::Api
+            && self.updated_consumer(resources).is_ok();
+        Some(LocalRevocation { key, revocation, is_deletable })
+    }
+
+    /// The Consumer's namespace and name.
+    fn consumer_name(&self) -> (&str, &str) {
+        self.consumer.split_once('/').unwrap_or((DEFAULT_NAMESPACE, &self.consumer))
+    }
+
+    fn stored_consumer<'r>(&self, resources: &'r ResourceMap) -> Option<&'r StoredResource> {
+        let (namespace, name) = self.consumer_name();
         let is_match =
             |key: &ResourceKey| key.kind == "Consumer" && key.namespace == namespace && key.name == name;
-        let stored = resources.iter().find(|(key, _)| is_match(key)).map(|(_, stored)| &stored.entry.written);
+        resources.iter().find(|(key, _)| is_match(key)).map(|(_, stored)| &**stored)
+    }
+
+    /// Returns the Consumer with this change applied.
+    pub(super) fn updated_consumer(&self, resources: &ResourceMap) -> Result<ResourceSource, ApiError> {
+        let (namespace, name) = self.consumer_name();
+        let stored = self.stored_consumer(resources).map(|stored| &stored.entry.written);
         let mut object = match stored {
             Some(written) => written
                 .to_raw_json()

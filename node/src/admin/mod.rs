@@ -21,6 +21,7 @@ mod regions;
 mod reply;
 pub(crate) mod resources;
 mod retention;
+pub(crate) mod revocation;
 mod route;
 mod router;
 mod routes;
@@ -107,7 +108,11 @@ pub(crate) fn check_address(address: SocketAddr, token: Option<&str>) -> Result<
 pub(crate) fn serve(listener: std::net::TcpListener, admin: Admin) -> std::io::Result<()> {
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build()?;
     let prometheus = admin.prometheus.clone();
-    let router = router::new(Arc::new(admin));
+    let admin = Arc::new(admin);
+    let (router, handle) = (router::new(Arc::clone(&admin)), runtime.handle().clone());
+    std::thread::Builder::new()
+        .name("revocations".to_owned())
+        .spawn(move || revocation::reconcile::run(&admin, &handle))?;
     runtime.block_on(async move {
         listener.set_nonblocking(true)?;
         let listener = TcpListener::from_std(listener)?;

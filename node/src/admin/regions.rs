@@ -186,6 +186,11 @@ pub(super) async fn release(Call { admin, uri, .. }: Call) -> JsonResult<Release
     Ok(Json(Released { released }))
 }
 
+/// Names a region in a message. Nodes without `--region` have an empty name.
+pub(super) fn describe_region(name: &str) -> String {
+    if name.is_empty() { "the default region".to_owned() } else { format!("region {name}") }
+}
+
 /// A summary of a regional group.
 struct GroupSummary {
     id: SessionId,

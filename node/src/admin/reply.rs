@@ -9,6 +9,8 @@ use serde::Serialize;
 use serde_json::json;
 use tollgate_crds::{Problem, Severity};
 
+use super::revocation::report::RevocationReport;
+
 pub(super) const JSON: &str = "application/json";
 pub(super) const TEXT: &str = "text/plain; charset=utf-8";
 
@@ -45,6 +47,9 @@ pub(super) struct ApiError {
     /// What is wrong with the submitted resources.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     problems: Vec<ConfigProblem>,
+    /// Set if a key was revoked on some nodes, but the cluster has not committed its deletion.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    revocation: Option<Box<RevocationReport>>,
 }
 
 /// The body of every error response.
@@ -138,7 +143,7 @@ impl<R: Reply> Reply for Result<R, ApiError> {
 
 impl ApiError {
     pub(super) fn new(status: StatusCode, message: impl Into<String>) -> Self {
-        Self { message: message.into(), status: status.as_u16(), problems: Vec::new() }
+        Self { message: message.into(), status: status.as_u16(), problems: Vec::new(), revocation: None }
     }
 
     pub(super) fn bad_request(message: impl Into<String>) -> Self {
@@ -163,6 +168,14 @@ impl ApiError {
 
     pub(super) fn with_problems(self, problems: &[Problem]) -> Self {
         Self { problems: problems.iter().map(ConfigProblem::from).collect(), ..self }
+    }
+
+    pub(super) fn with_revocation(self, report: RevocationReport) -> Self {
+        Self { revocation: Some(Box::new(report)), ..self }
+    }
+
+    pub(super) fn has_status(&self, status: StatusCode) -> bool {
+        self.status == status.as_u16()
     }
 
     pub(super) fn into_response(self) -> Response {

@@ -68,7 +68,7 @@ pub(super) struct ResourceStatus {
 
 #[derive(Serialize, JsonSchema)]
 pub(super) struct ChangeResult {
-    revision: u64,
+    pub(super) revision: u64,
     dry_run: bool,
     resources: Vec<ResourceChange>,
     warnings: Vec<String>,
@@ -122,10 +122,16 @@ pub(super) enum Manifests {
 pub(super) struct ChangeOptions {
     is_dry_run: bool,
     scope: EditScope,
+    /// If set, the change fails unless the store has this revision.
+    revision: Option<u64>,
 }
 
 impl ChangeOptions {
-    pub(super) const DEFAULT: Self = Self { is_dry_run: false, scope: EditScope::ApiOnly };
+    pub(super) const DEFAULT: Self = Self { is_dry_run: false, scope: EditScope::ApiOnly, revision: None };
+
+    pub(super) const fn at_revision(revision: u64) -> Self {
+        Self { revision: Some(revision), ..Self::DEFAULT }
+    }
 }
 
 fn options(query: Option<&str>) -> Result<ChangeOptions, ApiError> {
@@ -192,13 +198,18 @@ pub(super) async fn change(
     options: ChangeOptions,
     by: &str,
 ) -> JsonResult<ChangeResult> {
-    let (store, ChangeOptions { is_dry_run, scope }) = (&admin.store, options);
+    let (store, ChangeOptions { is_dry_run, scope, revision: expected }) = (&admin.store, options);
     let mut conflict = String::new();
     for _ in 0..MAX_ATTEMPTS {
         if let Err(error) = store.catch_up(CHANGE_TIMEOUT).await {
             return Err(ApiError::unavailable(format!("nothing was changed: {error}")));
         }
         let current = store.view();
+        if expected.is_some_and(|revision| revision != current.revision) {
+            return Err(ApiError::conflict(
+                "nothing was changed because the configuration has a newer revision",
+            ));
+        }
         let applied = |body: &Manifests| {
             let context = CompileContext {
                 check_budget: &|budget| store.check_budget(budget),

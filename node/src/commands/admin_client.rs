@@ -47,6 +47,11 @@ pub(super) struct AdminResponse {
 }
 
 impl AdminResponse {
+    /// Returns the body as JSON, whatever the status, or null if it is not JSON.
+    pub(super) fn json(&self) -> serde_json::Value {
+        serde_json::from_str(&self.text).unwrap_or_default()
+    }
+
     /// Returns the body on success, and otherwise the node's error message.
     pub(super) fn into_text(self, target: &AdminArgs) -> Result<String, String> {
         self.into_bytes(target).map(|body| String::from_utf8_lossy(&body).into_owned())

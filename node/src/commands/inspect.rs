@@ -134,6 +134,13 @@ pub(super) fn print(text: &str) -> ExitCode {
     }
 }
 
+/// Prints the `message` of each element to stderr.
+pub(super) fn print_warnings(warnings: &Value) {
+    for warning in items(warnings) {
+        eprintln!("tollgate: warning: {}", sanitize(&format_value(&warning["message"])));
+    }
+}
+
 /// Formats rows as an aligned table. Each column is a heading and a field name.
 pub(super) fn table(rows: &Value, columns: &[(&str, &str)]) -> String {
     let headings: Vec<&str> = columns.iter().map(|(heading, _)| *heading).collect();

@@ -9,9 +9,10 @@ use ring::digest::{SHA256, digest};
 use ring::rand::{SecureRandom, SystemRandom};
 use serde_json::{Value, json};
 
-use super::admin_client::{RequestBody, call_admin, call_admin_with_body};
+use super::admin_client::{RequestBody, call_admin, call_admin_with_body, send_request};
 use super::budget::format_time;
-use super::inspect::{align, items, print_result, show};
+use super::fail;
+use super::inspect::{align, items, print_result, print_warnings, show};
 use crate::settings::{AdminArgs, CreateKeyArgs, KeyCommand};
 
 const PATH: &str = "/v1/keys";
@@ -19,6 +20,8 @@ const PATH: &str = "/v1/keys";
 const PREFIX: &str = "sk-tollgate-";
 /// Random bytes in a key: 256 bits cannot be guessed.
 const KEY_BYTES: usize = 32;
+/// The exit code if a key is revoked on some nodes, but its deletion is not committed. 2 is a usage error.
+const PARTLY_REVOKED: u8 = 3;
 
 pub(crate) fn run(command: &KeyCommand) -> ExitCode {
     match command {
@@ -27,13 +30,7 @@ pub(crate) fn run(command: &KeyCommand) -> ExitCode {
         KeyCommand::Replace { key, until, target } => {
             print_result(replace(target, key, *until).map(|key| key + "\n"))
         }
-        KeyCommand::Delete { key, target } => {
-            print_result(split_key_name(key).and_then(|(consumer, name)| {
-                update_keys(target, &json!({"consumer": consumer, "remove": name}))?;
-                eprintln!("{key} is revoked");
-                Ok(String::new())
-            }))
-        }
+        KeyCommand::Delete { key, target } => delete(target, key).unwrap_or_else(|message| fail(&message)),
     }
 }
 
@@ -53,7 +50,9 @@ fn create(
         spec["limitedTo"]["requestsAtOnce"] = json!(max);
     }
     update_keys(target, &json!({"consumer": consumer, "add": spec}))?;
-    eprintln!("{consumer}/{name} is now valid on all nodes. The key is not shown again:");
+    eprintln!(
+        "{consumer}/{name} is created, and is valid on each node that has received the change. The key is not shown again:"
+    );
     Ok(key)
 }
 
@@ -67,6 +66,25 @@ fn replace(target: &AdminArgs, old: &str, until: Timestamp) -> Result<String, St
     update_keys(target, &json!({"consumer": consumer, "add": add, "end": end}))?;
     eprintln!("{old} is valid until {until}; {consumer}/{next} replaces it. The key is not shown again:");
     Ok(key)
+}
+
+fn delete(target: &AdminArgs, key: &str) -> Result<ExitCode, String> {
+    let (consumer, name) = split_key_name(key)?;
+    let request = json_body(&json!({"consumer": consumer, "remove": name}));
+    let response = send_request(target, Method::POST, PATH, Some(request))?;
+    let body = response.json();
+    if let Err(message) = response.into_text(target) {
+        let failure = fail(&message);
+        return Ok(if body["error"]["revocation"].is_null() { failure } else { PARTLY_REVOKED.into() });
+    }
+    let unconfirmed = &body["revocation"]["unconfirmed"];
+    match unconfirmed.as_array().map(Vec::len) {
+        None => eprintln!("{key} is revoked"), // An older node does not ask for confirmations.
+        Some(0) => eprintln!("{key} is revoked on all nodes"),
+        Some(_) => eprintln!("{key} is revoked, but some nodes have not confirmed it"),
+    }
+    print_warnings(unconfirmed);
+    Ok(ExitCode::SUCCESS)
 }
 
 /// Generates a key and returns it with its hash.
@@ -112,14 +130,18 @@ fn unused_name(target: &AdminArgs, consumer: &str, stem: &str) -> Result<String,
 }
 
 fn update_keys(target: &AdminArgs, body: &Value) -> Result<(), String> {
-    let message = RequestBody { content_type: "application/json", body: body.to_string().into() };
-    call_admin_with_body(target, Method::POST, PATH, Some(message)).map(|_| ())
+    call_admin_with_body(target, Method::POST, PATH, Some(json_body(body))).map(|_| ())
+}
+
+fn json_body(body: &Value) -> RequestBody {
+    RequestBody { content_type: "application/json", body: body.to_string().into() }
 }
 
 fn format_keys(response: &Value) -> String {
     let rows = items(&response["keys"]).map(|key| {
         let end = &key["not_after_ms"];
         let until = if end.is_null() { "for ever".to_owned() } else { format_time(end) };
+        let until = if key["revoked"] == true { "revoked" } else { until.as_str() };
         json!([key["consumer"], key["key"], until, key["last_used"]])
     });
     align(&["CONSUMER", "KEY", "VALID UNTIL", "LAST USED"], rows)

@@ -27,12 +27,15 @@ pub(crate) mod revision;
 pub(crate) mod store;
 mod watch;
 
+use std::path::Path;
 use std::sync::Arc;
 
 use arc_swap::ArcSwap;
 use hashbrown::HashMap;
 use tollgate_crds::{Candidate, Problem, ResourceName, Snapshot};
 use tollgate_upstream::Upstream;
+
+use crate::revocation::RevocationList;
 
 pub(crate) use files::{read as read_files, read_as_is as read_files_as_is};
 pub(crate) use publisher::{add_defaults, default_resources, omits_routing};
@@ -62,12 +65,19 @@ impl ActiveConfig {
 }
 
 /// A shared handle to the active configuration.
-#[derive(Clone, Default)]
+#[derive(Clone)]
 pub(crate) struct Config {
     active: Arc<ArcSwap<ActiveConfig>>,
+    /// The API keys that are disabled in every revision, although the store still has them.
+    pub(crate) revocations: Arc<RevocationList>,
 }
 
 impl Config {
+    /// Creates an empty configuration, with the revocations in the data folder.
+    pub(crate) fn open(data: &Path) -> Result<Self, String> {
+        Ok(Self { active: Arc::default(), revocations: Arc::new(RevocationList::open(data)?) })
+    }
+
     /// Returns the newest revision.
     pub(crate) fn latest(&self) -> Arc<ActiveConfig> {
         self.active.load_full()

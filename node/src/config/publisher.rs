@@ -14,6 +14,7 @@ use super::fail_closed::CONSUMER;
 use super::revision::{CompileContext, Revision, revise};
 use super::store::{Store, StoreView};
 use super::{ActiveConfig, Config, environment, read_files};
+use crate::revocation::Revocation;
 use crate::telemetry::metrics::Gauges;
 
 /// Kinds that do not define model routing, and so do not replace the routes generated from the environment.
@@ -38,7 +39,7 @@ pub(super) struct Publisher {
     pub(super) upstreams: Upstreams,
     /// Resources generated from the environment, used while no stored resource defines routing.
     pub(super) generated: ResourceMap,
-    pub(super) published: Option<(Arc<StoreView>, FileStatus)>,
+    pub(super) published: Option<(Arc<StoreView>, FileStatus, Vec<Revocation>)>,
     /// The published revision omits a budget that the ledger may accept soon.
     pub(super) has_deferred_budget: bool,
 }
@@ -52,9 +53,13 @@ impl Publisher {
         if !is_complete && view.resources.is_empty() {
             return false;
         }
-        let known = self.published.as_ref();
+        let revocations = self.config.revocations.all();
         let is_published =
-            known.is_some_and(|(known, last_status)| Arc::ptr_eq(known, &view) && last_status == file_status);
+            self.published.as_ref().is_some_and(|(last_view, last_status, last_revocations)| {
+                Arc::ptr_eq(last_view, &view)
+                    && last_status == file_status
+                    && *last_revocations == revocations
+            });
         if is_published && !self.has_deferred_budget {
             return is_complete;
         }
@@ -73,11 +78,14 @@ impl Publisher {
             check_budget: &|budget| self.store.check_budget(budget),
             defaults: &self.store.defaults,
         };
-        let revision = revise(&serving.resources, known);
+        let mut revision = revise(&serving.resources, known);
+        for revocation in &revocations {
+            revision.snapshot.quota.consumers.revoke(&revocation.hash);
+        }
         let has_deferred_budget = revision.has_deferred_budget;
         if !(is_published && has_deferred_budget) {
             self.publish(revision, &serving, file_status);
-            self.published = Some((view, file_status.clone()));
+            self.published = Some((view, file_status.clone(), revocations));
             self.has_deferred_budget = has_deferred_budget;
         }
         is_complete && !has_deferred_budget

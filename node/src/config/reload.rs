@@ -2,7 +2,7 @@
 //!
 //! ```text
 //! config-watch thread: files ─ debounce ─ plan ─▶ Store::write ─▶ (replicated to every node)
-//! config thread:       Store::view and FileStatus ─ revise ─▶ ActiveConfig
+//! config thread:       Store::view, FileStatus and local revocations ─ revise ─▶ ActiveConfig
 //! ```
 //!
 //! The threads are separate so that stored changes still take effect while a write waits for a leader.
@@ -24,6 +24,7 @@ use super::revision::CompileContext;
 use super::store::{Store, StoreWriteError};
 use super::watch::{DEBOUNCE_INTERVAL, Watcher};
 use super::{Config, files};
+use crate::revocation::Revocation;
 use crate::telemetry::metrics::Gauges;
 
 /// Max wait at startup for this node's replica to catch up. After that, the node serves what it has.
@@ -108,10 +109,11 @@ fn run_publisher(
     }
     let mut changes = store.changes();
     changes.mark_unchanged();
+    let mut revocations = publisher.config.revocations.subscribe();
     let mut is_complete = publisher.load(&status_rx.borrow_and_update().clone());
     let _receiver_may_be_gone = ready_tx.send(source);
     drop(store);
-    while wait_for_change(&publisher.store, &mut changes, (&mut status_rx, is_complete)) {
+    while wait_for_change(&publisher.store, (&mut changes, &mut revocations), (&mut status_rx, is_complete)) {
         let started = Instant::now();
         is_complete = publisher.load(&status_rx.borrow_and_update().clone());
         // Leave CPU time for other work during a burst of writes. Changes made meanwhile are loaded together.
@@ -122,17 +124,20 @@ fn run_publisher(
 /// Waits for a change or a retry. Returns `false` on shutdown.
 fn wait_for_change(
     store: &Arc<Store>,
-    resources: &mut watch::Receiver<Changes>,
+    (resources, revocations): (&mut watch::Receiver<Changes>, &mut watch::Receiver<Vec<Revocation>>),
     (status_rx, is_complete): (&mut watch::Receiver<FileStatus>, bool),
 ) -> bool {
     store.runtime().block_on(async {
+        // A change interrupts the retry, which takes its full timeout during a partition.
+        let retry = async {
+            sleep(RETRY_INTERVAL).await;
+            let _retried_on_failure = store.catch_up(RPC_TIMEOUT).await;
+        };
         tokio::select! {
             changed = resources.changed() => changed.is_ok(),
             changed = status_rx.changed() => changed.is_ok(),
-            () = sleep(RETRY_INTERVAL), if !is_complete => {
-                let _retried_on_failure = store.catch_up(RPC_TIMEOUT).await;
-                true
-            }
+            changed = revocations.changed() => changed.is_ok(),
+            () = retry, if !is_complete => true,
         }
     })
 }

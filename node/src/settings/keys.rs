@@ -22,7 +22,9 @@ pub(crate) enum KeyCommand {
         #[command(flatten)]
         target: AdminArgs,
     },
-    /// Revoke an API key immediately on all nodes.
+    /// Revoke an API key, and list the nodes that have not confirmed it.
+    ///
+    /// If the cluster leader is unreachable, the key is revoked only on the reachable nodes, and the exit code is 3.
     Delete {
         /// The key to revoke, as CONSUMER/KEY (see `key list`).
         key: String,

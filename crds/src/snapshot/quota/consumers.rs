@@ -63,6 +63,8 @@ pub enum KeyRejection {
 #[derive(Clone, Debug, Default)]
 pub struct ConsumerTable {
     by_key: HashMap<Digest, KeyRecord>,
+    /// The keys that [`ConsumerTable::revoke`] has disabled.
+    revoked: HashMap<Digest, KeyRecord>,
     by_subject: HashMap<String, HashMap<String, Arc<Consumer>>>,
     all: Vec<Arc<Consumer>>,
     /// Requires authentication even if `all` is empty, for example because a Consumer is invalid.
@@ -105,9 +107,38 @@ impl ConsumerTable {
         &self.all
     }
 
-    /// Returns all keys in arbitrary order.
+    /// Returns all keys that are not revoked, in arbitrary order.
     pub fn keys(&self) -> impl Iterator<Item = &KeyRecord> {
         self.by_key.values()
+    }
+
+    /// Returns the revoked keys in arbitrary order.
+    pub fn revoked_keys(&self) -> impl Iterator<Item = &KeyRecord> {
+        self.revoked.values()
+    }
+
+    /// Disables the key with this hash, so that it is rejected as unknown. Its consumer stays, so authentication stays
+    /// on. Hashes are `sha256:` followed by 64 hex digits.
+    pub fn revoke(&mut self, hash: &str) {
+        let removed = Digest::parse(hash).and_then(|digest| self.by_key.remove_entry(&digest));
+        self.revoked.extend(removed);
+    }
+
+    /// Whether a key has this hash and is not revoked.
+    pub fn is_enabled(&self, hash: &str) -> bool {
+        Digest::parse(hash).is_some_and(|digest| self.by_key.contains_key(&digest))
+    }
+
+    /// Looks up a key by its hash, even if it is revoked.
+    pub fn by_hash(&self, hash: &str) -> Option<&KeyRecord> {
+        let digest = Digest::parse(hash)?;
+        self.by_key.get(&digest).or_else(|| self.revoked.get(&digest))
+    }
+
+    /// Returns the hash of the key named `namespace/consumer/key`, even if it is revoked.
+    pub fn hash_of(&self, key: &str) -> Option<String> {
+        let (digest, _) = self.by_key.iter().chain(&self.revoked).find(|(_, record)| &*record.key == key)?;
+        Some(format!("sha256:{}", hex::encode(digest.0)))
     }
 
     pub(super) fn key_count(&self, consumer: &Consumer) -> usize {
@@ -242,6 +273,22 @@ mod tests {
             let got = table.find(key.as_bytes(), now_s).map(|record| &*record.key);
             assert_eq!(got, want, "{why}");
         }
+    }
+
+    #[test]
+    fn revoking_the_only_key_keeps_authentication_on() {
+        let (mut builder, alice) = (ConsumerBuilder::default(), consumer("alice"));
+        builder.add(&alice);
+        let record = KeyRecord { consumer: alice, key: "one".into(), not_after_s: None, allowlist: None };
+        builder.add_key(Digest::of(b"sk-1"), record.clone()).unwrap();
+        let mut table = builder.build();
+        let hash = table.hash_of("one").unwrap();
+        assert!(table.is_enabled(&hash));
+        table.revoke(&hash);
+        assert_eq!(table.find(b"sk-1", 0), Err(KeyRejection::Unknown));
+        assert!(!table.is_enabled(&hash) && !table.allows_anonymous());
+        assert_eq!(table.by_hash(&hash), Some(&record));
+        assert_eq!(table.hash_of("one"), Some(hash));
     }
 
     #[test]

@@ -76,6 +76,16 @@ impl Inquiry {
         self.handler.get().is_some()
     }
 
+    /// Queries one node.
+    pub async fn query(
+        &self,
+        (node, address): (u64, String),
+        query: Bytes,
+        within: Duration,
+    ) -> Result<Bytes, CallError> {
+        self.peers.call(&Target { node, address, lane: Lane::Control }, Method::Inquire, query, within).await
+    }
+
     /// Queries one node for a large response. Uses the snapshot lane, so that urgent calls are not delayed.
     pub async fn fetch(
         &self,

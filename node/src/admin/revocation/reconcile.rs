@@ -1,0 +1,113 @@
+//! Spreads this node's local revocations, commits them when the leader is reachable, and drops them once their keys are
+//! deleted. A node without revocations sends nothing.
+//!
+//! Every node that has a revocation tries to commit it, because any of them may be lost. Only the first write succeeds.
+
+use std::collections::BTreeMap;
+use std::time::{Duration, Instant};
+
+use http::StatusCode;
+use tokio::runtime::Handle;
+use tollgate_cluster::state::history::{AuditEntry, Record};
+use tollgate_crds::KeyRecord;
+use tollgate_ratelimit::time::Timestamp;
+use tollgate_runtime::clock;
+
+use super::peers;
+use crate::admin::Admin;
+use crate::admin::keys::KeyChange;
+use crate::admin::resources::{ChangeOptions, ChangeRequest, change};
+use crate::request::gateway::Gateway;
+use crate::revocation::Revocation;
+
+const INTERVAL: Duration = Duration::from_secs(1);
+/// The delay before the next attempt to delete a key that the admin API may not delete.
+const REJECTED_RETRY_DELAY: Duration = Duration::from_mins(1);
+
+/// Never returns. Blocks, so it needs its own thread.
+pub(in crate::admin) fn run(admin: &Admin, runtime: &Handle) {
+    let Gateway { member, config, .. } = &*admin.gateway;
+    let mut retry_at: BTreeMap<String, Instant> = BTreeMap::new();
+    loop {
+        std::thread::sleep(INTERVAL);
+        if let Err(error) = config.revocations.remove(|one| peers::is_obsolete(&config.latest(), one)) {
+            tracing::warn!("cannot drop the revocations of deleted keys: {error}");
+        }
+        let mut pending = config.revocations.all();
+        if pending.is_empty() {
+            continue;
+        }
+        runtime.block_on(peers::exchange(member, config));
+        if member.partition_reason().is_some() {
+            continue;
+        }
+        retry_at.retain(|_, at| *at > Instant::now());
+        pending.retain(|revocation| !retry_at.contains_key(&revocation.hash));
+        for revocation in pending {
+            match commit(admin, runtime, &revocation) {
+                Outcome::Deleted => {}
+                Outcome::Rejected => {
+                    _ = retry_at.insert(revocation.hash, Instant::now() + REJECTED_RETRY_DELAY)
+                }
+                Outcome::Failed => break,
+            }
+        }
+    }
+}
+
+enum Outcome {
+    Deleted,
+    /// The admin API may not delete the key, for example because it is defined in a file.
+    Rejected,
+    /// The leader is unreachable, or the configuration has changed.
+    Failed,
+}
+
+/// Deletes the revoked key from its Consumer.
+fn commit(admin: &Admin, runtime: &Handle, revocation: &Revocation) -> Outcome {
+    let active = admin.gateway.config.latest();
+    let Some(record) = active.snapshot.quota.consumers.by_hash(&revocation.hash) else {
+        return Outcome::Deleted; // Or this node lags and does not know the key yet.
+    };
+    // The deletion names the key. In any later revision, that name may belong to a new key.
+    let options = ChangeOptions::at_revision(active.view.revision);
+    let (request, by) = (ChangeRequest::Keys(KeyChange::removal(record)), author(revocation));
+    match runtime.block_on(change(admin, &request, options, &by)) {
+        Ok(_) => {
+            tracing::info!(key = %record.key, "deleted a key that was revoked during a partition");
+            Outcome::Deleted
+        }
+        Err(error) if error.has_status(StatusCode::UNPROCESSABLE_ENTITY) => {
+            let reason = error.message.replace('\n', " ");
+            tracing::warn!(key = %record.key, %reason, "a revoked key stays disabled: remove it from its Consumer");
+            audit(admin, record, revocation);
+            Outcome::Rejected
+        }
+        Err(_) => Outcome::Failed,
+    }
+}
+
+/// Records a revocation whose key stays in the configuration. Only the leader does, so that there is one entry.
+fn audit(admin: &Admin, record: &KeyRecord, revocation: &Revocation) {
+    let history = &admin.gateway.history;
+    if !history.is_detailed() || !admin.gateway.member.node.is_leader() {
+        return;
+    }
+    let entry = AuditEntry {
+        at: Timestamp(revocation.at_ms),
+        by: author(revocation),
+        action: "revoked".to_owned(),
+        resource: format!("Consumer {}", record.consumer.full_name),
+        detail: format!("key {} is disabled until it is removed from the Consumer", record.key),
+    }
+    .truncated();
+    let is_recorded =
+        history.cluster.with_state(|state| state.history().audit.iter().any(|known| **known == entry));
+    if !is_recorded && let Err(error) = history.cluster.record(Record::Audit(entry)) {
+        tracing::warn!(key = %record.key, "cannot write a key revocation to the audit log: {error}");
+    }
+}
+
+fn author(Revocation { by, node, at_ms, .. }: &Revocation) -> String {
+    format!("{by} (on node {node} at {}, during a partition)", clock::format_time(*at_ms))
+}
