@@ -11,6 +11,7 @@ use tollgate_ratelimit::time::Timestamp;
 use tollgate_ratelimit::unit::Unit;
 use tollgate_ratelimit::window::Window;
 
+use super::missing_regions::{self, MissingRegion};
 use super::reply::Json;
 use super::route::Call;
 use super::schemas;
@@ -25,6 +26,9 @@ const BUCKETS_PER_READ: u32 = 2_000;
 #[derive(Serialize, JsonSchema)]
 pub(super) struct BudgetList {
     budgets: Vec<BudgetStatus>,
+    /// The regions whose recent usage is not included. Omitted if there are none.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    missing_regions: Vec<MissingRegion>,
 }
 
 /// A budget in its current window. Costs are in nano-USD.
@@ -104,7 +108,10 @@ pub(super) async fn list(Call { admin, .. }: Call) -> Json<BudgetList> {
         let reserved = replica.with_state(|state| state.quota().reserved(*id).cloned().unwrap_or_default());
         budget_status(budget, &buckets.remove(id).unwrap_or_default(), reserved, now)
     });
-    Json(BudgetList { budgets: all.collect() })
+    Json(BudgetList {
+        budgets: all.collect(),
+        missing_regions: missing_regions::in_replica(&admin.gateway.member),
+    })
 }
 
 /// Summarizes a budget. `left` and `left_for` describe the bucket with the lowest balance.

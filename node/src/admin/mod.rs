@@ -13,6 +13,7 @@ mod explain;
 mod forecast;
 mod incidents;
 mod keys;
+mod missing_regions;
 mod nodes;
 mod openapi;
 mod params;

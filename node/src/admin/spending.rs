@@ -14,6 +14,7 @@ use tollgate_ratelimit::ledger::rows::Column;
 
 pub(super) use self::request::parameters;
 use super::Admin;
+use super::missing_regions::{self, MissingRegion};
 use super::nodes::catch_up;
 use super::reply::{ApiError, Content, JSON, Reply, response};
 use super::route::Call;
@@ -33,6 +34,9 @@ struct LedgerReport {
     notes: Vec<String>,
     /// A message for each filter that matches no known name.
     unmatched: Vec<String>,
+    /// The regions whose recent usage is not included. Omitted if there are none.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    missing_regions: Vec<MissingRegion>,
     // Must be the last field: the rows are appended to the serialized report.
     rows: Vec<lines::LedgerRow>,
 }
@@ -77,15 +81,18 @@ impl Reply for LedgerReply {
 pub(super) async fn ledger(Call { admin, uri, .. }: Call) -> Result<LedgerReply, ApiError> {
     let request = request::parse(uri.query()).map_err(ApiError::bad_request)?;
     let (history, query) = (&admin.gateway.history, &request.query);
-    let freshness = if request.reads_replica {
+    let member = &admin.gateway.member;
+    let (freshness, missing_regions) = if request.reads_replica {
         let at = history.cluster.with_state(|state| state.quota().now());
-        Freshness::Replica { replica_at_ms: at.0, lag_ms: clock::stamp().since(at) }
+        let freshness = Freshness::Replica { replica_at_ms: at.0, lag_ms: clock::stamp().since(at) };
+        (freshness, missing_regions::in_replica(member))
     } else {
-        let hint = "use freshness=replica to read this node's copy";
-        catch_up(&admin.gateway.member).await.map_err(|reason| {
+        let hint =
+            "use freshness=replica to read this node's copy, which lacks the recent usage of all regions";
+        catch_up(member).await.map_err(|reason| {
             ApiError::unavailable(format!("cannot read the latest state: {reason}; {hint}"))
         })?;
-        Freshness::Current("current")
+        (Freshness::Current("current"), missing_regions::in_current_state(member))
     };
     let found = query.run(&history.archiver).map_err(|reason| match reason {
         LedgerQueryError::TooLarge(reason) => ApiError::bad_request(reason),
@@ -106,6 +113,7 @@ pub(super) async fn ledger(Call { admin, uri, .. }: Call) -> Result<LedgerReply,
         fields: query.group_by.iter().map(ToString::to_string).collect(),
         notes: notes(query, &found),
         unmatched: suspects.filter_map(|filter| unmatched(&admin, filter)).collect(),
+        missing_regions,
         rows: Vec::new(),
     };
     let report = serde_json::to_string(&report).expect("a report is plain data");

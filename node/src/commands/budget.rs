@@ -9,17 +9,21 @@ use serde_json::{Value, json};
 use tollgate_ratelimit::money::format_usd;
 
 use super::admin_client::{RequestBody, call_admin, send_request};
-use super::inspect::{align, format_fields, format_value, items, print_result, render, show};
-use crate::settings::{AdjustmentArgs, BudgetCommand};
+use super::inspect::{
+    align, format_fields, format_value, items, parse_response, print_result, print_warnings, render, show,
+};
+use crate::settings::{AdjustmentArgs, AdminArgs, BudgetCommand};
 
 pub(crate) fn run(command: &BudgetCommand) -> ExitCode {
     match command {
-        BudgetCommand::List(query_args) => show(query_args, "/v1/budgets", format_budgets),
+        BudgetCommand::List(query_args) => print_result(
+            fetch_budgets(&query_args.target).and_then(|text| render(query_args, text, format_budgets)),
+        ),
         BudgetCommand::Forecast(query_args) => {
             show(query_args, "/v1/budgets/forecast", |response| format_forecasts(&response["buckets"]))
         }
         BudgetCommand::Show { name, query_args } => {
-            let response = call_admin(&query_args.target, Method::GET, "/v1/budgets");
+            let response = fetch_budgets(&query_args.target);
             let format = |budget: Value| {
                 if query_args.json { format!("{budget:#}\n") } else { format_budget(&budget) }
             };
@@ -31,6 +35,13 @@ pub(crate) fn run(command: &BudgetCommand) -> ExitCode {
             show(query_args, "/v1/budgets/log", |response| format_log(&response["entries"]))
         }
     }
+}
+
+/// Fetches all budgets, and warns if a region's usage is missing from them.
+fn fetch_budgets(target: &AdminArgs) -> Result<String, String> {
+    let text = call_admin(target, Method::GET, "/v1/budgets")?;
+    print_warnings(&parse_response(&text).unwrap_or_default()["missing_regions"]);
+    Ok(text)
 }
 
 /// Submits an adjustment. The client generates the ID, so that a retry after a lost response is idempotent.

@@ -9,7 +9,7 @@ use serde_json::{Value, json};
 
 use super::admin_client::{RequestBody, call_admin, call_admin_with_body};
 use super::fail;
-use super::inspect::{escape_query, format_value, print, show, table, usd};
+use super::inspect::{escape_query, format_value, print, print_warnings, show, table, usd};
 use crate::settings::{LedgerArgs, VolumeCommand};
 
 /// The response of `/v1/ledger`. Older nodes send only `rows`.
@@ -19,6 +19,7 @@ struct LedgerResponse {
     fields: Option<Vec<String>>,
     notes: Vec<String>,
     unmatched: Vec<String>,
+    missing_regions: Value,
     rows: Vec<Box<RawValue>>,
 }
 
@@ -39,6 +40,7 @@ fn report(args: &LedgerArgs) -> Result<ExitCode, String> {
     for note in &response.notes {
         eprintln!("tollgate: note: {note}");
     }
+    print_warnings(&response.missing_regions);
     if response.unmatched.is_empty() { Ok(printed) } else { Err(response.unmatched.join("; ")) }
 }
 

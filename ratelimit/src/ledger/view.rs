@@ -185,6 +185,11 @@ impl Ledger {
         })
     }
 
+    /// When a session was opened or last reported. A regional group has a session too.
+    pub fn last_seen_at(&self, session: SessionId) -> Option<Timestamp> {
+        self.sessions.get(&session).map(|session| session.last_seen_at)
+    }
+
     /// Sessions of forgotten nodes that have not returned, as (session, node, incarnation, last sequence number). Their
     /// unreported usage is missing from the rows, but buckets count their whole leases as spent.
     pub fn forgotten(&self) -> impl Iterator<Item = (SessionId, NodeId, u64, u64)> {

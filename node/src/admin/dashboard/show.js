@@ -59,7 +59,7 @@ const spend = async () => {
     ["■", kind], [name && FILTERS.includes(by) ? link(name, { [by]: name }) : name || "none", name ? "name" : "faint"],
     right(short.format(sum(rows, MEASURES.requests))), right(short.format(sum(rows, MEASURES.tokens))), right(cost(rows))]), "no usage recorded");
   at("total").textContent = `${cost(all.rows)}, ${count(sum(all.rows, MEASURES.requests))} requests`;
-  at("notes").textContent = [...top.unmatched, ...top.notes].join("; ");
+  at("notes").textContent = [...top.unmatched, ...top.notes, ...(top.missing_regions ?? []).map(one => one.message)].join("; ");
 };
 
 const span = ms => ms % 36e5 === 0 ? ms / 36e5 + " h" : ms % 6e4 === 0 ? ms / 6e4 + " min" : ms / 1e3 + " s";
