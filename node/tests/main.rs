@@ -40,6 +40,7 @@ mod media;
 mod metering;
 mod nodes;
 mod packages;
+mod partitions;
 mod peers_burst;
 mod policies;
 mod pools;
