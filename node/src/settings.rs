@@ -12,6 +12,7 @@ use std::path::PathBuf;
 use std::time::Duration;
 
 use clap::{Args, Parser, Subcommand};
+use tollgate_ratelimit::ledger::regions::Rules;
 use tollgate_runtime::clock;
 
 pub(crate) use backup::{BackupArgs, RestoreArgs};
@@ -220,6 +221,10 @@ pub(crate) struct Run {
     /// Disable regional quota for this node's region: all its nodes lease directly from the cluster leader.
     #[arg(long)]
     pub(crate) no_region_quota: bool,
+
+    /// Max time that a partitioned region keeps serving, from 1m to 7d. Applies to the whole cluster, and stays until a node starts with another value [default: 74m].
+    #[arg(long, value_name = "DURATION", value_parser = values::partition_timeout)]
+    pub(crate) partition_timeout: Option<Rules>,
 
     /// Read resources from the Kubernetes API server of KUBECONFIG or of the pod [default: on in a pod, otherwise off].
     #[arg(long, value_name = "MODE", num_args = 0..=1, default_missing_value = "on")]

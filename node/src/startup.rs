@@ -67,6 +67,7 @@ pub(crate) fn start(run: &Run, starting: &StartupServer) -> Result<(Member, Opti
             .await
             .map_err(|error| error.to_string())?;
         tracing::info!("cluster on {}, as node {}", node.member().address, node.id());
+        run.partition_timeout.inspect(|rules| node.set_region_rules(*rules));
         let wallet = starting
             .during(WaitingFor::Leader(&node), Wallets::start(&node, &data))
             .await

@@ -3,6 +3,7 @@
 use std::sync::Mutex;
 
 use rustix::time::{ClockId, clock_gettime};
+use tollgate_ratelimit::clock_check::{Reading, TOLERANCE_MS};
 use tollgate_ratelimit::time::{NodeTime, Timestamp};
 
 use crate::sync::lock;
@@ -14,15 +15,60 @@ pub fn now() -> NodeTime {
     NodeTime(seconds * 1_000 + nanos / 1_000_000)
 }
 
-/// Wall-clock time in Unix milliseconds, ignoring temporary jumps. The leader uses it to timestamp log entries. If it
-/// goes backwards, the ledger uses the previous timestamp instead.
+static CLOCK: Mutex<ClusterClock> = Mutex::new(ClusterClock {
+    filter: JumpFilter { offset_ms: None, pending_jump: None },
+    peer_offset_ms: None,
+    is_verified: false,
+});
+
+/// The source of this process's cluster time.
+struct ClusterClock {
+    filter: JumpFilter,
+    /// While the wall clock is wrong, the peers' time minus boot-clock time.
+    peer_offset_ms: Option<i64>,
+    is_verified: bool,
+}
+
+/// Cluster time in Unix milliseconds: the wall clock without temporary jumps, or the peers' time if they disagree with
+/// it. The leader uses it to timestamp log entries. If it goes backwards, the ledger uses the previous timestamp.
 pub fn stamp() -> Timestamp {
-    static FILTER: Mutex<JumpFilter> = Mutex::new(JumpFilter { offset_ms: None, pending_jump: None });
+    reading().cluster
+}
+
+/// The amount that is added to the wall clock because it disagrees with the peers' clocks, or 0.
+pub fn correction_ms() -> i64 {
+    let Reading { wall, cluster, .. } = reading();
+    if lock(&CLOCK).peer_offset_ms.is_some() { cluster.0.cast_signed() - wall.0.cast_signed() } else { 0 }
+}
+
+pub(crate) fn reading() -> Reading {
     let since_epoch = std::time::SystemTime::now().duration_since(std::time::UNIX_EPOCH).unwrap_or_default();
     let wall_ms = i64::try_from(since_epoch.as_millis()).unwrap_or(i64::MAX);
     let uptime_ms = i64::try_from(now().0).unwrap_or(i64::MAX);
-    let at = lock(&FILTER).read(uptime_ms, wall_ms);
-    Timestamp(at.unsigned_abs())
+    let mut clock = lock(&CLOCK);
+    let filtered = clock.filter.read(uptime_ms, wall_ms);
+    let cluster = clock.peer_offset_ms.map_or(filtered, |offset_ms| uptime_ms + offset_ms);
+    Reading { wall: Timestamp(wall_ms.unsigned_abs()), cluster: Timestamp(cluster.unsigned_abs()), is_verified: clock.is_verified }
+}
+
+/// Whether the clock should be compared with the peers' clocks.
+pub(crate) fn is_in_doubt() -> bool {
+    let Reading { wall, cluster, is_verified } = reading();
+    !is_verified || wall.0.abs_diff(cluster.0) > TOLERANCE_MS || lock(&CLOCK).peer_offset_ms.is_some()
+}
+
+/// Uses the result of a comparison that was made at `at`.
+pub(crate) fn adopt(Reading { wall, cluster, is_verified }: Reading, at: NodeTime) {
+    let offset_ms = cluster.0.cast_signed() - at.0.cast_signed();
+    let mut clock = lock(&CLOCK);
+    clock.is_verified = is_verified;
+    if cluster != wall {
+        clock.peer_offset_ms = Some(offset_ms);
+    } else if let Some(before_ms) = clock.peer_offset_ms.take() {
+        // Continue from the peers' time. The filter accepts the wall clock now if it is close, or else once it is stable.
+        let is_close = before_ms.abs_diff(offset_ms) <= TOLERANCE_MS;
+        clock.filter = JumpFilter { offset_ms: Some(if is_close { offset_ms } else { before_ms }), pending_jump: None };
+    }
 }
 
 /// Filters wall-clock jumps by comparing with the boot clock. Cluster time never goes backwards, so a clock that is

@@ -58,6 +58,8 @@ pub(super) struct ClusterStatus {
     leader: Option<u64>,
     /// Why this node has failed or cannot reach a quorum. Null if it is healthy.
     failure: Option<String>,
+    /// If this node's clock disagrees with its peers' clocks, the milliseconds that are added to it. Otherwise 0.
+    clock_correction_ms: i64,
     term: u64,
     last_entry: u64,
     applied: u64,
@@ -181,6 +183,7 @@ pub(super) fn summary(member: &Member) -> ClusterStatus {
         address: node.member().address.clone(),
         leader: metrics.current_leader,
         failure: member.failure().or_else(|| member.partition_reason()),
+        clock_correction_ms: clock::correction_ms(),
         term: metrics.current_term,
         last_entry: last,
         applied,

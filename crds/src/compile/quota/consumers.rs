@@ -21,7 +21,7 @@ use crate::snapshot::{
 };
 
 /// The time over which the concurrency slots of a crashed node become available again.
-const SLOT_RECOVERY_MS: u64 = 10 * 60 * 1_000;
+const SLOT_RECOVERY_MS: u64 = 60_000;
 
 /// Compiles every Consumer. A Consumer without a valid API key is kept, because it may still use a JWT. A rejected
 /// Consumer has no keys, but still makes authentication mandatory.

@@ -4,11 +4,9 @@
 use std::time::Duration;
 
 use bytes::Bytes;
-use openraft::StorageHelper;
+use openraft::Membership;
 
-use crate::raft::log_store::LogStore;
-use crate::raft::state_machine::StateMachine;
-use crate::raft::types::{Member, Types};
+use crate::raft::types::Member;
 use crate::transport::{CallError, Lane, Method, Peers, Refusal, Target};
 
 /// Long enough for a running node to respond, and short enough not to delay a node that moved after a crash.
@@ -16,19 +14,9 @@ const PROBE_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// Returns this node's previous address if a node with the same identity responds there. Sends no request unless the
 /// address has changed.
-pub(super) async fn find_running(
-    peers: &Peers,
-    current: &Member,
-    log: &mut LogStore<Types>,
-    machine: &mut StateMachine,
-) -> Result<Option<String>, String> {
+pub(super) async fn find_running(peers: &Peers, current: &Member, members: &Membership<u64, Member>) -> Option<String> {
     let local_id = peers.local_id();
-    let members =
-        StorageHelper::new(log, machine).get_membership().await.map_err(|error| error.to_string())?;
-    let Some(previous) = members.effective().get_node(&local_id) else { return Ok(None) };
-    if previous.address == current.address {
-        return Ok(None);
-    }
+    let previous = members.get_node(&local_id).filter(|previous| previous.address != current.address)?;
     let target = Target { node: local_id, address: previous.address.clone(), lane: Lane::Control };
     let response = peers.call(&target, Method::Inquire, Bytes::new(), PROBE_TIMEOUT).await;
     peers.forget(local_id);
@@ -41,5 +29,5 @@ pub(super) async fn find_running(
         }
         Err(_no_response) => false,
     };
-    Ok(is_running.then_some(target.address))
+    is_running.then_some(target.address)
 }

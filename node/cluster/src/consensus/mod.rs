@@ -1,6 +1,7 @@
 //! One Raft group on this node: its log, snapshots, replica and RPC handlers. Every node runs the global group, and
 //! also its regional group if there is one.
 
+pub(crate) mod clock_check;
 mod duplicate;
 mod events;
 pub(crate) mod seed;
@@ -12,7 +13,8 @@ use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use openraft::async_runtime::WatchReceiver;
-use openraft::{Raft, RaftMetrics};
+use openraft::storage::RaftLogReader;
+use openraft::{Raft, RaftMetrics, StorageHelper};
 use tokio::task::JoinSet;
 use tokio::time::{Instant, sleep};
 
@@ -33,6 +35,7 @@ use crate::raft::types::{Member, Types};
 use crate::raft::{compaction, timing};
 use crate::snapshots::SnapshotStore;
 use crate::snapshots::folder::Disk;
+use crate::state::State;
 use crate::transport::{Handlers, Lane, Peers, Target, rtt};
 use crate::wallet::{Batcher, ClusterHandles, NodeWallet};
 
@@ -115,12 +118,14 @@ impl Consensus {
         let mut machine = open_machine(&snapshots, &events)?;
         let replica = machine.replica();
         let mut store = LogStore::open(log.clone()).await.map_err(log_error)?;
-        if peers.group().is_none()
-            && let Some(address) = duplicate::find_running(&peers, member, &mut store, &mut machine)
-                .await
-                .map_err(ConsensusError::Failed)?
-        {
-            return Err(ConsensusError::DuplicateNode { node: name.node, address });
+        if peers.group().is_none() {
+            let members = StorageHelper::new(&mut store, &mut machine).get_membership().await;
+            let members = members.map_err(|error| failed(&error))?;
+            let members = members.effective().membership();
+            if let Some(address) = duplicate::find_running(&peers, member, members).await {
+                return Err(ConsensusError::DuplicateNode { node: name.node, address });
+            }
+            clock_check::before_start(&peers, members).await; // Before this node can become a leader.
         }
         let config = Arc::new(config().map_err(|error| failed(&error))?);
         let raft = Raft::new(name.node, config, Network::new(peers.clone()), store, machine)
@@ -163,13 +168,14 @@ impl Consensus {
     }
 
     /// Opens a wallet that leases from this group's ledger, with its journal in `folder`.
-    pub(crate) async fn open_wallet(
+    pub(crate) fn open_wallet(
         &self,
         identity: Arc<Mutex<NodeIdentity>>,
         folder: &Path,
-    ) -> io::Result<NodeWallet> {
+    ) -> impl Future<Output = io::Result<NodeWallet>> + use<> {
         let (forward, peers, batcher) = (self.forward.clone(), self.peers.clone(), self.batcher.clone());
-        NodeWallet::open(ClusterHandles { forward, peers, batcher, identity }, folder).await
+        let folder = folder.to_owned();
+        async move { NodeWallet::open(ClusterHandles { forward, peers, batcher, identity }, &folder).await }
     }
 
     pub(crate) fn metrics(&self) -> Metrics {
@@ -191,6 +197,14 @@ impl Consensus {
         if let Err(error) = self.raft.shutdown().await {
             tracing::error!("cannot shut down Raft: {error}");
         }
+    }
+
+    /// Returns the state after all entries in this node's log, including those that it does not know to be committed.
+    /// This is the best remaining record of a group that has lost its quorum for good. The group must be stopped.
+    pub(crate) async fn final_state(&self) -> io::Result<State> {
+        let next = self.replica.position().0.map_or(0, |applied| applied.index + 1);
+        let entries = LogStore::<Types>::open(self.log.clone()).await?.try_get_log_entries(next..).await?;
+        self.replica.state_after(entries)
     }
 
     /// If this node is the leader, transfers leadership to the voter with the most up-to-date log.

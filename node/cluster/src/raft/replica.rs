@@ -66,6 +66,13 @@ impl Replica {
         self.read().clone()
     }
 
+    /// Returns a copy of the state with further entries applied to it.
+    pub(crate) fn state_after(&self, entries: Vec<LogEntry>) -> io::Result<State> {
+        let copy = Self::new(self.copy());
+        entries.into_iter().try_for_each(|entry| copy.apply(entry).map(drop))?;
+        Ok(copy.with_state(State::clone))
+    }
+
     /// Replaces the entire state.
     pub(super) fn replace(&self, applied: AppliedState) {
         let previous = std::mem::replace(&mut *self.write(), applied);

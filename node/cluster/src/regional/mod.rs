@@ -5,10 +5,12 @@
 //! ```text
 //!  global leader   lifecycle: decides which regions have a group
 //!  every node      a LocalGroup in <data>/groups/<number>: a wallet, and a log that is empty on non-members
+//!                  recovery: submits the rows that an ended group never reported
 //!  group leader    voters: selects three nodes of the region · relay: forwards notices and reports
 //! ```
 
 pub(crate) mod lifecycle;
+mod recovery;
 mod relay;
 mod voters;
 
@@ -22,14 +24,16 @@ use std::time::Duration;
 use tokio::task::JoinSet;
 use tokio::time::{Instant, sleep};
 use tollgate_ratelimit::ledger::command::{NodeId, SessionId};
-use tollgate_ratelimit::ledger::regions::{Borrower, Group, Phase};
+use tollgate_ratelimit::ledger::regions::{Borrower, Group, Phase, RegionCommand, VOTERS};
 
+use crate::clock::stamp;
 use crate::consensus::{Consensus, ConsensusError};
 use crate::gossip::Gossip;
 use crate::identity::node_identity::NodeIdentity;
 use crate::raft::forward::Forward;
 use crate::raft::replica::Replica;
 use crate::raft::types::Member;
+use crate::state::Proposal;
 use crate::sync::lock;
 use crate::transport::handlers::GroupHandlers;
 use crate::transport::refusal::Leader;
@@ -37,13 +41,14 @@ use crate::transport::{Handlers, Peers};
 use crate::wallet::NodeWallet;
 
 const FOLDER: &str = "groups";
-/// The number of voters in a group, and the minimum number of nodes that a region needs for one.
-const VOTERS: usize = 3;
 const POLL_INTERVAL: Duration = Duration::from_millis(50);
 /// Delay before retrying a failed start.
 const RETRY_DELAY: Duration = Duration::from_secs(5);
 /// How long a stopping leader waits for the global ledger to confirm its usage rows.
 const ROWS_CONFIRM_TIMEOUT: Duration = Duration::from_secs(2);
+/// Timeout for each call with which a stopping voter closes its group, and for the closing itself.
+const CLOSE_CALL_TIMEOUT: Duration = Duration::from_secs(3);
+const CLOSE_TIMEOUT: Duration = Duration::from_secs(8);
 
 /// The parts of the node that regional groups use.
 pub(crate) struct Setup {
@@ -87,7 +92,9 @@ impl Groups {
     pub(crate) async fn run(this: Weak<Self>) {
         let mut wanted = this.upgrade().map(|this| this.setup.stored_groups()).unwrap_or_default();
         let mut tried_at: BTreeMap<SessionId, Instant> = BTreeMap::new();
+        let mut recoveries = JoinSet::new();
         while let Some(this) = this.upgrade() {
+            while recoveries.try_join_next().is_some() {}
             let Setup { global, member, .. } = &*this.setup;
             let is_ours = |group: &Group| group.region == member.region && group.phase != Phase::Lost;
             global.with_state(|state| {
@@ -96,7 +103,7 @@ impl Groups {
             });
             for id in wanted.clone() {
                 if global.with_state(|state| state.quota().is_group_ended(id)) {
-                    this.remove(id).await;
+                    recoveries.spawn(recovery::run(Arc::clone(&this.setup), id, this.stop_group(id).await));
                     wanted.remove(&id);
                     tried_at.remove(&id);
                 } else if !lock(&this.running).contains_key(&id)
@@ -126,8 +133,12 @@ impl Groups {
         Some(format!("regional group: {error}"))
     }
 
-    /// Before a graceful shutdown, waits for usage rows to be confirmed and transfers leadership of each group.
-    pub(crate) async fn transfer_leadership(&self) {
+    /// Before a graceful shutdown, closes each group that would lose its quorum. For the others, waits for usage rows
+    /// to be confirmed and transfers leadership.
+    pub(crate) async fn hand_over(&self) {
+        for local_group in self.local_groups() {
+            local_group.close_if_needed().await;
+        }
         let deadline = Instant::now() + ROWS_CONFIRM_TIMEOUT;
         for local_group in self.local_groups() {
             while local_group.consensus.is_leader()
@@ -165,23 +176,16 @@ impl Groups {
         Ok(())
     }
 
-    async fn stop_group(&self, id: SessionId) {
+    async fn stop_group(&self, id: SessionId) -> Option<Arc<LocalGroup>> {
         lock(&self.setup.handlers).remove(&id.0);
-        let Some(Running { group: local_group, mut tasks }) = lock(&self.running).remove(&id) else { return };
+        let Running { group: local_group, mut tasks } = lock(&self.running).remove(&id)?;
         tasks.shutdown().await;
         if let Some(wallet) = local_group.wallet.get() {
             wallet.start_drain();
             wallet.abandon().await;
         }
         local_group.consensus.stop().await;
-    }
-
-    async fn remove(&self, id: SessionId) {
-        self.stop_group(id).await;
-        match fs::remove_dir_all(self.setup.folder(id)) {
-            Ok(()) => tracing::info!(group = id.0, "the regional group has ended"),
-            Err(error) => tracing::warn!(group = id.0, "cannot remove the folder of an ended group: {error}"),
-        }
+        Some(local_group)
     }
 
     /// Publishes this node's leader term in each group (0 if it is not the leader), and learns each group's leader from
@@ -233,6 +237,34 @@ impl LocalGroup {
                 Err(error) => tracing::warn!(group = self.id.0, "cannot open a regional session: {error}"),
             }
             sleep(RETRY_DELAY).await;
+        }
+    }
+
+    /// Whether this node's replica of the global state is recent enough to serve from it during a partition.
+    pub(crate) fn has_mandate(&self) -> bool {
+        self.with_global_record(|group| stamp() < group.expires_at()) == Some(true)
+    }
+
+    /// Closes the group if it cannot do without this node, so that a stopped region holds no quota.
+    async fn close_if_needed(&self) {
+        let Self { id, setup, consensus, .. } = self;
+        let voters: Vec<NodeId> = consensus.replica.position().1.voter_ids().map(NodeId).collect();
+        let own = NodeId(setup.peers.local_id());
+        if !voters.contains(&own) || consensus.forward.catch_up(CLOSE_CALL_TIMEOUT).await.is_err() {
+            return;
+        }
+        let view = setup.gossip.peers().borrow().clone();
+        let is_reachable = |voter: NodeId| voter != own && view.contains_key(&voter.0);
+        if consensus.replica.with_state(|state| state.quota().keeps_quorum(&voters, is_reachable)) {
+            return;
+        }
+        let close = Proposal::Quota { at: stamp(), commands: vec![RegionCommand::Close { group: *id }.into()] };
+        if let Err(error) = setup.global_forward.write_idempotent(close, CLOSE_CALL_TIMEOUT).await {
+            return tracing::warn!(group = id.0, "the regional group keeps its quota, because it cannot close: {error}");
+        }
+        let deadline = Instant::now() + CLOSE_TIMEOUT;
+        while !setup.global.with_state(|state| state.quota().is_group_ended(*id)) && Instant::now() < deadline {
+            sleep(POLL_INTERVAL).await;
         }
     }
 

@@ -3,13 +3,14 @@
 //! *Reports* go from the group to the global log. Both are committed state with sequence numbers, so two concurrent
 //! leaders are harmless.
 
+use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
 
 use tokio::time::sleep;
 use tollgate_ratelimit::Command;
 use tollgate_ratelimit::ledger::command::NodeId;
-use tollgate_ratelimit::ledger::regions::{Notices, RegionCommand};
+use tollgate_ratelimit::ledger::regions::{Borrower, Notices, RegionCommand};
 
 use super::{LocalGroup, VOTERS};
 use crate::clock::stamp;
@@ -21,12 +22,14 @@ use crate::state::{Proposal, State};
 
 const POLL_INTERVAL: Duration = Duration::from_millis(10);
 const FOLLOWER_POLL_INTERVAL: Duration = Duration::from_millis(100);
-const FORGET_INTERVAL: Duration = Duration::from_secs(1);
+const MAINTENANCE_INTERVAL: Duration = Duration::from_secs(1);
+/// A closing group always has a report due. This limits their rate.
+const CLOSING_REPORT_INTERVAL: Duration = Duration::from_millis(100);
 const WRITE_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// Runs for as long as this node takes part in the group.
 pub(super) async fn run(local_group: Arc<LocalGroup>) {
-    tokio::join!(relay_notices(&local_group), relay_reports(&local_group), forget_nodes(&local_group));
+    tokio::join!(relay_notices(&local_group), relay_reports(&local_group), maintain(&local_group));
 }
 
 async fn relay_notices(local_group: &LocalGroup) {
@@ -47,7 +50,7 @@ async fn relay_notices(local_group: &LocalGroup) {
         let pending = local_group.with_global_record(|group| group.notices(received));
         let pending = pending.flatten().unwrap_or(Notices::none(received));
         if is_due || !pending.notices.is_empty() {
-            write(forward, RegionCommand::ApplyNotices(pending).into()).await;
+            write(forward, vec![RegionCommand::ApplyNotices(pending).into()]).await;
         }
     }
 }
@@ -66,23 +69,38 @@ async fn relay_reports(local_group: &LocalGroup) {
         // The global ledger grants the group its advances when it receives the first report. Delay that report until
         // the group has all its voters, so that advances are never stored on only one node.
         let is_due = sequence > 1 || voters.len() >= VOTERS;
-        let command = RegionCommand::Report { group: *id, voters, report };
-        if is_due && write(&setup.global_forward, command.into()).await {
+        let mut commands = vec![RegionCommand::Report { group: *id, voters, report }.into()];
+        let (is_closing, sessions) = consensus.replica.with_state(|state| {
+            let (ledger, borrower) = (state.quota(), state.quota().borrower());
+            let is_last = ledger.rules().is_some() && borrower.is_some_and(Borrower::has_closed);
+            (borrower.is_some_and(|borrower| borrower.is_closing), is_last.then(|| ledger.last_sequences()))
+        });
+        // Nodes that the group gave up on still have rows in their journals.
+        let by = NodeId(setup.peers.local_id());
+        commands.extend(sessions.map(|sessions| RegionCommand::ListSessions { group: *id, by, sessions }.into()));
+        if is_due && write(&setup.global_forward, commands).await {
             sent = sequence;
+        }
+        if is_closing {
+            sleep(CLOSING_REPORT_INTERVAL).await;
         }
     }
 }
 
-/// Removes nodes from the group's ledger once the global state has forgotten them.
-async fn forget_nodes(local_group: &LocalGroup) {
-    let Consensus { replica, forward, .. } = &local_group.consensus;
+/// Gives up the sessions of nodes that are gone, and has the group replaced if its time is far ahead.
+async fn maintain(local_group: &LocalGroup) {
+    let LocalGroup { id, setup, consensus: Consensus { replica, forward, .. }, .. } = local_group;
     loop {
-        wait_until_leader(local_group, FORGET_INTERVAL).await;
-        let mut nodes: Vec<NodeId> =
-            replica.with_state(|state| state.quota().sessions().map(|(_, node, ..)| node).collect());
-        local_group.setup.global.with_state(|state| nodes.retain(|node| state.nodes().is_forgotten(node.0)));
-        for node in nodes {
-            write(forward, Command::ForgetNode { node }).await;
+        wait_until_leader(local_group, MAINTENANCE_INTERVAL).await;
+        let forgotten: BTreeSet<u64> = setup.global.with_state(|state| state.nodes().forgotten().map(|(id, _)| id).collect());
+        for node in replica.with_state(|state| state.quota().nodes_to_forget(|node| forgotten.contains(&node.0))) {
+            write(forward, vec![Command::ForgetNode { node }]).await;
+        }
+        // Notices carry the global leader's time, so a group is only wrong if it is ahead of that too.
+        let now = stamp().max(setup.global.with_state(|state| state.quota().now()));
+        if local_group.is_wanted() && replica.with_state(|state| state.quota().is_ahead_of(now)) {
+            tracing::error!(group = id.0, "replacing the regional group, because a wrong clock has moved its time ahead");
+            write(&setup.global_forward, vec![RegionCommand::Close { group: *id }.into()]).await;
         }
     }
 }
@@ -95,9 +113,9 @@ async fn wait_until_leader(local_group: &LocalGroup, pause: Duration) {
     }
 }
 
-/// Proposes an idempotent command. Returns `true` if it is known to have been applied.
-async fn write(forward: &Forward, command: Command) -> bool {
-    let proposal = Proposal::Quota { at: stamp(), commands: vec![command] };
+/// Proposes idempotent commands. Returns `true` if they are known to have been applied.
+async fn write(forward: &Forward, commands: Vec<Command>) -> bool {
+    let proposal = Proposal::Quota { at: stamp(), commands };
     let written = forward.write_idempotent(proposal, WRITE_TIMEOUT).await;
     written.inspect_err(|error| tracing::info!("cannot relay a regional group command: {error}")).is_ok()
 }

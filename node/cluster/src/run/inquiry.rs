@@ -8,6 +8,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use futures_util::{StreamExt as _, stream};
 
+use crate::consensus::clock_check;
 use crate::raft::replica::Replica;
 use crate::transport::{CallError, Handlers, Lane, Method, Peers, Refusal, Target};
 
@@ -51,6 +52,9 @@ impl Inquiry {
     pub fn serve(&self, handlers: &mut Handlers, format: u32) {
         let handler = Arc::clone(&self.handler);
         handlers.unary_with(Method::Inquire, handler, move |handler, _caller, query| async move {
+            if query == clock_check::QUERY {
+                return Ok(clock_check::response());
+            }
             if query == FORMAT_QUERY && handler.get().is_some() {
                 return Ok(Bytes::from(format.to_string()));
             }

@@ -13,6 +13,7 @@ mod inquiry;
 mod join_hooks;
 mod maintenance;
 mod recovery;
+mod refusals;
 mod settings;
 mod start;
 mod wallets;
@@ -29,7 +30,7 @@ use tokio::net::TcpListener;
 use tokio::task::JoinHandle;
 use tokio::time::sleep;
 use tollgate_ratelimit::ledger::command::NodeId;
-use tollgate_ratelimit::ledger::regions::{Group, Phase};
+use tollgate_ratelimit::ledger::regions::{Group, Phase, Rules};
 
 pub use self::inquiry::{Inquiry, InquiryHandler, InquiryResult};
 pub use self::settings::{ClusterListener, MissingAdvertiseAddress, Settings};
@@ -40,7 +41,7 @@ pub use crate::consensus::{Changes, ConsensusError, Events, Metrics};
 use self::format_upgrade::FormatUpgrade;
 use self::maintenance::Controller;
 use self::start::Started;
-use crate::consensus::Consensus;
+use crate::consensus::{Consensus, clock_check};
 use crate::gossip::encrypt::{Key, Keyring};
 use crate::gossip::view::{NodeInfo, ServingState};
 use crate::gossip::{self, Gossip};
@@ -108,6 +109,7 @@ impl Node {
         let mut tasks = vec![
             tokio::spawn(upgrade.run()),
             tokio::spawn(controller.run()),
+            tokio::spawn(clock_check::run(peers.clone(), replica.clone())),
             tokio::spawn(Groups::run(Arc::downgrade(&groups))),
             tokio::spawn(regional::lifecycle::run(raft.clone(), Arc::clone(&groups.setup))),
             tokio::spawn(discovery::run(Arc::clone(&gossip), replica.clone(), settings.join.clone())),
@@ -146,6 +148,11 @@ impl Node {
     /// Opens a wallet that leases from the cluster's ledger, with its journal in `data`.
     pub async fn open_wallet(&self, data: &Path) -> io::Result<NodeWallet> {
         self.global.open_wallet(Arc::clone(&self.identity), data).await
+    }
+
+    /// Sets the rules of regional quota for the whole cluster, in the background.
+    pub fn set_region_rules(&self, rules: Rules) {
+        lock(&self.tasks).push(tokio::spawn(regional::lifecycle::set_rules(Arc::clone(&self.groups.setup), rules)));
     }
 
     /// Returns this node's id.
@@ -267,7 +274,7 @@ impl Node {
     /// Shuts down gracefully. First transfers leadership if another voter is available.
     pub async fn stop(&self) {
         self.gossip.announce_serving_state(ServingState::Draining);
-        self.groups.transfer_leadership().await;
+        self.groups.hand_over().await;
         self.transfer_leadership().await;
         let tasks = std::mem::take(&mut *lock(&self.tasks));
         tasks.iter().for_each(JoinHandle::abort);

@@ -1,19 +1,21 @@
-//! Selects the wallet that pays for new requests. A node always has a wallet for the global ledger. If its region has a
+//! Selects the wallet that pays for new requests. A node has a wallet for the global ledger. If its region has a
 //! group, it has a second wallet, which is used while the group responds. A request keeps the wallet that it started
 //! with.
 
 use std::io;
 use std::path::Path;
 use std::sync::atomic::{AtomicU64, Ordering};
-use std::sync::{Arc, Mutex, Weak};
+use std::sync::{Arc, Mutex, OnceLock, Weak};
 use std::time::Duration;
 
 use futures_util::future::join_all;
-use tokio::time::{Instant, sleep};
+use tokio::task::AbortHandle;
+use tokio::time::{Instant, sleep, timeout};
 use tollgate_ratelimit::time::NodeTime;
 use tollgate_ratelimit::wallet::Heartbeats;
 
 use super::Node;
+use super::refusals::RecentRefusals;
 use crate::clock;
 use crate::regional::Groups;
 use crate::sync::lock;
@@ -27,21 +29,48 @@ const FAILOVER_DELAYS: (Duration, Duration) = (Duration::from_millis(500), Durat
 /// A wallet that is no longer needed is drained after it has been unused for this long.
 const DRAIN_AFTER_IDLE: Duration = Duration::from_secs(1);
 
+/// A starting node waits this long for the global ledger before it serves from its regional group alone.
+const GLOBAL_START_WAIT: Duration = Duration::from_secs(3);
+
 /// A node's global and regional wallets.
 pub struct Wallets {
-    global: NodeWallet,
+    /// Empty while a node that started inside a partitioned region has not reached the cluster.
+    global: Arc<OnceLock<io::Result<NodeWallet>>>,
+    opening: AbortHandle,
     groups: Arc<Groups>,
     current: Mutex<NodeWallet>,
     /// How many times `current` has changed.
     changes: AtomicU64,
+    refusals: Mutex<RecentRefusals>,
 }
 
 impl Wallets {
-    /// Opens the global wallet. Returns once the global ledger has opened a session.
+    /// Opens the global wallet. Returns once the global ledger has opened a session or, if it does not respond, once
+    /// the regional group has.
     pub async fn start(node: &Node, data: &Path) -> io::Result<Arc<Self>> {
-        let (global, groups) = (node.open_wallet(data).await?, Arc::clone(&node.groups));
-        let current = Mutex::new(global.clone());
-        let wallets = Arc::new(Self { global, groups, current, changes: AtomicU64::new(0) });
+        let (global, groups) = (Arc::new(OnceLock::new()), Arc::clone(&node.groups));
+        let (open, opened) = (node.global.open_wallet(Arc::clone(&node.identity), data), Arc::clone(&global));
+        let mut opening = tokio::spawn(async move { drop(opened.set(open.await)) });
+        let started = Instant::now();
+        let first = loop {
+            let is_finished = timeout(POLL_INTERVAL, &mut opening).await.is_ok();
+            let usable = groups.local_groups().into_iter().filter(|group| group.is_wanted() && group.has_mandate());
+            let mut regional = usable.filter_map(|group| group.wallet.get().cloned());
+            match global.get() {
+                Some(Ok(wallet)) => break wallet.clone(),
+                Some(Err(error)) => return Err(io::Error::new(error.kind(), error.to_string())),
+                None if is_finished => return Err(io::Error::other("internal error: cannot open the wallet")),
+                None if started.elapsed() < GLOBAL_START_WAIT => {}
+                None => {
+                    if let Some(wallet) = regional.find(|wallet| is_responsive(wallet, FAILOVER_DELAYS.1)) {
+                        tracing::warn!("the cluster's leader does not respond: serving from the regional group");
+                        break wallet;
+                    }
+                }
+            }
+        };
+        let (opening, current, changes) = (opening.abort_handle(), Mutex::new(first), AtomicU64::new(0));
+        let wallets = Arc::new(Self { global, opening, groups, current, changes, refusals: Mutex::default() });
         tokio::spawn(run(Arc::downgrade(&wallets)));
         Ok(wallets)
     }
@@ -64,12 +93,18 @@ impl Wallets {
     /// Whether the current wallet is regional and its group is responsive.
     pub fn is_regional(&self) -> bool {
         let current = self.current();
-        !current.ptr_eq(&self.global) && is_responsive(&current, FAILOVER_DELAYS.1)
+        !self.is_global(&current) && is_responsive(&current, FAILOVER_DELAYS.1)
+    }
+
+    /// Whether a considerable part of the recent requests was refused because no ledger could be reached.
+    pub fn is_refusing(&self) -> bool {
+        lock(&self.refusals).is_considerable(clock::now())
     }
 
     /// Returns the error that prevents this node from admitting requests, if any.
     pub fn failure(&self) -> Option<String> {
-        self.all().find_map(|wallet| wallet.failure())
+        let not_opened = self.global.get().and_then(|opened| opened.as_ref().err()).map(io::Error::to_string);
+        not_opened.or_else(|| self.all().find_map(|wallet| wallet.failure()))
     }
 
     /// Returns the sum over all wallets, with the round-trip time of the current one.
@@ -81,18 +116,38 @@ impl Wallets {
 
     /// Drains all wallets. See [`NodeWallet::drain`].
     pub async fn drain(&self, within: Duration) -> bool {
+        self.opening.abort();
         let drained = self.all().map(async |wallet| wallet.drain(within).await);
         join_all(drained).await.into_iter().all(|is_drained| is_drained)
     }
 
     /// Stops all wallets immediately. See [`NodeWallet::abandon`].
     pub async fn abandon(&self) {
+        self.opening.abort();
         join_all(self.all().map(async |wallet| wallet.abandon().await)).await;
     }
 
     fn all(&self) -> impl Iterator<Item = NodeWallet> {
         let local_groups = self.groups.local_groups().into_iter();
-        local_groups.filter_map(|local_group| local_group.wallet.get().cloned()).chain([self.global.clone()])
+        local_groups.filter_map(|local_group| local_group.wallet.get().cloned()).chain(self.global().cloned())
+    }
+
+    fn global(&self) -> Option<&NodeWallet> {
+        self.global.get()?.as_ref().ok()
+    }
+
+    fn is_global(&self, wallet: &NodeWallet) -> bool {
+        self.global().is_some_and(|global| global.ptr_eq(wallet))
+    }
+
+    /// Lets the wallets use standing shares if the cluster has them, and has more than one region or a group.
+    fn update_sharing(&self) {
+        let setup = &self.groups.setup;
+        let is_useful = setup.global.with_state(|state| {
+            let has_other_region = || state.nodes().all().any(|(_, node)| node.member.region != setup.member.region);
+            state.quota().rules().is_some() && (!state.quota().groups().is_empty() || has_other_region())
+        });
+        self.all().for_each(|wallet| wallet.leases().use_shares(is_useful.then(clock::stamp), clock::now()));
     }
 
     /// Selects the current wallet. If neither ledger responds, keeps the current one, which holds the leases.
@@ -102,11 +157,11 @@ impl Wallets {
         let regional = wanted.find_map(|local_group| local_group.wallet.get());
         let is_global_idle = regional.is_some_and(|wallet| is_responsive(wallet, FAILOVER_DELAYS.0));
         let heartbeats = if is_global_idle { Heartbeats::WithLeases } else { Heartbeats::Always };
-        self.global.leases().set_heartbeats(heartbeats);
-        let mut candidates = regional.into_iter().chain([&self.global]);
+        self.global().inspect(|global| global.leases().set_heartbeats(heartbeats));
+        let mut candidates = regional.into_iter().chain(self.global());
         let best = candidates.find(|wallet| is_responsive(wallet, FAILOVER_DELAYS.1));
         if let Some(best) = best.filter(|best| !best.ptr_eq(&self.current())) {
-            let source = if best.ptr_eq(&self.global) { "cluster's leader" } else { "regional group" };
+            let source = if self.is_global(best) { "cluster's leader" } else { "regional group" };
             tracing::info!("leases come from the {source}");
             *lock(&self.current) = best.clone();
             self.changes.fetch_add(1, Ordering::Release);
@@ -118,6 +173,8 @@ async fn run(wallets: Weak<Wallets>) {
     let mut used_at = Instant::now();
     while let Some(wallets) = wallets.upgrade() {
         wallets.select_current();
+        wallets.update_sharing();
+        lock(&wallets.refusals).record(wallets.current().outcomes(), wallets.changes(), clock::now());
         let local_groups = wallets.groups.local_groups().into_iter();
         let unwanted: Vec<_> = local_groups
             .filter_map(|local_group| local_group.wallet.get().filter(|_| !local_group.is_wanted()).cloned())

@@ -14,6 +14,8 @@ pub const MAX_COMMANDS: usize = 10_000;
 
 /// The first data format with regional groups and reserves.
 pub const REGIONS_FORMAT: u32 = 3;
+/// The first data format with rules for regional groups, and with standing shares.
+pub const RULES_FORMAT: u32 = 4;
 
 /// Applies commands in order. Returns their outcomes, and the lease notifications for sessions on any node.
 pub(super) fn apply(

@@ -25,7 +25,7 @@ use tollgate_ratelimit::wallet::{Settings, Wallet};
 use super::batcher::Batcher;
 use super::journal::{Journal, PreviousJournals};
 use super::metric_names;
-use super::recover::{recover, write};
+use super::recover::{recover, write_until_applied};
 use super::{Shared, WalletCounters, clock};
 use crate::identity::node_identity::NodeIdentity;
 use crate::raft::forward::Forward;
@@ -197,7 +197,7 @@ impl Driver {
     /// Closes a session in the background.
     fn spawn_close(&self, session: SessionId) {
         let forward = self.cluster.forward.clone();
-        tokio::spawn(async move { write(&forward, Command::CloseSession { session }).await });
+        tokio::spawn(async move { write_until_applied(&forward, Command::CloseSession { session }).await });
     }
 
     /// Sends the in-flight batch once it is durable in the journal.
@@ -261,7 +261,7 @@ impl Driver {
                         (BatchTarget::Current(bucket), ItemResponse::Lease(state)) => {
                             Record::Leased { bucket: Cow::Borrowed(bucket), lease: state.lease }
                         }
-                        (BatchTarget::Lease(lease), ItemResponse::Closed) => Record::Ended { lease: *lease },
+                        (BatchTarget::Lease(lease) | BatchTarget::Share { lease, .. }, ItemResponse::Closed) => Record::Ended { lease: *lease },
                         _ => continue,
                     };
                     if self.shared.journal.append(&mut file, record).is_err() {
@@ -308,7 +308,7 @@ impl Driver {
         let last = if self.send_count <= 1 { LastBatch::Refused } else { LastBatch::Unknown };
         let shared = Arc::clone(&self.shared);
         let resumed = spawn_blocking(move || shared.journal.resume(opened, last)).await;
-        if let Ok(Err(error)) = resumed {
+        if let Err(error) = resumed.map_err(io::Error::other).flatten() {
             return tracing::error!("cannot create the journal for a new session: {error}");
         }
         (self.session, self.in_flight, self.send_count, self.journaled_sequence) =
@@ -343,7 +343,7 @@ impl Driver {
         }
         let clean = self.shared.journal.append(&mut self.shared.journal.lock(), Record::Clean);
         if clean.is_ok() && blocking(&self.shared, Journal::flush).await.is_ok() {
-            write(&self.cluster.forward, Command::CloseSession { session: self.session }).await;
+            write_until_applied(&self.cluster.forward, Command::CloseSession { session: self.session }).await;
             self.shared.journal.remove();
         }
     }
@@ -378,7 +378,7 @@ impl ClusterHandles {
             (NodeId(identity.name().node), identity.incarnation(), BootId(identity.boot_id()))
         };
         loop {
-            match write(&self.forward, Command::OpenSession { node, incarnation }).await {
+            match write_until_applied(&self.forward, Command::OpenSession { node, incarnation }).await {
                 Outcome::SessionOpened { session, earlier } => {
                     return Ok((Opened { session, incarnation, node, boot }, earlier));
                 }
@@ -437,7 +437,7 @@ fn record_verdicts(responses: &[ItemResponse]) {
     for response in responses {
         let ItemResponse::Lease(state) = response else { continue };
         let reason = match state.verdict {
-            Verdict::Granted => {
+            Verdict::Granted | Verdict::Share { .. } => {
                 counter!(metric_names::GRANTED).increment(1);
                 continue;
             }

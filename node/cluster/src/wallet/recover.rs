@@ -1,14 +1,18 @@
 //! Recovery after a restart: reports the usage of this node's earlier sessions and closes them, while the new session
 //! serves requests. A session is one run of the node's process, and every lease belongs to a session.
 
+use std::collections::BTreeMap;
+use std::io;
+use std::path::Path;
 use std::time::Duration;
 
 use tokio::time::sleep;
-use tollgate_ratelimit::Command;
-use tollgate_ratelimit::journal::{Replayed, settle_previous_session};
-use tollgate_ratelimit::ledger::command::Batch;
+use tollgate_ratelimit::{Command, Row, RowKey};
+use tollgate_ratelimit::journal::{self, BootId, Replayed, settle_previous_session};
+use tollgate_ratelimit::ledger::command::{Batch, SessionId};
 use tollgate_ratelimit::ledger::outcome::{BatchVerdict, Outcome, UnfinishedSession};
 
+use super::JOURNAL;
 use super::journal::PreviousJournals;
 use crate::clock::stamp;
 use crate::raft::forward::{Forward, Written};
@@ -18,6 +22,8 @@ use crate::state::{Applied, Proposal};
 const WRITE_TIMEOUT: Duration = Duration::from_secs(10);
 /// Delay between two attempts.
 const RETRY_DELAY: Duration = Duration::from_secs(1);
+
+type Rows = Vec<(RowKey, Row)>;
 
 /// Settles all earlier sessions. Retries without a time limit.
 pub(super) async fn recover(
@@ -45,7 +51,7 @@ pub(super) async fn recover(
         for batch in batches {
             report_batch(&forward, batch).await;
         }
-        write(&forward, Command::CloseSession { session }).await;
+        write_until_applied(&forward, Command::CloseSession { session }).await;
         let forfeited: u64 = pending_close.forfeited.iter().map(|(_, amount)| amount).sum();
         tracing::info!(session = session.0, open, forfeited, "settled the usage from before the restart");
         journals.remove(session);
@@ -55,9 +61,22 @@ pub(super) async fn recover(
     }
 }
 
+/// Reads the journals in the folder of a ledger that no longer exists. Returns each session's unreported rows, in parts.
+/// `sessions` has the ledger's open sessions with their last batches, or is empty if they are unknown. Blocks.
+pub(crate) fn unreported_rows(
+    folder: &Path,
+    boot: BootId,
+    sessions: &BTreeMap<SessionId, u64>,
+) -> io::Result<Vec<(SessionId, Vec<Rows>)>> {
+    let journals = PreviousJournals::read(&folder.join(JOURNAL), boot)?;
+    let open = journals.sessions().into_iter().filter(|session| sessions.is_empty() || sessions.contains_key(session));
+    let parts = |session| Some((session, journal::unreported_rows(journals.replayed(session)?, sessions.get(&session).copied())));
+    Ok(open.filter_map(parts).collect())
+}
+
 async fn report_batch(forward: &Forward, batch: Batch) {
     let (session, sequence) = (batch.session, batch.sequence);
-    let outcome = write(forward, Command::Batches(vec![batch])).await;
+    let outcome = write_until_applied(forward, Command::Batches(vec![batch])).await;
     let verdict = if let Outcome::Answers(responses) = &outcome {
         responses.first().map(|first| first.verdict)
     } else {
@@ -78,7 +97,7 @@ async fn report_batch(forward: &Forward, batch: Batch) {
 }
 
 /// Writes an idempotent command, and retries until it is applied.
-pub(super) async fn write(forward: &Forward, command: Command) -> Outcome {
+pub(crate) async fn write_until_applied(forward: &Forward, command: Command) -> Outcome {
     loop {
         let proposal = Proposal::Quota { at: stamp(), commands: vec![command.clone()] };
         match forward.write_idempotent(proposal, WRITE_TIMEOUT).await {

@@ -153,6 +153,13 @@ impl Reservation {
         self.shared.settle(Unsettled { spending, allotments, key, row });
     }
 
+    /// Settles one part now at a cost of `actual`, so that its rolling bucket refills while the request runs.
+    pub fn prepay(&mut self, part: usize, actual: Amount) {
+        if let Some(hold) = &mut self.hold {
+            hold.prepay(part, actual);
+        }
+    }
+
     /// Releases the reservation of a request that never reached a provider.
     pub fn release(self) {
         drop(self);

@@ -5,12 +5,15 @@ use std::time::Duration;
 
 use tollgate_api::exchange::ResponseStats;
 use tollgate_cluster::wallet::Reservation;
+use tollgate_ratelimit::budget::BucketName;
 use tollgate_ratelimit::price::ExtraUsage;
+use tollgate_ratelimit::unit::Unit;
+use tollgate_ratelimit::window::Refill;
 use tollgate_ratelimit::{Certainty, Usage};
 
 use super::grow::ReservationGrowth;
 use super::usage_bound::UsageBound;
-use crate::quota::Account;
+use crate::quota::{Account, Share};
 use crate::request::meter::MeteredUsage;
 
 /// A request's reservation at one candidate (one of the backends in its route rule).
@@ -55,6 +58,18 @@ impl ActiveReservation {
     /// Whether the reservation grows with the response.
     pub(super) fn is_growing(&self) -> bool {
         self.growing.as_ref().is_some_and(|growing| !growing.is_capped())
+    }
+
+    /// Counts the request now in rolling request limits that refill within seconds. Until its end it would occupy the
+    /// burst, which would turn such a limit into a concurrency limit. `counted` has the buckets of earlier attempts.
+    pub(super) fn count_request_early(&mut self, counted: &mut Vec<BucketName>) {
+        for (part, Share { budget, allotment, .. }) in self.account.shares.iter().enumerate() {
+            if budget.budget.unit == Unit::Requests && Refill::of(&budget.budget).is_fast_rolling() {
+                let is_new = !counted.contains(allotment.name());
+                self.reservation.prepay(part, u64::from(is_new));
+                counted.extend(is_new.then(|| allotment.name().clone()));
+            }
+        }
     }
 
     /// Whether a response of `output` tokens reached the cap that was sent to the upstream.

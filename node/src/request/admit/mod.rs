@@ -32,7 +32,7 @@ use tollgate_api::terms::BillingTerms;
 use tollgate_api::usage_details::UsageDetails;
 use tollgate_crds::catalog::OnDisconnect;
 use tollgate_crds::{CompiledBudget, Price, ReservationMode, Rule};
-use tollgate_ratelimit::budget::{Budget, OnExhausted};
+use tollgate_ratelimit::budget::{BucketName, Budget, OnExhausted};
 use tollgate_ratelimit::time::{Span, Timestamp};
 use tollgate_ratelimit::unit::{Amount, Unit};
 use tollgate_ratelimit::{Certainty, Row, Slot};
@@ -75,6 +75,8 @@ pub(crate) struct Admission {
     pub(crate) was_sent: Arc<AtomicBool>,
     /// The usage that the current attempt reported before any output.
     early_usage: Option<Box<MeteredUsage>>,
+    /// The buckets that have already counted this request.
+    prepaid: Vec<BucketName>,
     kind: Kind,
     config: Arc<ActiveConfig>,
     rule: Arc<Rule>,
@@ -113,6 +115,7 @@ pub(crate) async fn reserve(routed: Routed<'_>, context: &mut RequestContext) ->
         attempt: AttemptState::NotStarted,
         was_sent: Arc::default(),
         early_usage: None,
+        prepaid: Vec::new(),
         config: Arc::clone(&plan.config),
         kind: accepted.kind,
         rule: Arc::clone(&plan.rule),
@@ -217,6 +220,9 @@ impl Admission {
         self.early_usage = None;
         // Only model calls track their request body.
         self.was_sent.store(!matches!(self.kind, Kind::Model(_)), Ordering::Relaxed);
+        if let Some(active) = &mut self.active {
+            active.count_request_early(&mut self.prepaid);
+        }
     }
 
     /// The usage of the response so far.

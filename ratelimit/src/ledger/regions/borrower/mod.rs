@@ -43,7 +43,7 @@ pub struct Borrower {
     until: Timestamp,
     advances: BTreeMap<BudgetId, Advance>,
     /// The global ledger has told the group to shut down.
-    pub(super) is_closing: bool,
+    pub is_closing: bool,
     /// More notices are pending. No report is drafted meanwhile, because a report must not come between a larger
     /// advance and the recalls that make room for it.
     is_behind: bool,

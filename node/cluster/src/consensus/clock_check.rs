@@ -1,0 +1,107 @@
+//! Compares this node's clock with those of a few peers: at the start, after a jump, and for as long as the clock is
+//! wrong. [`tollgate_ratelimit::clock_check`] decides which time to use.
+
+use std::pin::pin;
+use std::time::Duration;
+
+use bytes::Bytes;
+use futures_util::stream::FuturesUnordered;
+use futures_util::{Stream, StreamExt as _, future};
+use openraft::Membership;
+use tokio::time::{Instant, sleep};
+use tollgate_ratelimit::clock_check::{Reading, compare};
+use tollgate_ratelimit::time::{NodeTime, Timestamp};
+
+use crate::clock;
+use crate::raft::replica::Replica;
+use crate::raft::types::Member;
+use crate::transport::{Lane, Method, Peers, Target};
+
+/// Asks for a node's clocks. Versions before data format 4 do not respond with any.
+pub(crate) const QUERY: &[u8] = br#""clock""#;
+/// Covers connecting to a distant node.
+const TIMEOUT: Duration = Duration::from_secs(3);
+/// Max one-way latency. A longer call spent the rest of its time on connecting.
+const MAX_LATENCY_MS: u64 = 300;
+/// The nodes asked in addition to the voters, from this node's region if possible.
+const NEIGHBORS: usize = 2;
+/// The interval between comparisons starts at the first value and doubles up to the second.
+const INTERVALS: (Duration, Duration) = (Duration::from_millis(200), Duration::from_secs(5));
+
+/// This node's response to [`QUERY`].
+pub(crate) fn response() -> Bytes {
+    let Reading { wall, cluster, is_verified } = clock::reading();
+    postcard::to_stdvec(&(wall, cluster, is_verified)).expect("writing to a Vec cannot fail").into()
+}
+
+/// Compares clocks once. Waits only until one peer with a verified clock has responded.
+pub(super) async fn before_start(peers: &Peers, members: &Membership<u64, Member>) {
+    let targets = targets(peers, members);
+    let (mut responses, mut all) = (pin!(ask(peers, &targets)), Vec::new());
+    while let Some(response @ (_, Reading { is_verified, .. })) = responses.next().await {
+        all.push(response);
+        if is_verified {
+            break;
+        }
+    }
+    if members.get_node(&peers.local_id()).is_some() {
+        decide(&all, targets.len());
+    }
+}
+
+/// Runs for as long as the node does.
+pub(crate) async fn run(peers: Peers, replica: Replica) {
+    let mut interval = INTERVALS.0;
+    loop {
+        sleep(interval).await;
+        let members = replica.position().1;
+        if !clock::is_in_doubt() || members.get_node(&peers.local_id()).is_none() {
+            interval = INTERVALS.0;
+            continue;
+        }
+        let targets = targets(&peers, members.membership());
+        decide(&ask(&peers, &targets).collect::<Vec<_>>().await, targets.len());
+        interval = (2 * interval).min(INTERVALS.1);
+    }
+}
+
+fn targets(peers: &Peers, members: &Membership<u64, Member>) -> Vec<Target> {
+    let region = members.get_node(&peers.local_id()).map(|own| &own.region);
+    let mut others: Vec<_> = members.nodes().filter(|(node, _)| **node != peers.local_id()).collect();
+    let is_voter = |node: u64| members.voter_ids().any(|voter| voter == node);
+    others.sort_by_key(|(node, member)| (!is_voter(**node), Some(&member.region) != region));
+    others.truncate(others.iter().filter(|(node, _)| is_voter(**node)).count() + NEIGHBORS);
+    let target = |(node, member): (&u64, &Member)| Target { node: *node, address: member.address.clone(), lane: Lane::Control };
+    others.into_iter().map(target).collect()
+}
+
+/// The readings of the peers that respond, each with the time on this node at which it was taken.
+fn ask(peers: &Peers, targets: &[Target]) -> impl Stream<Item = (NodeTime, Reading)> {
+    let calls: FuturesUnordered<_> = targets.iter().map(|target| ask_one(peers, target)).collect();
+    calls.filter_map(future::ready)
+}
+
+async fn ask_one(peers: &Peers, target: &Target) -> Option<(NodeTime, Reading)> {
+    let started = Instant::now();
+    let response = peers.call(target, Method::Inquire, Bytes::from_static(QUERY), TIMEOUT).await.ok()?;
+    let (wall, cluster, is_verified): (Timestamp, Timestamp, bool) = postcard::from_bytes(&response).ok()?;
+    let latency_ms = u64::try_from(started.elapsed().as_millis() / 2).unwrap_or(u64::MAX).min(MAX_LATENCY_MS);
+    Some((NodeTime(clock::now().0.saturating_sub(latency_ms)), Reading { wall, cluster, is_verified }))
+}
+
+fn decide(responses: &[(NodeTime, Reading)], asked: usize) {
+    let (own, now, was_corrected) = (clock::reading(), clock::now(), clock::correction_ms() != 0);
+    let current = responses.iter().map(|(at, reading)| {
+        let age_ms = now.since(*at);
+        Reading { wall: reading.wall.plus(age_ms), cluster: reading.cluster.plus(age_ms), ..*reading }
+    });
+    clock::adopt(compare(own, &current.collect::<Vec<_>>(), asked), now);
+    match clock::correction_ms() {
+        0 if was_corrected => tracing::info!("this node's clock agrees with its peers' clocks again"),
+        correction_ms if correction_ms != 0 && !was_corrected => tracing::error!(
+            correction_ms,
+            "this node's clock differs from its peers' clocks: budgets use the peers' time until it is set right"
+        ),
+        _ => {}
+    }
+}

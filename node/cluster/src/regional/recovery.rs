@@ -1,0 +1,115 @@
+//! Submits the rows that an ended group never reported, and only then deletes this node's copy of the group. See
+//! [`tollgate_ratelimit::ledger::regions::EndedGroup`]. Every step can be repeated, so a restart starts again.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+use std::{fs, io};
+
+use tokio::task::spawn_blocking;
+use tokio::time::sleep;
+use tollgate_ratelimit::journal::BootId;
+use tollgate_ratelimit::ledger::command::{NodeId, SessionId};
+use tollgate_ratelimit::ledger::limits::MAX_BATCH_ROWS;
+use tollgate_ratelimit::ledger::regions::{EndedGroup, RegionCommand};
+use tollgate_ratelimit::{Outcome, Row, RowKey};
+
+use super::{LocalGroup, POLL_INTERVAL, Setup};
+use crate::consensus::Consensus;
+use crate::state::State;
+use crate::sync::lock;
+use crate::transport::Handlers;
+use crate::wallet::{unreported_rows, write_until_applied};
+
+/// Recovers the rows of a group, and removes its folder. `stopped` is the group if it ran in this process.
+pub(super) async fn run(setup: Arc<Setup>, group: SessionId, stopped: Option<Arc<LocalGroup>>) {
+    if let Some(wallet) = stopped.as_ref().and_then(|stopped| stopped.wallet.get()) {
+        while wallet.leases().reservations().1 > 0 {
+            sleep(POLL_INTERVAL).await; // Running requests still write their usage to the journal.
+        }
+    }
+    let folder = setup.folder(group);
+    let recovered = async {
+        recover_log(&setup, group, stopped).await?;
+        recover_journals(&setup, group).await?;
+        fs::remove_dir_all(&folder)
+    };
+    match Box::pin(recovered).await {
+        Ok(()) => tracing::info!(group = group.0, "the regional group has ended"),
+        Err(_) if !folder.exists() => {}
+        Err(error) => tracing::error!(
+            group = group.0,
+            "cannot recover the usage of an ended regional group from {}: {error}; this is tried again at the next start",
+            folder.display()
+        ),
+    }
+}
+
+/// If this node was a voter, lists the group's sessions and submits the rows in its log.
+async fn recover_log(setup: &Setup, group: SessionId, stopped: Option<Arc<LocalGroup>>) -> io::Result<()> {
+    let by = NodeId(setup.peers.local_id());
+    let is_ours = |ended: &EndedGroup| ended.voters.contains(&by) && ended.listed_by.is_none_or(|node| node == by);
+    let Some(ended) = record(setup, group).filter(is_ours) else { return Ok(()) };
+    let state = match stopped {
+        Some(stopped) => stopped.consensus.final_state().await,
+        None => read_log(setup, group).await,
+    };
+    let copy = state.as_ref().ok().map(State::quota);
+    let known = copy.and_then(|ledger| Some((ledger.borrower()?.unreported_rows(ended.reports)?, ledger.last_sequences())));
+    // The other nodes wait for the list, so it is also sent if the log is unreadable or out of date.
+    let (rows, sessions) = known.unwrap_or_else(|| (Vec::new(), BTreeMap::new()));
+    write_until_applied(&setup.global_forward, RegionCommand::ListSessions { group, by, sessions }.into()).await;
+    if wait_for_list(setup, group).await.is_some_and(|ended| ended.listed_by == Some(by)) {
+        submit(setup, (group, None), rows.chunks(MAX_BATCH_ROWS).map(<[_]>::to_vec).collect()).await?;
+    }
+    state.map(drop)
+}
+
+async fn read_log(setup: &Setup, group: SessionId) -> io::Result<State> {
+    let (name, peers) = (lock(&setup.identity).name(), setup.peers.for_group(group.0));
+    let (folder, mut unused) = (setup.folder(group), Handlers::default());
+    let consensus = Consensus::open(&folder, (name, &setup.member), peers, &mut unused).await.map_err(io::Error::other)?;
+    consensus.stop().await;
+    consensus.final_state().await
+}
+
+/// Submits the rows in this node's journals that the group had not received.
+async fn recover_journals(setup: &Setup, group: SessionId) -> io::Result<()> {
+    let Some(EndedGroup { sessions, .. }) = wait_for_list(setup, group).await else { return Ok(()) };
+    let (folder, boot) = (setup.folder(group), BootId(lock(&setup.identity).boot_id()));
+    let journals = spawn_blocking(move || unreported_rows(&folder, boot, &sessions)).await.map_err(io::Error::other)??;
+    for (session, parts) in journals {
+        submit(setup, (group, Some(session)), parts).await?;
+    }
+    Ok(())
+}
+
+/// Waits until the group's sessions are listed, or no voter is left to list them.
+async fn wait_for_list(setup: &Setup, group: SessionId) -> Option<EndedGroup> {
+    loop {
+        let ended = record(setup, group)?;
+        let is_registered = |voter: &NodeId| setup.global.with_state(|state| state.nodes().node(voter.0).is_some());
+        if ended.listed_by.is_some() || !ended.voters.iter().any(is_registered) {
+            return Some(ended);
+        }
+        sleep(POLL_INTERVAL).await;
+    }
+}
+
+async fn submit(
+    setup: &Setup,
+    (group, source): (SessionId, Option<SessionId>),
+    parts: Vec<Vec<(RowKey, Row)>>,
+) -> io::Result<()> {
+    for (part, rows) in (0..).zip(parts) {
+        let (count, command) = (rows.len(), RegionCommand::RecoverRows { group, source, part, rows });
+        if let Outcome::Rejected(rejected) = write_until_applied(&setup.global_forward, command.into()).await {
+            return Err(io::Error::other(rejected));
+        }
+        tracing::info!(group = group.0, rows = count, "recovered usage that an ended regional group had not reported");
+    }
+    Ok(())
+}
+
+fn record(setup: &Setup, group: SessionId) -> Option<EndedGroup> {
+    setup.global.with_state(|state| state.quota().ended_group(group).cloned())
+}
