@@ -1,12 +1,15 @@
 //! Searches every state of small scopes for property violations. The large scopes take minutes each:
 //! `cargo test -p tollgate-jepsen --test integration model:: -- --ignored --nocapture`.
 
-use tollgate_jepsen::model::search::{DiscoveryKind, exhaust};
-use tollgate_jepsen::model::{Scope, scopes};
+use tollgate_jepsen::model::search::{DiscoveryKind, SearchResult, exhaust, exhaust_group};
+use tollgate_jepsen::model::{Scope, groups, scopes};
 
-/// Asserts that the scope has no violation, and an example of each reachability property.
 fn assert_holds(name: &str, scope: Scope) {
-    let search = exhaust(scope);
+    assert_only_examples(name, &exhaust(scope));
+}
+
+/// Asserts that a search found no violation, and an example of each reachability property.
+fn assert_only_examples(name: &str, search: &SearchResult) {
     println!("{name}: {} states in {:.1?}", search.states, search.elapsed);
     for discovery in &search.discoveries {
         assert_eq!(
@@ -83,6 +86,21 @@ fn growing() {
 #[test]
 fn crash_while_growing() {
     assert_holds("crash while growing", scopes::GROWING_CRASH);
+}
+
+#[test]
+fn regional_group() {
+    for (name, scope) in groups::scopes::small() {
+        assert_only_examples(name, &exhaust_group(scope));
+    }
+}
+
+#[test]
+#[ignore = "long campaign: takes minutes"]
+fn large_regional_group() {
+    for (name, scope) in groups::scopes::large() {
+        assert_only_examples(name, &exhaust_group(scope));
+    }
 }
 
 #[test]

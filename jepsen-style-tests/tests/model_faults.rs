@@ -1,6 +1,7 @@
 //! Checks that the model check can fail: for each planted fault, it finds a shortest path to a violation.
 
-use tollgate_jepsen::model::search::{find_violation, shortest_violation};
+use tollgate_jepsen::model::groups::{self, ReleasedBug};
+use tollgate_jepsen::model::search::{find_group_violation, find_violation, shortest_violation};
 use tollgate_jepsen::model::{LIMITS_HOLD, Scope, scopes};
 use tollgate_ratelimit::fault::{ALL, PlantedFault};
 
@@ -78,5 +79,17 @@ fn faults_that_overspend_violate_the_limit_property() {
         let Some(violation) = search.discoveries.first() else { panic!("{fault:?} does not overspend") };
         println!("{fault:?}: {} states in {:.1?}: {:?}", search.states, search.elapsed, violation.steps);
         println!("{fault:?}: overspends in {} steps", violation.steps.len());
+    }
+}
+
+/// `model::regional_group` shows that the same scopes have no violation without these bugs.
+#[test]
+fn released_bugs_of_regional_groups_overspend() {
+    for (bug, scope) in
+        [(ReleasedBug::UnboundedGroupTime, "clock ahead"), (ReleasedBug::EarlyDeletion, "reapply")]
+    {
+        let search = find_group_violation(bug, groups::scopes::named(scope), LIMITS_HOLD);
+        let Some(violation) = search.discoveries.first() else { panic!("{bug:?} does not overspend") };
+        println!("{bug:?}: {} states in {:.1?}: {:?}", search.states, search.elapsed, violation.steps);
     }
 }

@@ -10,7 +10,10 @@
 //! ledger asks a node to return part of a lease) are not modelled separately, because a node may return part of a lease
 //! at any time. Batches are never merged, because one log entry with many batches is equivalent to many entries with
 //! the same timestamp.
+//!
+//! [`groups`] is a second model, of a cluster with a regional group.
 
+pub mod groups;
 mod node;
 mod properties;
 pub mod scopes;
@@ -20,6 +23,7 @@ mod world;
 use std::hash::{Hash, Hasher};
 use std::sync::Arc;
 
+use serde::Serialize;
 use stateright::{Model, Property};
 use tollgate_ratelimit::Command;
 use tollgate_ratelimit::fault::PlantedFault;
@@ -42,8 +46,8 @@ pub struct QuotaModel {
 
 /// A model state. Two states are equal exactly when their serialized bytes are equal.
 #[derive(Clone)]
-pub struct State {
-    pub(crate) world: Arc<World>,
+pub struct State<W = World> {
+    pub(crate) world: Arc<W>,
     bytes: Arc<[u8]>,
 }
 
@@ -89,22 +93,22 @@ pub enum Stamp {
     Behind,
 }
 
-impl State {
-    fn new(world: World) -> Self {
+impl<W: Serialize> State<W> {
+    fn new(world: W) -> Self {
         let bytes = postcard::to_allocvec(&world).expect("a world is plain data").into();
         Self { world: Arc::new(world), bytes }
     }
 }
 
-impl PartialEq for State {
+impl<W> PartialEq for State<W> {
     fn eq(&self, other: &Self) -> bool {
         self.bytes == other.bytes
     }
 }
 
-impl Eq for State {}
+impl<W> Eq for State<W> {}
 
-impl Hash for State {
+impl<W> Hash for State<W> {
     fn hash<H: Hasher>(&self, state: &mut H) {
         self.bytes.hash(state);
     }

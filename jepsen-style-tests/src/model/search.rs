@@ -1,11 +1,14 @@
 //! Runs the model checker on a scope and collects the results.
 
+use std::fmt::Debug;
 use std::time::{Duration, Instant};
 
 use stateright::{Checker, Expectation, HasDiscoveries, Model};
 use tollgate_ratelimit::fault::PlantedFault;
 
-use super::{Action, QuotaModel, Scope};
+use super::groups::scopes::GroupScope;
+use super::groups::{GroupModel, ReleasedBug};
+use super::{QuotaModel, Scope};
 
 /// The result and cost of a search.
 pub struct SearchResult {
@@ -26,7 +29,7 @@ pub struct Discovery {
     /// Whether this is a violation or an example.
     pub kind: DiscoveryKind,
     /// The actions that lead to the state.
-    pub steps: Vec<Action>,
+    pub steps: Vec<String>,
 }
 
 /// The kind of a discovery.
@@ -58,15 +61,37 @@ pub fn shortest_violation(fault: PlantedFault, scope: Scope, max_steps: usize) -
 
 /// Searches until `property` is violated, ignoring violations of other properties.
 pub fn find_violation(fault: PlantedFault, scope: Scope, property: &'static str) -> SearchResult {
-    let until = HasDiscoveries::AllOf([property].into());
-    let mut search =
-        run_to_completion(QuotaModel { scope, fault: Some(fault) }.checker().finish_when(until).spawn_bfs());
-    search.discoveries.retain(|discovery| discovery.property == property);
-    search
+    let checker = QuotaModel { scope, fault: Some(fault) }.checker();
+    run_to_completion(checker.finish_when(HasDiscoveries::AllOf([property].into())).spawn_bfs())
+        .only(property)
+}
+
+/// Searches the whole scope of the model with a regional group.
+pub fn exhaust_group(scope: GroupScope) -> SearchResult {
+    run_to_completion(GroupModel { scope, bug: None }.checker().spawn_dfs())
+}
+
+/// Like [`find_violation`], for the model with a regional group.
+pub fn find_group_violation(bug: ReleasedBug, scope: GroupScope, property: &'static str) -> SearchResult {
+    let checker = GroupModel { scope, bug: Some(bug) }.checker();
+    run_to_completion(checker.finish_when(HasDiscoveries::AllOf([property].into())).spawn_bfs())
+        .only(property)
+}
+
+impl SearchResult {
+    fn only(mut self, property: &str) -> Self {
+        self.discoveries.retain(|discovery| discovery.property == property);
+        self
+    }
 }
 
 /// Runs a search to completion on one thread.
-fn run_to_completion(checker: impl Checker<QuotaModel>) -> SearchResult {
+fn run_to_completion<M>(checker: impl Checker<M>) -> SearchResult
+where
+    M: Model,
+    M::State: Clone + PartialEq,
+    M::Action: Clone + PartialEq + Debug,
+{
     let started = Instant::now();
     let checker = checker.join();
     let properties = checker.model().properties();
@@ -77,7 +102,8 @@ fn run_to_completion(checker: impl Checker<QuotaModel>) -> SearchResult {
         .collect();
     let discoveries = checker.discoveries().into_iter().map(|(name, path)| {
         let kind = if examples.contains(&name) { DiscoveryKind::Example } else { DiscoveryKind::Violation };
-        Discovery { property: name, kind, steps: path.into_actions() }
+        let steps = path.into_actions().iter().map(|action| format!("{action:?}")).collect();
+        Discovery { property: name, kind, steps }
     });
     let mut discoveries: Vec<Discovery> = discoveries.collect();
     discoveries.sort_by_key(|discovery| discovery.steps.len());

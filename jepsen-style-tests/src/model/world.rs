@@ -296,6 +296,6 @@ impl World {
     }
 }
 
-fn as_snapshot<S: Serializer>(ledger: &Ledger, serializer: S) -> Result<S::Ok, S::Error> {
+pub(super) fn as_snapshot<S: Serializer>(ledger: &Ledger, serializer: S) -> Result<S::Ok, S::Error> {
     serializer.serialize_bytes(&snapshot(ledger))
 }

@@ -1,0 +1,386 @@
+//! The modelled cluster: a global and a regional ledger, two nodes, and the actual spend by true time.
+
+use std::sync::Arc;
+
+use serde::Serialize;
+use tollgate_ratelimit::budget::{BucketName, Budget, BudgetId, Key};
+use tollgate_ratelimit::ledger::command::{Batch, Item, Keep, NodeId, SessionId, Target};
+use tollgate_ratelimit::ledger::outcome::{ItemResponse, LeaseState};
+use tollgate_ratelimit::ledger::regions::{Notices, Phase, RegionCommand, Rules};
+use tollgate_ratelimit::time::{DAY_MS, Timestamp};
+use tollgate_ratelimit::unit::Amount;
+use tollgate_ratelimit::window::{Fixed, Period, Window};
+use tollgate_ratelimit::{Command, Ledger, Outcome};
+
+use super::scopes::{Event, LIMIT};
+use crate::fixtures::{empty_item, strict_budget};
+use crate::model::world::as_snapshot;
+
+const BUDGET: &str = "b";
+/// The regions of the member and of the direct node.
+const REGIONS: [&str; 2] = ["eu", "us"];
+/// The group is the global ledger's first session.
+const GROUP: SessionId = SessionId(1);
+/// The group's clock advances by this much with each batch of notices, so that its next report is due.
+const RELAY_MS: u64 = 1_000;
+/// The number of round trips between the ledgers after which a healed cluster must be at rest.
+const HEAL_ROUNDS: usize = 5;
+/// The number of round trips within which a request that has room must be granted.
+const WAIT_ROUNDS: usize = 8;
+
+/// One of the two nodes.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Role {
+    /// The node in the group's region.
+    Member,
+    /// The node in a region without a group.
+    Direct,
+}
+
+/// A kind of message between the ledgers.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize)]
+pub enum Message {
+    /// From the group to the global ledger.
+    Report,
+    /// From the global ledger to the group.
+    Notices,
+}
+
+/// The behavior of a release that overspent, which the check must find.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum ReleasedBug {
+    /// The rules of data format 3: a group grants leases for whichever window its own clock shows.
+    UnboundedGroupTime,
+    /// A retired budget is deleted as soon as the global ledger has no open bucket of it.
+    EarlyDeletion,
+}
+
+#[derive(Clone, Copy, Default, PartialEq, Eq, Serialize)]
+enum Level {
+    #[default]
+    Global,
+    Regional,
+}
+
+/// A node, which spends each grant in full as soon as it gets it.
+#[derive(Clone, Copy, Default, Serialize)]
+struct Node {
+    /// The ledger that it leases from.
+    level: Level,
+    session: SessionId,
+    sequence: u64,
+    /// The lease of its last request, until it is settled. If that request was denied, the ledger sees it as waiting.
+    lease: Option<LeaseState>,
+    spent: Amount,
+}
+
+#[derive(Clone, Serialize)]
+pub(super) struct Cluster {
+    #[serde(serialize_with = "as_snapshot")]
+    global: Arc<Ledger>,
+    #[serde(serialize_with = "as_snapshot")]
+    regional: Arc<Ledger>,
+    nodes: [Node; 2],
+    /// The true time, which is also the global leader's.
+    now: Timestamp,
+    /// How far the clock of the group's leader is ahead.
+    ahead_ms: u64,
+    limit: Amount,
+    reserve: Amount,
+    /// The actual spend of the current day.
+    spent_today: Amount,
+    /// The most that may be spent in a day. A lowered limit applies only once the cluster has healed.
+    ceiling: Amount,
+    /// The group was given up on purpose.
+    pub(super) is_lost: bool,
+}
+
+impl Role {
+    pub(super) const ALL: [Self; 2] = [Self::Member, Self::Direct];
+}
+
+impl Cluster {
+    /// A cluster with an open group that has its advance. The confirmation of its last report is in transit.
+    pub(super) fn new(now: Timestamp, bug: Option<ReleasedBug>) -> Self {
+        let mut global = Ledger::new(0);
+        global.set_node_regions((0..).map(NodeId).zip(REGIONS.map(str::to_owned)).collect());
+        let mut cluster = Self {
+            global: Arc::new(global),
+            regional: Arc::new(Ledger::new(0)),
+            nodes: [Node::default(); 2],
+            now,
+            ahead_ms: 0,
+            limit: LIMIT,
+            reserve: 0,
+            spent_today: 0,
+            ceiling: LIMIT,
+            is_lost: false,
+        };
+        if bug != Some(ReleasedBug::UnboundedGroupTime) {
+            cluster.apply(Level::Global, RegionCommand::Configure(Rules::default()));
+        }
+        cluster.reconcile(vec![daily_budget(LIMIT)]);
+        let region = REGIONS[0].to_owned();
+        cluster.apply(Level::Global, RegionCommand::CreateGroup { region, first_voter: NodeId(0) });
+        cluster.apply(Level::Regional, RegionCommand::ApplyNotices(Notices::none(0)));
+        for message in [Message::Report, Message::Notices, Message::Report] {
+            cluster.relay(message);
+        }
+        assert!(cluster.is_group_open(), "a group opens with its second report");
+        cluster.open_session(Role::Member, Level::Regional);
+        cluster.open_session(Role::Direct, Level::Global);
+        cluster
+    }
+
+    /// Settles a node's previous lease and requests `need`. Returns whether that was granted, and so spent.
+    pub(super) fn request(&mut self, role: Role, need: Amount) -> bool {
+        // A node's configuration is as old as that of its ledger.
+        let ledger = self.ledger(self.nodes[role as usize].level);
+        let budget = ledger.budgets().find(|(_, budget)| !budget.is_retired()).map(|(id, _)| id);
+        let bucket = budget.map(|budget| BucketName { budget, key: Key::default() });
+        self.send(
+            role,
+            bucket.map(|bucket| Item { want: need, need, ..empty_item(Target::Current(bucket)) }),
+        );
+        let node = &mut self.nodes[role as usize];
+        let granted = node.lease.map_or(0, |lease| lease.granted);
+        node.spent += granted;
+        self.spent_today += granted;
+        granted > 0
+    }
+
+    /// Reports a node's spend and closes its lease.
+    pub(super) fn settle(&mut self, role: Role) {
+        self.send(role, None);
+    }
+
+    /// The message of this kind that its receiver has not applied yet, if any.
+    pub(super) fn pending(&self, message: Message) -> Option<RegionCommand> {
+        let group = self.global.groups().get(&GROUP).filter(|group| group.phase != Phase::Lost)?;
+        let borrower = self.regional.borrower()?;
+        match message {
+            Message::Report => {
+                let report = borrower.report.as_ref().filter(|report| report.sequence > group.reports)?;
+                Some(RegionCommand::Report { group: GROUP, voters: Vec::new(), report: report.clone() })
+            }
+            Message::Notices => {
+                let batch = group.notices(borrower.notices_applied)?;
+                (!batch.notices.is_empty()).then_some(RegionCommand::ApplyNotices(batch))
+            }
+        }
+    }
+
+    /// Delivers the pending message of this kind, if any.
+    pub(super) fn relay(&mut self, message: Message) {
+        if let Some(command) = self.pending(message) {
+            self.deliver(message, command);
+        }
+    }
+
+    pub(super) fn deliver(&mut self, message: Message, command: RegionCommand) {
+        let receiver = match message {
+            Message::Report => Level::Global,
+            Message::Notices => {
+                self.ahead_ms += RELAY_MS;
+                Level::Regional
+            }
+        };
+        self.apply(receiver, command);
+    }
+
+    pub(super) fn apply_event(&mut self, event: Event, bug: Option<ReleasedBug>) {
+        match event {
+            Event::Wait(ms) => self.wait(ms),
+            Event::ClockAhead => {
+                self.ahead_ms += DAY_MS;
+                self.apply(Level::Regional, Command::Tick);
+            }
+            Event::Apply(limit) => {
+                (self.limit, self.ceiling) = (limit, self.ceiling.max(limit));
+                self.reconcile(vec![daily_budget(limit)]);
+            }
+            Event::Remove if bug == Some(ReleasedBug::EarlyDeletion) && self.is_retired_without_buckets() => {
+                self.apply(Level::Global, Command::DeleteBudget { name: BUDGET.to_owned() });
+            }
+            Event::Remove => self.reconcile(Vec::new()),
+            Event::Reserve(amount) => {
+                self.reserve = amount;
+                let reserved = [(REGIONS[0].to_owned(), amount)].into();
+                self.apply(Level::Global, RegionCommand::Reserve { name: BUDGET.to_owned(), reserved });
+            }
+            Event::Close => {
+                self.apply(Level::Global, RegionCommand::Close { group: GROUP });
+            }
+            Event::Move => self.move_member(),
+            Event::GiveUp => {
+                self.is_lost = true;
+                self.apply(Level::Global, RegionCommand::GiveUp { group: GROUP });
+            }
+        }
+    }
+
+    /// Corrects the group's clock, settles all leases and delivers all messages. As on real nodes, a group whose time
+    /// is far ahead is closed.
+    pub(super) fn heal(&mut self) {
+        self.align_clocks();
+        if self.regional.is_ahead_of(self.now) {
+            self.apply(Level::Global, RegionCommand::Close { group: GROUP });
+        }
+        for role in Role::ALL {
+            self.settle(role);
+        }
+        if !self.is_group_open() {
+            self.move_member();
+        }
+        for _ in 0..HEAL_ROUNDS {
+            self.round_trip();
+        }
+        self.ceiling = self.limit.max(self.spent_today);
+    }
+
+    /// The unspent amount that a node is entitled to. The whole reserve is withheld from the direct node, because
+    /// spend before the reserve was created does not count against it.
+    pub(super) fn room(&self, role: Role) -> Amount {
+        let withheld = if role == Role::Direct { self.reserve } else { 0 };
+        self.limit.saturating_sub(self.spent_today + withheld)
+    }
+
+    /// Requests all of a node's room, and retries while messages are delivered. Returns whether it was granted.
+    pub(super) fn request_room(&mut self, role: Role) -> bool {
+        let room = self.room(role);
+        for _ in 0..WAIT_ROUNDS {
+            if self.request(role, room) {
+                return true;
+            }
+            self.round_trip();
+        }
+        false
+    }
+
+    /// Whether the day's spend stays within the limit if both nodes now take all that they can get.
+    pub(super) fn cannot_overspend(&self) -> bool {
+        let mut greedy = self.clone();
+        for role in Role::ALL {
+            while greedy.spent_today <= greedy.ceiling && greedy.request(role, 1) {}
+        }
+        greedy.spent_today <= greedy.ceiling
+    }
+
+    pub(super) fn invariants_hold(&self) -> bool {
+        self.global.check().is_ok() && self.regional.check().is_ok()
+    }
+
+    /// Whether the global ledger has exactly the actual spend, over all windows and deleted budgets.
+    pub(super) fn has_all_spend(&self) -> bool {
+        let budgets = (1..=u32::MAX).map(BudgetId).take_while(|id| self.global.budget_by_id(*id).is_some());
+        let recorded: Amount = budgets.map(|id| self.global.total_spent(id)).sum();
+        recorded == self.nodes.iter().map(|node| node.spent).sum::<Amount>()
+    }
+
+    pub(super) fn has_spent(&self, role: Role) -> bool {
+        self.nodes[role as usize].spent > 0
+    }
+
+    pub(super) const fn is_exhausted(&self) -> bool {
+        self.spent_today >= self.limit
+    }
+
+    fn round_trip(&mut self) {
+        self.align_clocks();
+        self.relay(Message::Notices);
+        self.relay(Message::Report);
+    }
+
+    /// Sets the group's clock to true time, which first catches up with the seconds that the relays took.
+    fn align_clocks(&mut self) {
+        let relayed_ms = std::mem::take(&mut self.ahead_ms) % DAY_MS;
+        self.wait(relayed_ms);
+    }
+
+    fn wait(&mut self, ms: u64) {
+        let later = self.now.plus(ms);
+        if later.day() > self.now.day() {
+            self.spent_today = 0;
+        }
+        self.now = later;
+        self.apply(Level::Global, Command::Tick);
+        self.apply(Level::Regional, Command::Tick);
+    }
+
+    fn reconcile(&mut self, desired: Vec<Budget>) {
+        for command in self.global.reconcile(desired, self.now) {
+            self.apply(Level::Global, command);
+        }
+    }
+
+    fn is_retired_without_buckets(&self) -> bool {
+        self.global.budget(BUDGET).is_some_and(|(id, budget)| {
+            budget.is_retired() && self.global.buckets().all(|bucket| bucket.name.budget != id)
+        })
+    }
+
+    fn is_group_open(&self) -> bool {
+        self.global.groups().get(&GROUP).is_some_and(|group| group.phase == Phase::Open)
+    }
+
+    fn move_member(&mut self) {
+        let Node { level, session, .. } = self.nodes[Role::Member as usize];
+        if level == Level::Regional {
+            self.settle(Role::Member);
+            self.apply(Level::Regional, Command::CloseSession { session });
+            self.open_session(Role::Member, Level::Global);
+        }
+    }
+
+    fn open_session(&mut self, role: Role, level: Level) {
+        let outcome = self.apply(level, Command::OpenSession { node: NodeId(role as u64), incarnation: 1 });
+        let Outcome::SessionOpened { session, .. } = outcome else { panic!("no session: {outcome:?}") };
+        let node = &mut self.nodes[role as usize];
+        (node.level, node.session, node.sequence) = (level, session, 0);
+    }
+
+    /// Sends a batch that closes the node's lease, if it has one, followed by `request`.
+    fn send(&mut self, role: Role, request: Option<Item>) {
+        let node = &mut self.nodes[role as usize];
+        let closing = node.lease.take().map(|LeaseState { lease, granted, .. }| Item {
+            settled: granted,
+            keep: Keep::Close,
+            ..empty_item(Target::Lease(lease))
+        });
+        let items: Vec<Item> = closing.into_iter().chain(request).collect();
+        if items.is_empty() {
+            return;
+        }
+        node.sequence += 1;
+        let Node { level, session, sequence, .. } = *node;
+        let batch = Batch { session, sequence, items, rows: Vec::new() };
+        let outcome = self.apply(level, Command::Batches(vec![batch]));
+        let Outcome::Answers(responses) = outcome else { panic!("no response: {outcome:?}") };
+        self.nodes[role as usize].lease = match responses[0].items[..] {
+            [ItemResponse::Closed] => None,
+            [ItemResponse::Lease(lease)] | [ItemResponse::Closed, ItemResponse::Lease(lease)] => Some(lease),
+            _ => panic!("a valid batch was rejected: {responses:?}"),
+        };
+    }
+
+    fn ledger(&self, level: Level) -> &Ledger {
+        match level {
+            Level::Global => &self.global,
+            Level::Regional => &self.regional,
+        }
+    }
+
+    fn apply(&mut self, level: Level, command: impl Into<Command>) -> Outcome {
+        let (ledger, stamp) = match level {
+            Level::Global => (&mut self.global, self.now),
+            Level::Regional => (&mut self.regional, self.now.plus(self.ahead_ms)),
+        };
+        Arc::make_mut(ledger).apply(&command.into(), stamp).outcome
+    }
+}
+
+fn daily_budget(limit: Amount) -> Budget {
+    let boundaries = (0..=4).map(|day| Timestamp(day * DAY_MS)).collect();
+    let calendar = Fixed { every: Period::Day, zone: "UTC".to_owned(), boundaries };
+    strict_budget(BUDGET, limit, Window::Fixed(calendar))
+}

@@ -1,0 +1,205 @@
+//! A model check of regional quota, against a real global ledger and a real regional one.
+//!
+//! ```text
+//!  member ── batches ──▶ regional ledger ── reports ──▶ global ledger ◀── batches ── direct node
+//!                                        ◀── notices ──
+//! ```
+//!
+//! A batch and its response are one step, because the parent module's model covers that protocol. Reports and notices
+//! are delivered at any time or never, and a delayed copy can arrive late or as a duplicate.
+//!
+//! Once all steps of a scope have happened, the cluster may heal, and either node then requests all the room that is
+//! left. This states liveness as a safety property: the request is granted within a fixed number of round trips.
+
+mod cluster;
+pub mod scopes;
+
+use std::panic::{AssertUnwindSafe, catch_unwind};
+
+use serde::Serialize;
+use stateright::{Model, Property};
+use tollgate_ratelimit::ledger::regions::RegionCommand;
+use tollgate_ratelimit::unit::Amount;
+
+use self::cluster::Cluster;
+pub use self::cluster::{Message, ReleasedBug, Role};
+use self::scopes::{Event, GroupScope, Settlement};
+use super::{LIMITS_HOLD, State};
+
+/// The model to check.
+pub struct GroupModel {
+    /// The bounds of the search.
+    pub scope: GroupScope,
+    /// The bug that the check must find, if any.
+    pub bug: Option<ReleasedBug>,
+}
+
+/// The complete state of the model.
+#[derive(Clone, Serialize)]
+pub struct GroupWorld {
+    cluster: Cluster,
+    /// The copy of a message that the network still holds.
+    delayed: Option<(Message, RegionCommand)>,
+    counts: StepCounts,
+    stage: Stage,
+}
+
+/// How many steps of each kind have happened.
+#[derive(Clone, Copy, Default, Serialize)]
+struct StepCounts {
+    /// By role.
+    requests: [usize; 2],
+    events: usize,
+    messages: usize,
+    delays: usize,
+}
+
+#[derive(Clone, Copy, PartialEq, Eq, Serialize)]
+enum Stage {
+    Running,
+    Healed,
+    /// The request for all the room was granted.
+    Granted,
+    /// The request for all the room was still denied after its last retry.
+    Refused,
+    /// An assertion failed in the step that led here.
+    Panicked,
+}
+
+/// A state transition.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum GroupAction {
+    /// A node requests this amount, and spends it if it is granted.
+    Request(Role, Amount),
+    /// The scope's next event happens.
+    Event(Event),
+    /// The pending message of this kind is delivered.
+    Deliver(Message),
+    /// The network keeps a copy of the pending message of this kind.
+    Delay(Message),
+    /// The network delivers its copy.
+    DeliverDelayed,
+    /// All faults end, and the cluster comes to rest.
+    Heal,
+    /// A node requests all the room that is left.
+    RequestRoom(Role),
+}
+
+type GroupState = State<GroupWorld>;
+
+impl Model for GroupModel {
+    type State = State<GroupWorld>;
+    type Action = GroupAction;
+
+    fn init_states(&self) -> Vec<GroupState> {
+        let (cluster, counts) = (Cluster::new(self.scope.start, self.bug), StepCounts::default());
+        vec![State::new(GroupWorld { cluster, delayed: None, counts, stage: Stage::Running })]
+    }
+
+    fn actions(&self, state: &GroupState, actions: &mut Vec<GroupAction>) {
+        let world = &state.world;
+        match world.stage {
+            Stage::Running => self.running_actions(world, actions),
+            Stage::Healed => {
+                let with_room = Role::ALL.into_iter().filter(|role| world.cluster.room(*role) > 0);
+                actions.extend(with_room.map(GroupAction::RequestRoom));
+            }
+            Stage::Granted | Stage::Refused | Stage::Panicked => {}
+        }
+    }
+
+    fn next_state(&self, last: &GroupState, action: GroupAction) -> Option<GroupState> {
+        let mut world = GroupWorld::clone(&last.world);
+        if catch_unwind(AssertUnwindSafe(|| self.step(&mut world, action))).is_err() {
+            world = GroupWorld { stage: Stage::Panicked, ..GroupWorld::clone(&last.world) };
+        }
+        Some(State::new(world))
+    }
+
+    fn properties(&self) -> Vec<Property<Self>> {
+        vec![
+            Property::always(LIMITS_HOLD, |_, state: &GroupState| state.world.cluster.cannot_overspend()),
+            Property::always("both ledgers' invariants hold", |_, state: &GroupState| {
+                state.world.stage != Stage::Panicked && state.world.cluster.invariants_hold()
+            }),
+            Property::always("at rest, the global ledger has all spend", |_, state: &GroupState| {
+                state.world.stage != Stage::Healed || state.world.cluster.has_all_spend()
+            }),
+            Property::always("at rest, a request that has room is granted", |_, state: &GroupState| {
+                state.world.stage != Stage::Refused
+            }),
+            Property::sometimes("both nodes spend before the cluster heals", |_, state: &GroupState| {
+                let GroupWorld { cluster, stage, .. } = &*state.world;
+                *stage == Stage::Running && Role::ALL.into_iter().all(|role| cluster.has_spent(role))
+            }),
+            Property::sometimes("a full limit is spent in the end", |_, state: &GroupState| {
+                let GroupWorld { cluster, stage, .. } = &*state.world;
+                cluster.is_exhausted() && (*stage == Stage::Granted || cluster.is_lost)
+            }),
+        ]
+    }
+}
+
+impl GroupModel {
+    fn running_actions(&self, world: &GroupWorld, actions: &mut Vec<GroupAction>) {
+        let (scope, counts) = (&self.scope, &world.counts);
+        let requests = Role::ALL.into_iter().zip([scope.member, scope.direct]).filter_map(|(role, all)| {
+            all.get(counts.requests[role as usize]).map(|need| GroupAction::Request(role, *need))
+        });
+        let event = scope.events.get(counts.events).copied().map(GroupAction::Event);
+        let delayed = world.delayed.is_some().then_some(GroupAction::DeliverDelayed);
+        let remaining: Vec<GroupAction> = requests.chain(event).chain(delayed).collect();
+        // A lost group strands its advance and never reports its spend, so only the limit is promised.
+        if remaining.is_empty() && !world.cluster.is_lost {
+            actions.push(GroupAction::Heal);
+        }
+        actions.extend(remaining);
+        for message in [Message::Report, Message::Notices] {
+            if world.cluster.pending(message).is_none() {
+                continue;
+            }
+            if counts.messages < scope.messages {
+                actions.push(GroupAction::Deliver(message));
+            }
+            if counts.delays < scope.delays && world.delayed.is_none() {
+                actions.push(GroupAction::Delay(message));
+            }
+        }
+    }
+
+    fn step(&self, world: &mut GroupWorld, action: GroupAction) {
+        let GroupWorld { cluster, delayed, counts, stage } = world;
+        match action {
+            GroupAction::Request(role, need) => {
+                counts.requests[role as usize] += 1;
+                if cluster.request(role, need) && self.scope.settlement == Settlement::AtOnce {
+                    cluster.settle(role);
+                }
+            }
+            GroupAction::Event(event) => {
+                counts.events += 1;
+                cluster.apply_event(event, self.bug);
+            }
+            GroupAction::Deliver(message) => {
+                counts.messages += 1;
+                cluster.relay(message);
+            }
+            GroupAction::Delay(message) => {
+                counts.delays += 1;
+                *delayed = cluster.pending(message).map(|command| (message, command));
+            }
+            GroupAction::DeliverDelayed => {
+                if let Some((message, command)) = delayed.take() {
+                    cluster.deliver(message, command);
+                }
+            }
+            GroupAction::Heal => {
+                cluster.heal();
+                (*counts, *stage) = (StepCounts::default(), Stage::Healed);
+            }
+            GroupAction::RequestRoom(role) => {
+                *stage = if cluster.request_room(role) { Stage::Granted } else { Stage::Refused };
+            }
+        }
+    }
+}

@@ -1,0 +1,117 @@
+//! The scopes of the model with a regional group. Each names the steps of both nodes and the events, and the search
+//! interleaves them with the group's messages in every possible order.
+//!
+//! States rarely merge, because the ledgers number their messages. One more message doubles the number of states, and
+//! one more request or event multiplies it by three to five. In every scope, both nodes must be able to spend.
+
+use tollgate_ratelimit::time::{DAY_MS, HOUR_MS, Timestamp};
+use tollgate_ratelimit::unit::Amount;
+
+use self::Event::{Apply, ClockAhead, Close, GiveUp, Move, Remove, Reserve, Wait};
+use self::Settlement::{AtOnce, Late};
+
+/// The budget's initial limit per day. The group's advance is a quarter of it.
+pub(super) const LIMIT: Amount = 8;
+
+/// The bounds of a search.
+#[derive(Clone, Copy, Debug)]
+pub struct GroupScope {
+    /// The true time at the start.
+    pub start: Timestamp,
+    /// The requests of the node that leases from the group, in order.
+    pub member: &'static [Amount],
+    /// The requests of the node that leases from the global ledger, in order.
+    pub direct: &'static [Amount],
+    /// When the nodes report what they have spent.
+    pub settlement: Settlement,
+    /// The max number of reports and batches of notices that are delivered directly.
+    pub messages: usize,
+    /// The max number of messages of which the network keeps a copy, to deliver it at any later time.
+    pub delays: usize,
+    /// The events, in order.
+    pub events: &'static [Event],
+}
+
+/// When a node reports its spend and closes the lease.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Settlement {
+    /// Right after the request.
+    AtOnce,
+    /// With its next request.
+    Late,
+}
+
+/// A change of time, configuration or membership.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Event {
+    /// This many milliseconds pass without any message.
+    Wait(u64),
+    /// The group elects a leader whose clock is a day ahead.
+    ClockAhead,
+    /// The leader reconciles a configuration that has the budget with this limit.
+    Apply(Amount),
+    /// The leader reconciles a configuration without the budget. The first pass retires it, and a later one may delete
+    /// it.
+    Remove,
+    /// The group's region gets this reserve.
+    Reserve(Amount),
+    /// The group is told to close.
+    Close,
+    /// The member learns that its group is closing, and leases from the global ledger from then on.
+    Move,
+    /// The group is abandoned, but keeps running.
+    GiveUp,
+}
+
+const NOON: Timestamp = Timestamp(12 * HOUR_MS);
+/// So close to midnight that no session is fenced by `TO_MIDNIGHT`.
+const EVE: Timestamp = Timestamp(DAY_MS - 25_000);
+const TO_MIDNIGHT: Event = Wait(26_000);
+/// So early that the mandate ends before midnight.
+const DUSK: Timestamp = Timestamp(DAY_MS - 2 * HOUR_MS);
+const PAST_MANDATE: Event = Wait(3 * HOUR_MS);
+
+#[rustfmt::skip]
+const TABLE: [(&str, GroupScope); 13] = [
+    // name                  start  member   direct   settlement, messages, delays   events
+    ("sharing",        scope(NOON, [&[1, 3], &[3, 4]], (AtOnce, 6, 0), &[])),
+    ("delays",         scope(NOON, [&[1, 3], &[6]],    (AtOnce, 4, 1), &[])),
+    ("midnight",       scope(EVE,  [&[1, 3], &[6]],    (Late,   4, 0), &[TO_MIDNIGHT])),
+    ("mandate",        scope(DUSK, [&[1, 1], &[8]],    (AtOnce, 4, 0), &[PAST_MANDATE])),
+    ("clock ahead",    scope(NOON, [&[1, 3], &[3]],    (AtOnce, 4, 0), &[ClockAhead])),
+    ("lower limit",    scope(NOON, [&[1, 2], &[3]],    (Late,   4, 0), &[Apply(4)])),
+    ("reapply",        scope(NOON, [&[2],    &[6]],    (AtOnce, 3, 0), &[Remove, Remove, Apply(LIMIT)])),
+    ("reserve",        scope(NOON, [&[1, 3], &[3]],    (AtOnce, 4, 0), &[Reserve(4)])),
+    ("close",          scope(NOON, [&[1],    &[7]],    (Late,   4, 0), &[Close, Move])),
+    ("give up",        scope(EVE,  [&[1, 1], &[6]],    (AtOnce, 4, 0), &[GiveUp, TO_MIDNIGHT, Wait(DAY_MS)])),
+    ("large: reapply", scope(NOON, [&[1, 3], &[3]],    (Late,   6, 0), &[Remove, Remove, Apply(LIMIT)])),
+    ("large: changes", scope(EVE,  [&[1, 3], &[3, 4]], (AtOnce, 6, 0), &[Reserve(2), Apply(4), TO_MIDNIGHT])),
+    ("large: clock",   scope(EVE,  [&[1, 3], &[3]],    (Late,   5, 1), &[ClockAhead, TO_MIDNIGHT])),
+];
+
+/// The scope with this name.
+///
+/// # Panics
+/// If the table has no such scope.
+pub fn named(name: &str) -> GroupScope {
+    TABLE.iter().find(|(known, _)| *known == name).expect("the table has the scope").1
+}
+
+/// The scopes that take about a second each, with their names.
+pub fn small() -> impl Iterator<Item = (&'static str, GroupScope)> {
+    TABLE.into_iter().filter(|(name, _)| !name.starts_with("large"))
+}
+
+/// The scopes that take minutes, with their names.
+pub fn large() -> impl Iterator<Item = (&'static str, GroupScope)> {
+    TABLE.into_iter().filter(|(name, _)| name.starts_with("large"))
+}
+
+const fn scope(
+    start: Timestamp,
+    [member, direct]: [&'static [Amount]; 2],
+    (settlement, messages, delays): (Settlement, usize, usize),
+    events: &'static [Event],
+) -> GroupScope {
+    GroupScope { start, member, direct, settlement, messages, delays, events }
+}
