@@ -39,13 +39,7 @@ fn check_liveness(history: &History) -> impl Iterator<Item = String> {
 }
 
 fn check_readiness(history: &History, node: usize) -> Vec<String> {
-    // A region with a regional group stays ready when it is cut off, even after its share of one budget is exhausted.
-    // So answers for the ample budget count too.
-    let has_group = history.distance_ms > 0 && (node % 3..history.nodes).step_by(3).count() >= 3;
-    let strict = |request: &&Request| {
-        request.node == node
-            && (request.budget == Budget::Scarce || has_group && request.budget == Budget::Ample)
-    };
+    let strict = |request: &&Request| request.node == node && request.budget == Budget::Scarce;
     let sent: Vec<&Request> = history.requests.iter().filter(strict).collect();
     let (mut violations, mut since_ms, mut is_reported) = (Vec::new(), None, false);
     for probe in history.probes.iter().filter(|probe| probe.node == node) {
@@ -102,6 +96,20 @@ mod tests {
                 |_| true
             ),
             0
+        );
+    }
+
+    #[test]
+    fn answers_under_another_budget_do_not_count_in_a_region_with_a_group() {
+        let times = || (0..16).map(|number| number * 500);
+        let ends =
+            [(Budget::Scarce, RequestOutcome::Failed(503)), (Budget::Ample, RequestOutcome::Served(20))];
+        let requests =
+            times().flat_map(|at_ms| ends.map(|(budget, end)| request(at_ms, budget, end))).collect();
+        let probes = times().map(|at_ms| Probe { at_ms, node: 0, ready: true, sick: false }).collect();
+        assert_eq!(
+            check(&History { nodes: 9, distance_ms: 40, requests, probes, ..History::default() }).len(),
+            1
         );
     }
 }
