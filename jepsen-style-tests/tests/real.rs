@@ -39,13 +39,13 @@ fn run(line: &str, extra_args: &[&str]) -> Option<String> {
     Some(printed)
 }
 
-fn assert_holds(line: &str, extra_args: &[&str], faults: &[&str]) {
+fn assert_holds(line: &str, extra_args: &[&str], expected: &[&str]) {
     let Some(printed) = run(line, extra_args) else { return };
     for property in SAFETY_PROPERTIES {
         assert!(printed.contains(&format!("holds  {property}")), "{property}");
     }
-    for fault in faults {
-        assert!(printed.contains(fault), "fault was not injected: {fault}");
+    for text in expected {
+        assert!(printed.contains(text), "missing from the output: {text}");
     }
 }
 
@@ -75,6 +75,22 @@ fn operators_violate_no_property() {
         "--seconds 65 --seed 9 --faults restart,members,upgrade",
         &["--older", &older],
         &["in turn", "left", "upgraded"],
+    );
+}
+
+/// Nodes 0, 3 and 6 form the group. Their region is cut off while node 6 boots a day ahead, and then node 3 leaves.
+#[test]
+fn faults_of_a_regional_group_violate_no_property() {
+    assert_holds(
+        "--nodes 7 --distance 20 --seconds 40 --seed 240768 --together 2 --faults partition,members,boot",
+        &[],
+        &[
+            "regional groups are open in eu",
+            "region cut off: node-0, node-3, node-6",
+            "ended (booted a day ahead): node-6",
+            "left and was replaced: node-3",
+            "holds  groups are open",
+        ],
     );
 }
 

@@ -46,7 +46,7 @@ impl Fleet {
     pub(super) fn add(&mut self) -> Result<(), String> {
         let version = if self.testbed.older.is_some() { Version::Older } else { Version::UnderTest };
         let index = self.nodes.len();
-        let process = self.testbed.start_node(index, version)?;
+        let process = self.testbed.start_node(index, version, 0)?;
         self.nodes.push(Mutex::new(Node { index, process, version }));
         Ok(())
     }
@@ -89,7 +89,12 @@ impl Node {
 
     /// Starts the node with its existing data.
     pub(super) fn start(&mut self, testbed: &Testbed) -> Result<(), String> {
-        self.process = testbed.start_node(self.index, self.version)?;
+        self.start_ahead(testbed, 0)
+    }
+
+    /// Like `start`, with a wall clock that is ahead by this many seconds.
+    pub(super) fn start_ahead(&mut self, testbed: &Testbed, ahead_s: i64) -> Result<(), String> {
+        self.process = testbed.start_node(self.index, self.version, ahead_s)?;
         Ok(())
     }
 

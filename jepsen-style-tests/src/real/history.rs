@@ -42,6 +42,10 @@ pub struct History {
     pub footprints: Vec<Footprint>,
     /// The one-way latency between regions.
     pub distance_ms: u64,
+    /// By budget, what lost nodes and lost regional groups had forfeited or withheld by the end of the run.
+    pub stranded: BTreeMap<String, u64>,
+    /// The nodes that should lease from an open regional group at the end of the run, but do not.
+    pub without_group: Vec<usize>,
 }
 
 /// The highest resource usage of any node.
@@ -68,6 +72,8 @@ pub struct FaultRecord {
     pub stops: bool,
     /// Whether those nodes lost data that was not replicated yet.
     pub lost_data: bool,
+    /// Whether the fault was a network partition.
+    pub partitions: bool,
 }
 
 /// The test budget that pays for a request. Each budget has a consumer and a user with the same name as the budget.

@@ -13,6 +13,7 @@ use tokio::time::timeout;
 
 use super::client::{self, ADMIN_TOKEN, RequestSpec};
 use super::network::{Host, Network};
+use super::regions;
 
 const CLIENT_PORT: u16 = 1975;
 const ADMIN_PORT: u16 = 1064;
@@ -78,6 +79,11 @@ pub(super) async fn admin_json(index: usize, path: &str) -> Value {
     response.filter(|response| response.status == 200).map_or(Value::Null, |response| response.json())
 }
 
+/// The elements of a JSON array. Any other value has none.
+pub(super) fn elements(array: &Value) -> impl Iterator<Item = &Value> {
+    array.as_array().into_iter().flatten()
+}
+
 /// The term and the leader's index according to a node, or `None` if it reports no leader in time.
 pub(super) async fn reported_leader(index: usize) -> Option<(u64, usize)> {
     let response =
@@ -98,8 +104,11 @@ impl Testbed {
         self.start(Host::Provider, "provider", &self.binary, &args)
     }
 
-    /// Starts a node, with its existing data if it has any.
-    pub(super) fn start_node(&self, index: usize, version: Version) -> Result<Child, String> {
+    /// Starts a node, with its existing data if it has any. `ahead_s` is the offset of its wall clock.
+    pub(super) fn start_node(&self, index: usize, version: Version, ahead_s: i64) -> Result<Child, String> {
+        if self.faketime.is_some() {
+            self.set_clock(index, ahead_s)?;
+        }
         let name = format!("node-{index}");
         let data = self.data(index).to_string_lossy().into_owned();
         let [listen, admin, cluster] =
@@ -107,7 +116,7 @@ impl Testbed {
         let mut args = vec!["run", "--node", &name, "--data", &data, "--access-log", "off"];
         args.extend(["--listen", &listen, "--admin", &admin, "--cluster", &cluster]);
         if self.distance_ms > 0 {
-            args.extend(["--region", ["eu", "us", "ap"][index % 3]]);
+            args.extend(["--region", regions::NAMES[index % regions::NAMES.len()]]);
         }
         let others: Vec<String> = (0..self.nodes)
             .filter(|other| *other != index)
@@ -135,7 +144,6 @@ impl Testbed {
         command.env("PATH", std::env::var_os("PATH").unwrap_or_default());
         command.env("TOLLGATE_ADMIN_TOKEN", ADMIN_TOKEN).env("NO_COLOR", "1");
         if let (Host::Node(index), Some(library)) = (host, &self.faketime) {
-            self.set_clock(index, 0)?;
             command.env("LD_PRELOAD", library).env("FAKETIME_TIMESTAMP_FILE", self.clock_file(index));
             command.env("FAKETIME_DONT_FAKE_MONOTONIC", "1").env("FAKETIME_CACHE_DURATION", "1");
         }
@@ -160,6 +168,21 @@ impl Testbed {
     pub(super) async fn leader(&self) -> usize {
         let reports = join_all((0..self.nodes).map(reported_leader)).await;
         reports.into_iter().flatten().max().map_or(0, |(_term, index)| index)
+    }
+
+    /// The nodes that should lease from an open regional group, but do not.
+    pub(super) async fn nodes_without_group(&self) -> Vec<usize> {
+        let mut missing = Vec::new();
+        for index in regions::group_members(self.nodes, self.distance_ms) {
+            let (status, all) =
+                (admin_json(index, "/v1/status").await, admin_json(index, "/v1/regions").await);
+            let name = regions::NAMES[index % regions::NAMES.len()];
+            let is_open = elements(&all).any(|region| region["name"] == name && region["quota"] == "open");
+            if !is_open || status["cluster"]["wallet"]["from"] != "region" {
+                missing.push(index);
+            }
+        }
+        missing
     }
 
     /// Runs `tollgate node` with `args` against a node's admin API.

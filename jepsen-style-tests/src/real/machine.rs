@@ -72,7 +72,9 @@ pub(super) fn available_faults(
 
 fn missing_requirement(kind: FaultKind, has_older: bool) -> Option<&'static str> {
     match kind {
-        FaultKind::Clock => find_faketime().is_none().then_some("libfaketime (the Debian package)"),
+        FaultKind::Clock | FaultKind::Boot => {
+            find_faketime().is_none().then_some("libfaketime (the Debian package)")
+        }
         FaultKind::Disk => command_output("mkfs.ext4", "-V").is_none().then_some("mkfs.ext4 (e2fsprogs)"),
         FaultKind::Upgrade => (!has_older).then_some("--older with another version's binary"),
         FaultKind::Partition

@@ -2,7 +2,7 @@
 
 use super::client::PROVIDER_KEY;
 use super::history::Budget;
-use super::load::{BOUNDED_LIMIT, BRIEF_LIMIT, INNER_LIMIT, PER_NODE};
+use super::load::{AMPLE_LIMIT, BOUNDED_LIMIT, BRIEF_LIMIT, INNER_LIMIT, PER_NODE, SWING_LIMIT};
 
 /// The full configuration. `provider` is the provider's address, and `limit` is the scarce budget's initial limit.
 pub(super) fn all(provider: &str, limit: u64) -> String {
@@ -10,7 +10,7 @@ pub(super) fn all(provider: &str, limit: u64) -> String {
         "limit: {BOUNDED_LIMIT}, window: {{lifetime: true}}, enforcement: {{bounded: {{perNode: {PER_NODE}}}}}"
     );
     let fixed = [
-        budget("ample", "organization: ample", "limit: 1000000000, window: {lifetime: true}"),
+        budget("ample", "organization: ample", &format!("limit: {AMPLE_LIMIT}, window: {{lifetime: true}}")),
         budget("inner", "user: inner", &format!("limit: {INNER_LIMIT}, window: {{lifetime: true}}")),
         budget("brief", "user: brief", &format!("limit: {BRIEF_LIMIT}, window: {{every: minute}}")),
         budget("bounded", "user: bounded", &bounded),
@@ -26,7 +26,7 @@ pub(super) fn scarce(limit: u64) -> String {
 
 /// The budget whose limit is periodically lowered to 1.
 pub(super) fn swing(is_open: bool) -> String {
-    let limit = if is_open { 1_000_000 } else { 1 };
+    let limit = if is_open { SWING_LIMIT } else { 1 };
     budget("swing", "user: swing", &format!("limit: {limit}, window: {{lifetime: true}}"))
 }
 

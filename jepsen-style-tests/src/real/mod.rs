@@ -5,7 +5,7 @@
 //! command: one run, or many in parallel                            (campaign, options, machine)
 //! outer process: creates the hosts, runs the inner one, cleans up  (single, network)
 //!    inner process, on the clients' host:
-//!      start    provider and nodes                                 (run, hosts, fleet, manifest)
+//!      start    provider and nodes                                 (run, hosts, fleet, manifest, regions)
 //!      run      clients, operator, pollers  ─┐                     (load, client)
 //!               faults                      ─┴ history             (schedule, faults, relay, disk)
 //!      check    properties of the history, and the report          (properties, report)
@@ -24,6 +24,7 @@ mod manifest;
 mod network;
 mod options;
 pub mod properties;
+mod regions;
 mod relay;
 mod report;
 mod run;

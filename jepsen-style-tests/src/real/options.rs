@@ -8,7 +8,7 @@ use crate::sim::rng::Rng;
 /// The usage text.
 pub(super) const USAGE: &str =
     "real [--nodes N] [--seconds N] [--seed N | --seeds FIRST..END [--at-once N]] [--together N]
-     [--faults partition,kill,pause,restart,clock,link,disk,torn,members,upgrade | none]
+     [--faults partition,kill,pause,restart,clock,link,disk,torn,members,upgrade,boot | none]
      [--distance MS] [--idle] [--binary PATH] [--older PATH] [--planted FAULT] [--out FOLDER]";
 
 /// The command-line options. Values that are not given are drawn from each seed.
@@ -80,6 +80,7 @@ impl Options {
         Plan {
             seed,
             nodes: self.nodes.unwrap_or(if is_single_run { 3 } else { nodes }),
+            distance_ms: self.distance_ms,
             seconds: self.seconds,
             kinds: self.faults.clone().unwrap_or(drawn),
             max_concurrent: self.max_concurrent.unwrap_or(if is_single_run { 1 } else { max_concurrent }),

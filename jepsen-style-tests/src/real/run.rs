@@ -6,6 +6,7 @@ use std::io::{BufRead as _, BufReader};
 use std::process::Stdio;
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
+use futures_util::future::try_join_all;
 use serde_json::Value;
 use tokio::process::{Child, Command};
 use tokio::task::JoinSet;
@@ -17,12 +18,12 @@ use super::disk::{self, Disk};
 use super::faults::{self, Clock};
 use super::fleet::{Fleet, is_ready};
 use super::history::{Budget, History, LedgerUsage, ReadKind, RequestOutcome, SwitchTarget};
-use super::hosts::{Testbed, admin_json, provider_address};
+use super::hosts::{Testbed, admin_json, elements, provider_address};
 use super::load::chats::{self, Client, PROMPT};
 use super::load::{INITIAL_LIMIT, Run, footprint, operator, pollers};
-use super::manifest;
 use super::properties::ledger_accuracy;
 use super::schedule::{FaultKind, Plan, schedule};
+use super::{manifest, regions};
 
 /// The timeout of each step of cluster startup.
 const START_TIMEOUT: Duration = Duration::from_mins(1);
@@ -87,11 +88,15 @@ pub(super) async fn run(testbed: &Testbed, plan: &Plan) -> Result<History, Strin
     history.probes.sort_by_key(|probe| probe.at_ms);
     history.leaders.sort_by_key(|leader| leader.at_ms);
     settle(&mut history).await;
+    if wait_for_groups(testbed).await.is_err() {
+        history.without_group = testbed.nodes_without_group().await;
+    }
+    history.stranded = stranded(&admin_json(0, "/v1/budgets").await, &admin_json(0, "/v1/regions").await);
     history.secrets = find_secrets(testbed)?;
     Ok(history)
 }
 
-/// Starts and configures the nodes, and waits until each one serves requests.
+/// Starts and configures the nodes, and waits until each one serves requests and the regional groups are open.
 async fn start(testbed: &Testbed, plan: &Plan) -> Result<(Fleet, Child), String> {
     let mut disks = Vec::new();
     if plan.kinds.contains(&FaultKind::Disk) {
@@ -118,27 +123,37 @@ async fn start(testbed: &Testbed, plan: &Plan) -> Result<(Fleet, Child), String>
     let voters = if testbed.nodes < 3 { 1 } else { 3 };
     wait_for("the expected number of voters", async || {
         let nodes = admin_json(0, "/v1/nodes").await;
-        let nodes = nodes.as_array().map_or(&[][..], Vec::as_slice);
-        nodes.iter().filter(|node| node["role"] == "voter").count() == voters
+        elements(&nodes).filter(|node| node["role"] == "voter").count() == voters
     })
     .await?;
-    for index in 0..testbed.nodes {
-        for budget in [Budget::Scarce, Budget::Ample] {
-            let model = format!("{}.start", budget.name());
-            wait_for("each node to serve", async || {
-                matches!(chats::send_plain(index, budget, &model, PROMPT).await, RequestOutcome::Served(_))
-            })
-            .await?;
-        }
-        // Warm up with a prompt that exceeds the budget. A node's first exact token count unpacks the tokenizer
-        // vocabularies, which takes seconds in a debug build and would look like a fault.
-        let long = "word ".repeat(4_000);
-        wait_for("each node to count tokens", async || {
-            chats::send_plain(index, Budget::Scarce, "scarce.start", &long).await == RequestOutcome::Refused
+    try_join_all((0..testbed.nodes).map(warm_up)).await?;
+    wait_for_groups(testbed).await?;
+    let groups = &regions::NAMES[..regions::group_count(testbed.nodes, testbed.distance_ms)];
+    if !groups.is_empty() {
+        println!("regional groups are open in {}", groups.join(", "));
+    }
+    Ok((fleet, relay))
+}
+
+async fn warm_up(index: usize) -> Result<(), String> {
+    for budget in [Budget::Scarce, Budget::Ample] {
+        let model = format!("{}.start", budget.name());
+        wait_for("each node to serve", async || {
+            matches!(chats::send_plain(index, budget, &model, PROMPT).await, RequestOutcome::Served(_))
         })
         .await?;
     }
-    Ok((fleet, relay))
+    // Send a prompt that exceeds the budget. A node's first exact token count unpacks the tokenizer vocabularies, which
+    // takes seconds in a debug build and would look like a fault.
+    let long = "word ".repeat(4_000);
+    wait_for("each node to count tokens", async || {
+        chats::send_plain(index, Budget::Scarce, "scarce.start", &long).await == RequestOutcome::Refused
+    })
+    .await
+}
+
+async fn wait_for_groups(testbed: &Testbed) -> Result<(), String> {
+    wait_for("the regional groups to open", async || testbed.nodes_without_group().await.is_empty()).await
 }
 
 fn start_relay(testbed: &Testbed) -> Result<Child, String> {
@@ -200,6 +215,20 @@ fn usage_by_model(rows: &[Value]) -> BTreeMap<String, LedgerUsage> {
         usage.unknown_tokens += number(&row["unknown_usage"]["total"]);
     }
     all
+}
+
+/// By budget, the amount that was forfeited or is withheld for lost groups, according to the admin API.
+fn stranded(budgets: &Value, regions: &Value) -> BTreeMap<String, u64> {
+    let mut amounts = BTreeMap::new();
+    for budget in elements(&budgets["budgets"]) {
+        let forfeited = elements(&budget["buckets"]).map(|bucket| &bucket["forfeited"]);
+        let withheld = elements(regions).flat_map(|region| elements(&region["withheld"]));
+        let withheld =
+            withheld.filter(|entry| entry["budget"] == budget["name"]).map(|entry| &entry["amount"]);
+        let name = budget["name"].as_str().unwrap_or_default().rsplit('/').next().unwrap_or_default();
+        amounts.insert(name.to_owned(), forfeited.chain(withheld).filter_map(Value::as_u64).sum::<u64>());
+    }
+    amounts
 }
 
 /// Finds the log lines that contain a key or a token.

@@ -48,6 +48,7 @@ pub(super) async fn run_inner(options: &Options, pid: &str) -> Result<u8, String
         return Err(format!("{OUTER_PID_VAR} is for internal use; unset it"));
     };
     let plan = options.plan(options.seeds.0, &KINDS.map(|(_, kind)| kind));
+    let shifts_clocks = plan.kinds.iter().any(|kind| matches!(kind, FaultKind::Clock | FaultKind::Boot));
     let testbed = Testbed {
         network: Network::new(pid, plan.nodes),
         nodes: plan.nodes,
@@ -55,7 +56,7 @@ pub(super) async fn run_inner(options: &Options, pid: &str) -> Result<u8, String
         is_idle: options.is_idle,
         binary,
         older: options.older.clone(),
-        faketime: machine::find_faketime().filter(|_| plan.kinds.contains(&FaultKind::Clock)),
+        faketime: machine::find_faketime().filter(|_| shifts_clocks),
         planted: options.planted.clone(),
         folder,
     };

@@ -50,7 +50,9 @@ fn blocked_pairs(nodes: usize, kind: &PartitionKind, targets: &[usize]) -> Vec<(
                     && is_in_first_half(nodes, from, targets) != is_in_first_half(nodes, to, targets)
             }
             PartitionKind::Ring => ![1, nodes - 1].contains(&from.abs_diff(to)),
-            PartitionKind::Halves(_) | PartitionKind::Isolated(_) => is_from != is_to,
+            PartitionKind::Halves(_) | PartitionKind::Region(_) | PartitionKind::Isolated(_) => {
+                is_from != is_to
+            }
         }
     };
     pairs.filter(|(from, to)| from != to && is_blocked(*from, *to)).collect()

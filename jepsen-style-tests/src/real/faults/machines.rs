@@ -1,4 +1,4 @@
-//! Machine faults: clock jumps, full and failing disks, and truncated files.
+//! Machine faults: wrong clocks, full and failing disks, and truncated files.
 
 use std::fs::{self, File};
 use std::path::{Path, PathBuf};
@@ -8,8 +8,10 @@ use tokio::time::{Instant, sleep};
 
 use super::{DONE, Deadline, FaultOutcome, FaultResult};
 use crate::real::fleet::{Fleet, Node, id_of};
+use crate::real::hosts::Version;
 use crate::real::schedule::DataFile;
 
+const DAY_S: i64 = 86_400;
 /// A node that cannot start exits within this time.
 const EXIT_TIMEOUT: Duration = Duration::from_secs(4);
 /// The time allowed for the cluster to forget a lost node.
@@ -25,6 +27,23 @@ pub(super) async fn shift_clocks(
     targets.iter().try_for_each(|index| fleet.testbed.set_clock(*index, ahead_s))?;
     deadline.wait().await;
     targets.iter().try_for_each(|index| fleet.testbed.set_clock(*index, 0))?;
+    DONE
+}
+
+/// Kills a node and starts it with its wall clock a day ahead. The clock is corrected at the deadline, but not before
+/// the node is ready. Skips a node that runs the older version, which may not compare its clock with its peers'.
+pub(super) async fn boot_ahead(fleet: &Fleet, targets: &[usize], deadline: Deadline) -> FaultResult {
+    for index in targets {
+        let mut node = fleet.node(*index).await;
+        if deadline.has_passed() || node.version == Version::Older {
+            return Ok(None);
+        }
+        node.kill().await?;
+        node.start_ahead(&fleet.testbed, DAY_S)?;
+        node.wait_until_ready().await;
+        deadline.wait().await;
+        fleet.testbed.set_clock(*index, 0)?;
+    }
     DONE
 }
 

@@ -89,7 +89,8 @@ async fn inject(fleet: &Fleet, planned: ScheduledFault, clock: Clock) -> Result<
         InjectedFault::Pause(_) => processes::pause(fleet, &nodes, deadline).await,
         InjectedFault::Restart => processes::restart(fleet).await,
         InjectedFault::Leave(_) => processes::leave(fleet, &nodes, deadline).await,
-        InjectedFault::Upgrade => processes::upgrade(fleet).await,
+        InjectedFault::Upgrade(count) => processes::upgrade(fleet, *count).await,
+        InjectedFault::BootAhead(_) => machines::boot_ahead(fleet, &nodes, deadline).await,
         InjectedFault::ClockJump(_, ahead_s) => {
             machines::shift_clocks(fleet, *ahead_s, &nodes, deadline).await
         }
@@ -103,18 +104,18 @@ async fn inject(fleet: &Fleet, planned: ScheduledFault, clock: Clock) -> Result<
     let until_ms = clock.now_ms();
     println!("{:>6.1} s  ended ({fault}): {}", seconds(until_ms), node_names(&nodes));
     let (what, stops) = (fault.to_string(), stops_process(&fault));
-    Ok(Some(FaultRecord { from_ms, until_ms, what, nodes, stops, lost_data: outcome.lost_data }))
+    let partitions = matches!(fault, InjectedFault::Partition(_));
+    Ok(Some(FaultRecord { from_ms, until_ms, what, nodes, stops, lost_data: outcome.lost_data, partitions }))
 }
 
 async fn resolve_targets(fleet: &Fleet, fault: &InjectedFault) -> Vec<usize> {
     match fault {
-        InjectedFault::Partition(PartitionKind::Halves(nodes)) | InjectedFault::DiskFull(nodes) => {
-            nodes.clone()
-        }
+        InjectedFault::Partition(PartitionKind::Halves(nodes) | PartitionKind::Region(nodes))
+        | InjectedFault::DiskFull(nodes) => nodes.clone(),
         InjectedFault::Partition(PartitionKind::Ring)
         | InjectedFault::Restart
         | InjectedFault::DegradedLinks(_)
-        | InjectedFault::Upgrade => (0..fleet.testbed.nodes).collect(),
+        | InjectedFault::Upgrade(_) => (0..fleet.testbed.nodes).collect(),
         InjectedFault::Partition(
             PartitionKind::Isolated(target)
             | PartitionKind::DropOutbound(target)
@@ -124,6 +125,7 @@ async fn resolve_targets(fleet: &Fleet, fault: &InjectedFault) -> Vec<usize> {
         | InjectedFault::Kill(target)
         | InjectedFault::Pause(target)
         | InjectedFault::ClockJump(target, _)
+        | InjectedFault::BootAhead(target)
         | InjectedFault::DegradedLink(target, _)
         | InjectedFault::DiskFailure(target)
         | InjectedFault::Truncate(target, _)
@@ -141,7 +143,8 @@ fn stops_process(fault: &InjectedFault) -> bool {
         | InjectedFault::Pause(_)
         | InjectedFault::Restart
         | InjectedFault::Leave(_)
-        | InjectedFault::Upgrade
+        | InjectedFault::Upgrade(_)
+        | InjectedFault::BootAhead(_)
         | InjectedFault::DiskFailure(_)
         | InjectedFault::Truncate(..)
         // A node restarts itself after its disk was full.

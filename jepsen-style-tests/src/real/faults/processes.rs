@@ -43,19 +43,20 @@ pub(super) async fn restart(fleet: &Fleet) -> FaultResult {
     DONE
 }
 
-/// Upgrades the first node that still runs the older version.
-pub(super) async fn upgrade(fleet: &Fleet) -> FaultResult {
-    for index in 0..fleet.testbed.nodes {
+/// Upgrades those of the first `count` nodes that still run the older version, one at a time.
+pub(super) async fn upgrade(fleet: &Fleet, count: usize) -> FaultResult {
+    let mut result = Ok(None);
+    for index in 0..count {
         let mut node = fleet.node(index).await;
         if node.version == Version::Older {
             node.stop().await?;
             node.version = Version::UnderTest;
             node.start(&fleet.testbed)?;
             node.wait_until_ready().await;
-            return DONE;
+            result = DONE;
         }
     }
-    Ok(None)
+    result
 }
 
 /// Makes a node return its leases and leave the cluster. A new node joins at the deadline.

@@ -13,6 +13,9 @@ use super::history::Budget;
 /// tokens. The increases cover about half of the demand.
 pub(super) const INITIAL_LIMIT: u64 = 2_000;
 const LIMIT_INCREMENT: u64 = 400;
+/// The limit of the ample budget, and of the swing budget while it is open. No run reaches them.
+pub(super) const AMPLE_LIMIT: u64 = 1_000_000_000;
+pub(super) const SWING_LIMIT: u64 = 1_000_000;
 /// The limit of one user within the scarce budget.
 pub(super) const INNER_LIMIT: u64 = 3_000;
 /// The limit of the per-minute budget, which is exhausted a few seconds into each minute.

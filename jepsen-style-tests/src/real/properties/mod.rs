@@ -2,6 +2,7 @@
 
 pub mod durable_settings;
 pub mod every_request_is_answered;
+pub mod groups_are_open;
 pub mod healed_nodes_serve;
 pub mod ledger_accuracy;
 pub mod linearizability;
@@ -9,6 +10,7 @@ pub mod no_secret_is_logged;
 pub mod nothing_overspent;
 pub mod readiness;
 pub mod revocation;
+pub mod room_means_served;
 
 use super::history::History;
 
@@ -22,7 +24,7 @@ pub struct Property {
 }
 
 /// All properties.
-pub const PROPERTIES: [Property; 9] = [
+pub const PROPERTIES: [Property; 11] = [
     Property { name: "nothing is overspent", check: nothing_overspent::check },
     Property { name: "the ledger is true", check: ledger_accuracy::check },
     Property { name: "acknowledged settings stay", check: durable_settings::check },
@@ -31,6 +33,8 @@ pub const PROPERTIES: [Property; 9] = [
     Property { name: "every request is answered", check: every_request_is_answered::check },
     Property { name: "healed nodes serve", check: healed_nodes_serve::check },
     Property { name: "ready means served", check: readiness::check },
+    Property { name: "room means served", check: room_means_served::check },
+    Property { name: "groups are open", check: groups_are_open::check },
     Property { name: "no secret is logged", check: no_secret_is_logged::check },
 ];
 

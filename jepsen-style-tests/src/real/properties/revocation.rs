@@ -1,11 +1,16 @@
 //! The property "what is ended ends": a revoked key or a lowered limit takes effect on every node within 30 s after the
 //! change is acknowledged. This holds even across a partition, because leases expire after 30 s. In-flight requests may
 //! finish.
+//!
+//! The exception is a region with a regional group, which keeps serving during a partition without learning of changes.
 
 use crate::real::history::{Budget, History, Request, RequestOutcome, Switch, SwitchTarget};
+use crate::real::regions;
 
 /// The lease validity of 30 s, plus the time that a request may wait for admission.
 const DEADLINE_MS: u64 = 32_000;
+/// The time that a region may need to catch up after a partition.
+const CATCH_UP_MS: u64 = 15_000;
 
 /// Lists the requests that were served after the deadline.
 pub fn check(history: &History) -> Vec<String> {
@@ -44,7 +49,9 @@ fn check_target(history: &History, target: SwitchTarget) -> Vec<String> {
         let revoked_ms = last
             .filter(|switch| !switch.on && !may_be_undone(switch))
             .and_then(|switch| switch.acknowledged_ms);
-        revoked_ms.is_some_and(|revoked_ms| request.from_ms > revoked_ms + DEADLINE_MS)
+        revoked_ms.is_some_and(|revoked_ms| {
+            request.from_ms > revoked_ms + DEADLINE_MS && !may_be_cut_off(history, request, revoked_ms)
+        })
     };
     let violations = served.filter(is_revoked);
     let describe = |request: &Request| {
@@ -54,9 +61,18 @@ fn check_target(history: &History, target: SwitchTarget) -> Vec<String> {
     violations.map(describe).collect()
 }
 
+/// Whether the request's node has a regional group, and a partition may have kept a change from reaching it.
+fn may_be_cut_off(history: &History, request: &Request, changed_ms: u64) -> bool {
+    regions::group_members(history.nodes, history.distance_ms).any(|node| node == request.node)
+        && history.faults.iter().filter(|fault| fault.partitions).any(|fault| {
+            fault.from_ms <= changed_ms + DEADLINE_MS && request.from_ms <= fault.until_ms + CATCH_UP_MS
+        })
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::real::history::FaultRecord;
     use crate::real::properties::examples::request;
 
     #[test]
@@ -75,6 +91,23 @@ mod tests {
             let requests = vec![request(at_ms, Budget::Swing, RequestOutcome::Served(20))];
             let history = History { nodes: 1, switches, requests, ..History::default() };
             assert_eq!(check(&history).len(), found, "{at_ms}: {:?}", history.switches);
+        }
+    }
+
+    #[test]
+    fn only_a_partitioned_region_with_a_group_may_miss_a_revocation() {
+        let off =
+            Switch { from_ms: 10_000, acknowledged_ms: Some(11_000), what: SwitchTarget::Limit, on: false };
+        for (nodes, until_ms, found) in [(7, 55_000, 0), (5, 55_000, 1), (7, 20_000, 1)] {
+            let history = History {
+                nodes,
+                distance_ms: 40,
+                faults: vec![FaultRecord { until_ms, partitions: true, ..FaultRecord::default() }],
+                switches: vec![off.clone()],
+                requests: vec![request(50_000, Budget::Swing, RequestOutcome::Served(20))],
+                ..History::default()
+            };
+            assert_eq!(check(&history).len(), found, "{nodes} nodes, partitioned until {until_ms} ms");
         }
     }
 }

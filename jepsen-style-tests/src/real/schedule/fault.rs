@@ -2,6 +2,8 @@
 
 use std::fmt;
 
+use super::Plan;
+use crate::real::regions;
 use crate::sim::rng::Rng;
 
 /// A kind of fault that `--faults` can select.
@@ -27,10 +29,12 @@ pub enum FaultKind {
     Members,
     /// A rolling upgrade from an older version.
     Upgrade,
+    /// A node reboots with its wall clock a day ahead.
+    Boot,
 }
 
 /// Every kind with its command-line name.
-pub const KINDS: [(&str, FaultKind); 10] = [
+pub const KINDS: [(&str, FaultKind); 11] = [
     ("partition", FaultKind::Partition),
     ("kill", FaultKind::Kill),
     ("pause", FaultKind::Pause),
@@ -41,6 +45,7 @@ pub const KINDS: [(&str, FaultKind); 10] = [
     ("torn", FaultKind::Torn),
     ("members", FaultKind::Members),
     ("upgrade", FaultKind::Upgrade),
+    ("boot", FaultKind::Boot),
 ];
 
 /// The node that a fault affects.
@@ -79,6 +84,8 @@ pub struct LinkQuality {
 pub enum PartitionKind {
     /// These nodes are cut off from the others.
     Halves(Vec<usize>),
+    /// These nodes, which are a region with a regional group, are cut off from the others.
+    Region(Vec<usize>),
     /// One node is cut off in both directions.
     Isolated(FaultTarget),
     /// Packets from one node to the others are dropped.
@@ -104,6 +111,8 @@ pub enum InjectedFault {
     Restart,
     /// A node's wall clock is ahead by this many seconds.
     ClockJump(FaultTarget, i64),
+    /// A node is killed and starts with its wall clock a day ahead. The clock is corrected when the fault ends.
+    BootAhead(FaultTarget),
     /// One node's link is degraded.
     DegradedLink(FaultTarget, LinkQuality),
     /// All links are degraded.
@@ -116,21 +125,23 @@ pub enum InjectedFault {
     Truncate(FaultTarget, DataFile),
     /// A node leaves permanently and is replaced.
     Leave(FaultTarget),
-    /// The next node that runs the older version is upgraded.
-    Upgrade,
+    /// Nodes are upgraded one at a time, until this many run the version under test.
+    Upgrade(usize),
 }
 
 /// Clock offsets in seconds. The smallest count as clock drift; the largest are far beyond it.
 const JUMPS_S: [i64; 6] = [-86_400, -3_600, -5, 5, 61, 3_600];
 
 /// Draws a random fault of the given kind.
-pub(super) fn draw(rng: &mut Rng, nodes: usize, kind: FaultKind) -> InjectedFault {
+pub(super) fn draw(rng: &mut Rng, plan: &Plan, kind: FaultKind) -> InjectedFault {
+    let (nodes, groups) = (plan.nodes, regions::group_count(plan.nodes, plan.distance_ms));
     let target = if rng.chance(1, 2) { FaultTarget::Leader } else { FaultTarget::Node(rng.index(nodes)) };
     match kind {
         FaultKind::Kill => InjectedFault::Kill(target),
         FaultKind::Pause => InjectedFault::Pause(target),
         FaultKind::Restart => InjectedFault::Restart,
         FaultKind::Clock => InjectedFault::ClockJump(target, rng.pick(&JUMPS_S)),
+        FaultKind::Boot => InjectedFault::BootAhead(target),
         FaultKind::Link => {
             let quality = LinkQuality {
                 delay_ms: rng.between(2, 60),
@@ -153,10 +164,10 @@ pub(super) fn draw(rng: &mut Rng, nodes: usize, kind: FaultKind) -> InjectedFaul
             InjectedFault::Truncate(target, rng.pick(&[DataFile::Log, DataFile::Journal, DataFile::Snapshot]))
         }
         FaultKind::Members => InjectedFault::Leave(target),
-        FaultKind::Upgrade => InjectedFault::Upgrade,
-        // With nine nodes, each of the three regions has a regional group. Cut off one region.
-        FaultKind::Partition if nodes >= 9 && rng.chance(1, 2) => {
-            InjectedFault::Partition(PartitionKind::Halves((rng.index(3)..nodes).step_by(3).collect()))
+        FaultKind::Upgrade => InjectedFault::Upgrade(0), // The number depends on the whole schedule.
+        FaultKind::Partition if groups > 0 && rng.chance(1, 2) => {
+            let region = (rng.index(groups)..nodes).step_by(regions::NAMES.len());
+            InjectedFault::Partition(PartitionKind::Region(region.collect()))
         }
         FaultKind::Partition => InjectedFault::Partition(match rng.below(6) {
             0 => PartitionKind::Halves(random_half(rng, nodes)),
@@ -182,6 +193,7 @@ impl fmt::Display for InjectedFault {
     fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
         let description = match self {
             Self::Partition(PartitionKind::Halves(_)) => "cut off from the others",
+            Self::Partition(PartitionKind::Region(_)) => "region cut off",
             Self::Partition(PartitionKind::Isolated(_)) => "alone, cut off from all other nodes",
             Self::Partition(PartitionKind::DropOutbound(_)) => "outbound packets dropped",
             Self::Partition(PartitionKind::DropInbound(_)) => "inbound packets dropped",
@@ -192,13 +204,14 @@ impl fmt::Display for InjectedFault {
             Self::Restart => "restarted in turn",
             Self::ClockJump(_, seconds) => return write!(formatter, "clock {seconds:+} s"),
             Self::DegradedLink(_, quality) | Self::DegradedLinks(quality) => return quality.fmt(formatter),
+            Self::BootAhead(_) => "booted a day ahead",
             Self::DiskFull(_) => "disk full",
             Self::DiskFailure(_) => "disk failing",
             Self::Truncate(_, DataFile::Log) => "Raft log truncated (lost its end)",
             Self::Truncate(_, DataFile::Journal) => "journal truncated (lost its end)",
             Self::Truncate(_, DataFile::Snapshot) => "snapshot truncated (lost its end)",
             Self::Leave(_) => "left and was replaced",
-            Self::Upgrade => "upgraded",
+            Self::Upgrade(_) => "upgraded",
         };
         formatter.write_str(description)
     }

@@ -37,6 +37,8 @@ pub struct Plan {
     pub seed: u64,
     /// The number of nodes.
     pub nodes: usize,
+    /// The one-way latency between regions, or 0 for a single region.
+    pub distance_ms: u64,
     /// The duration of the load.
     pub seconds: u64,
     /// The enabled fault kinds.
@@ -51,7 +53,19 @@ pub fn schedule(plan: &Plan) -> Vec<ScheduledFault> {
     let mut faults: Vec<ScheduledFault> =
         (0..plan.max_concurrent).flat_map(|index| timeline(plan, index)).collect();
     faults.sort_by_key(|scheduled| scheduled.from_ms);
+    size_upgrades(plan, &mut faults);
     faults
+}
+
+/// Among other faults, each upgrade takes one node, so that those faults hit a cluster of mixed versions. If there are
+/// only upgrades, they take all nodes however short the run is, so that the data format changes under load.
+fn size_upgrades(plan: &Plan, faults: &mut [ScheduledFault]) {
+    let (total, is_complete) = (faults.len(), plan.kinds == [FaultKind::Upgrade]);
+    let upgrades = faults.iter_mut().filter(|scheduled| matches!(scheduled.fault, InjectedFault::Upgrade(_)));
+    for (number, scheduled) in (1_usize..).zip(upgrades) {
+        let nodes = if is_complete { (number * plan.nodes).div_ceil(total) } else { number.min(plan.nodes) };
+        scheduled.fault = InjectedFault::Upgrade(nodes);
+    }
 }
 
 fn timeline(plan: &Plan, index: u64) -> Vec<ScheduledFault> {
@@ -67,7 +81,7 @@ fn timeline(plan: &Plan, index: u64) -> Vec<ScheduledFault> {
             unused_kinds.clone_from(&plan.kinds);
         }
         let kind = unused_kinds.remove(rng.index(unused_kinds.len()));
-        faults.push(ScheduledFault { from_ms, until_ms, fault: fault::draw(&mut rng, plan.nodes, kind) });
+        faults.push(ScheduledFault { from_ms, until_ms, fault: fault::draw(&mut rng, plan, kind) });
         from_ms = until_ms + rng.between(QUIET_MS.0, QUIET_MS.1);
     }
     faults
@@ -78,7 +92,7 @@ mod tests {
     use super::*;
 
     fn plan(seed: u64, seconds: u64, kinds: &[FaultKind]) -> Plan {
-        Plan { seed, nodes: 5, seconds, kinds: kinds.to_vec(), max_concurrent: 1 }
+        Plan { seed, nodes: 5, distance_ms: 0, seconds, kinds: kinds.to_vec(), max_concurrent: 1 }
     }
 
     fn all() -> Vec<FaultKind> {
@@ -107,7 +121,7 @@ mod tests {
         for seed in 0..50 {
             let planned = schedule(&plan(seed, 600, &all()));
             let has = |fits: fn(&InjectedFault) -> bool| planned.iter().any(|one| fits(&one.fault));
-            assert!(has(|fault| *fault == InjectedFault::Upgrade), "seed {seed}");
+            assert!(has(|fault| *fault == InjectedFault::Upgrade(1)), "seed {seed}");
             assert!(has(|fault| matches!(fault, InjectedFault::Truncate(..))), "seed {seed}");
             assert!(
                 has(|fault| matches!(fault, InjectedFault::DiskFull(_) | InjectedFault::DiskFailure(_))),
@@ -122,6 +136,30 @@ mod tests {
         let planned = schedule(&two);
         assert!(planned.is_sorted_by_key(|one| one.from_ms));
         assert!(planned.windows(2).any(|two| two[1].from_ms < two[0].until_ms));
+    }
+
+    #[test]
+    fn a_run_of_upgrades_reaches_every_node() {
+        for (seed, seconds) in (0..100).zip([35, 60, 600].into_iter().cycle()) {
+            let planned = schedule(&Plan { nodes: 9, ..plan(seed, seconds, &[FaultKind::Upgrade]) });
+            assert_eq!(planned.last().map(|one| &one.fault), Some(&InjectedFault::Upgrade(9)), "seed {seed}");
+        }
+    }
+
+    #[test]
+    fn only_a_region_with_a_group_is_cut_off() {
+        let regions = |nodes, distance_ms| {
+            let planned = schedule(&Plan { nodes, distance_ms, ..plan(1, 3_600, &[FaultKind::Partition]) });
+            let mut found = std::collections::BTreeSet::new();
+            for one in planned {
+                if let InjectedFault::Partition(PartitionKind::Region(region)) = one.fault {
+                    found.insert(region);
+                }
+            }
+            found.into_iter().collect::<Vec<_>>()
+        };
+        assert_eq!(regions(7, 40), [[0, 3, 6]]);
+        assert_eq!([regions(9, 40).len(), regions(9, 0).len(), regions(5, 40).len()], [3, 0, 0]);
     }
 
     #[test]
