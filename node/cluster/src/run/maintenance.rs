@@ -16,6 +16,7 @@ use super::join_hooks::open_authority;
 use crate::consensus::Changes;
 use crate::gossip::view::View;
 use crate::identity::node_identity::NodeIdentity;
+use crate::members::Step;
 use crate::members::history::{History, Observation, Thresholds};
 use crate::members::plan::{PlanInput, plan};
 use crate::raft::membership::{COMMIT_TIMEOUT, apply_change, leader_status};
@@ -76,6 +77,9 @@ impl Controller {
             let input =
                 PlanInput { leader, membership, statuses, voter_count: wanted.into(), preferred: &preferred };
             let Some(change) = plan(input) else { continue };
+            if matches!(change.step, Step::Remove(node) if !forgotten.contains(&node)) {
+                continue; // A leaving node needs the log until it is forgotten, to close its regional group.
+            }
             match apply_change(&self.raft, &change).await {
                 Ok(()) => tracing::info!("membership: {}", change.step),
                 Err(error) => tracing::info!("membership: {}: {error}", change.step),
