@@ -29,6 +29,8 @@ use crate::telemetry::metrics::Gauges;
 
 /// Max wait at startup for this node's replica to catch up. After that, the node serves what it has.
 const STARTUP_TIMEOUT: Duration = Duration::from_secs(10);
+/// The same in a partitioned region, where the node has already waited for the leader in vain.
+const PARTITIONED_STARTUP_TIMEOUT: Duration = Duration::from_secs(1);
 /// Timeout for one call to the cluster.
 const RPC_TIMEOUT: Duration = Duration::from_secs(5);
 /// Max immediate attempts of a write that conflicts with other writers.
@@ -100,7 +102,8 @@ fn run_publisher(
     (ready_tx, mut status_rx): (&SyncSender<FileSource>, watch::Receiver<FileStatus>),
 ) {
     let store = Arc::clone(&publisher.store);
-    if let Err(error) = store.runtime().block_on(store.catch_up(STARTUP_TIMEOUT)) {
+    let timeout = if store.is_partitioned() { PARTITIONED_STARTUP_TIMEOUT } else { STARTUP_TIMEOUT };
+    if let Err(error) = store.runtime().block_on(store.catch_up(timeout)) {
         tracing::warn!("cannot fetch the latest configuration from the cluster yet: {error}");
     }
     if !source.paths.is_empty() {

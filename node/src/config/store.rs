@@ -118,6 +118,11 @@ impl Store {
         self.caught_up.load(Ordering::Relaxed)
     }
 
+    /// Whether this node serves from its regional group and cannot reach a quorum of the cluster.
+    pub(crate) fn is_partitioned(&self) -> bool {
+        self.member.wallet.is_regional() && self.member.node.quorum_problem().is_some()
+    }
+
     /// Waits until this node's replica has applied all earlier writes.
     pub(crate) async fn catch_up(&self, timeout: Duration) -> Result<(), CallError> {
         self.member.node.forward().catch_up(timeout).await?;
