@@ -119,7 +119,12 @@ fn refusals() -> f64 {
 
 fn allotment(wallet: &Wallet, budget: u32, user: u32) -> Arc<Allotment> {
     let name = BucketName { budget: BudgetId(budget), key: Key(user.to_string().into()) };
-    let terms = Terms { unit: Unit::TotalTokens, enforcement: Enforcement::Strict, limit: PLENTY, refill: tollgate_ratelimit::window::Refill::Rarely };
+    let terms = Terms {
+        unit: Unit::TotalTokens,
+        enforcement: Enforcement::Strict,
+        limit: PLENTY,
+        refill: tollgate_ratelimit::window::Refill::Rarely,
+    };
     wallet.allotment(&name, &terms).expect("few allotments")
 }
 

@@ -31,12 +31,12 @@ pub fn compare(own: Reading, peers: &[Reading], asked: usize) -> Reading {
     let mut voters: Vec<&Reading> = peers.iter().chain([&own]).collect();
     let has_verified = voters.iter().any(|voter| voter.is_verified);
     voters.retain(|voter| voter.is_verified || !has_verified);
-    let votes = |time: Timestamp| voters.iter().filter(|voter| agree(voter.cluster, time)).count();
+    let support = |time: Timestamp| voters.iter().filter(|voter| agree(voter.cluster, time)).count();
     // In a tie the earlier time wins, because a step forward cannot be undone.
-    let best = voters.iter().map(|voter| voter.cluster).max_by_key(|time| (votes(*time), !time.0));
+    let best = voters.iter().map(|voter| voter.cluster).max_by_key(|time| (support(*time), !time.0));
     let best = best.unwrap_or(own.cluster);
     let cluster = [own.wall, own.cluster].into_iter().find(|time| agree(*time, best)).unwrap_or(best);
-    Reading { cluster, is_verified: has_verified || is_majority(votes(best)), ..own }
+    Reading { cluster, is_verified: has_verified || is_majority(support(best)), ..own }
 }
 
 #[cfg(test)]

@@ -48,7 +48,11 @@ pub(crate) fn reading() -> Reading {
     let mut clock = lock(&CLOCK);
     let filtered = clock.filter.read(uptime_ms, wall_ms);
     let cluster = clock.peer_offset_ms.map_or(filtered, |offset_ms| uptime_ms + offset_ms);
-    Reading { wall: Timestamp(wall_ms.unsigned_abs()), cluster: Timestamp(cluster.unsigned_abs()), is_verified: clock.is_verified }
+    Reading {
+        wall: Timestamp(wall_ms.unsigned_abs()),
+        cluster: Timestamp(cluster.unsigned_abs()),
+        is_verified: clock.is_verified,
+    }
 }
 
 /// Whether the clock should be compared with the peers' clocks.
@@ -67,7 +71,8 @@ pub(crate) fn adopt(Reading { wall, cluster, is_verified }: Reading, at: NodeTim
     } else if let Some(before_ms) = clock.peer_offset_ms.take() {
         // Continue from the peers' time. The filter accepts the wall clock now if it is close, or else once it is stable.
         let is_close = before_ms.abs_diff(offset_ms) <= TOLERANCE_MS;
-        clock.filter = JumpFilter { offset_ms: Some(if is_close { offset_ms } else { before_ms }), pending_jump: None };
+        clock.filter =
+            JumpFilter { offset_ms: Some(if is_close { offset_ms } else { before_ms }), pending_jump: None };
     }
 }
 

@@ -22,7 +22,12 @@ fn allotment(wallet: &NodeWallet, member: &Member, name: &str) -> Arc<Allotment>
         .replica()
         .with_state(|state| state.quota().budget(name).map(|(id, budget)| (id, budget.clone())))
         .expect("it was set, and the node has caught up");
-    let terms = Terms { unit: Unit::TotalTokens, enforcement: budget.enforcement, limit: budget.limit, refill: tollgate_ratelimit::window::Refill::Rarely };
+    let terms = Terms {
+        unit: Unit::TotalTokens,
+        enforcement: budget.enforcement,
+        limit: budget.limit,
+        refill: tollgate_ratelimit::window::Refill::Rarely,
+    };
     wallet.allotment(&BucketName { budget: id, key: Key::default() }, &terms).unwrap()
 }
 

@@ -103,9 +103,9 @@ pub(super) async fn ready(Call { admin, .. }: Call) -> Result<String, ApiError> 
             Some(cause) if has_strict_budgets(&config) && !admin.gateway.member.wallet.is_regional() => {
                 Err(ApiError::unavailable(format!("cannot renew leases for strict budgets: {cause}")))
             }
-            Some(cause) if admin.gateway.member.wallet.is_refusing() => {
-                Err(ApiError::unavailable(format!("this region has run out of quota for many requests: {cause}")))
-            }
+            Some(cause) if admin.gateway.member.wallet.is_refusing() => Err(ApiError::unavailable(format!(
+                "this region has run out of quota for many requests: {cause}"
+            ))),
             Some(cause) => Ok(format!("ready\n{cause}\n{}", warnings(&config))),
             None => Ok(format!("ready\n{}", warnings(&config))),
         };

@@ -49,7 +49,7 @@ pub(super) struct AdminResponse {
 impl AdminResponse {
     /// Returns the body as JSON, whatever the status, or null if it is not JSON.
     pub(super) fn json(&self) -> serde_json::Value {
-        serde_json::from_str(&self.text).unwrap_or_default()
+        serde_json::from_slice(&self.body).unwrap_or_default()
     }
 
     /// Returns the body on success, and otherwise the node's error message.

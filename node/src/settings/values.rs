@@ -19,6 +19,7 @@ pub(super) fn nonzero_seconds(text: &str) -> Result<Duration, &'static str> {
 
 /// Parses the time for which a partitioned region keeps serving.
 pub(super) fn partition_timeout(text: &str) -> Result<Rules, &'static str> {
-    let partition_ms = u64::try_from(clock::seconds(text)?.as_millis()).ok().filter(|ms| Rules::PARTITION_MS.contains(ms));
+    let partition_ms =
+        u64::try_from(clock::seconds(text)?.as_millis()).ok().filter(|ms| Rules::PARTITION_MS.contains(ms));
     partition_ms.map(|partition_ms| Rules { partition_ms }).ok_or("expected a duration from 1m to 7d")
 }

@@ -99,8 +99,12 @@ pub fn settle_previous_session(
 pub fn unreported_rows(replayed: &Replayed, last_applied: Option<u64>) -> Vec<Vec<(RowKey, Row)>> {
     let (opened, sent) = (replayed.opened(), replayed.state.sent);
     let last_sequence = last_applied.filter(|last| last.saturating_add(1) >= sent).unwrap_or(sent);
-    let unfinished =
-        UnfinishedSession { session: opened.session, incarnation: opened.incarnation, last_sequence, leases: Vec::new() };
+    let unfinished = UnfinishedSession {
+        session: opened.session,
+        incarnation: opened.incarnation,
+        last_sequence,
+        leases: Vec::new(),
+    };
     let batches = settle_previous_session(&unfinished, Some(replayed)).map(|(batches, _)| batches);
     batches.into_iter().flatten().map(|batch| batch.rows).filter(|rows| !rows.is_empty()).collect()
 }

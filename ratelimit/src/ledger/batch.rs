@@ -106,7 +106,9 @@ impl Ledger {
                 self.check_totals(slot, item)?;
                 return Ok(slot);
             }
-            Target::Current(_) | Target::Next(_) | Target::Ahead { .. } if self.leases.len() >= MAX_LEASES => {
+            Target::Current(_) | Target::Next(_) | Target::Ahead { .. }
+                if self.leases.len() >= MAX_LEASES =>
+            {
                 return Err(Rejected::full("leases", MAX_LEASES));
             }
             Target::Current(name) => {

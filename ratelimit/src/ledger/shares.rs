@@ -180,7 +180,10 @@ impl Ledger {
     /// The demand of all holders of a bucket's shares. `None` if it has no shares.
     pub(super) fn total_demand(&self, slot: u32) -> Option<ShareDemand> {
         let demands = self.claimants(slot).into_iter().map(|(demand, _)| demand);
-        demands.reduce(|sum, one| ShareDemand { wanted: sum.wanted.saturating_add(one.wanted), min: sum.min.min(one.min) })
+        demands.reduce(|sum, one| ShareDemand {
+            wanted: sum.wanted.saturating_add(one.wanted),
+            min: sum.min.min(one.min),
+        })
     }
 
     pub(super) fn has_shares(&self, slot: u32) -> bool {
@@ -198,7 +201,8 @@ impl Ledger {
 
     /// Whether a holder has less than it both wants and may have.
     fn lacks(&self, lease: u32, share: Share) -> bool {
-        self.leases[lease].outstanding() < share.size.min(self.shares.holders[&lease].demand.wanted.saturating_add(self.need_of(lease)))
+        self.leases[lease].outstanding()
+            < share.size.min(self.shares.holders[&lease].demand.wanted.saturating_add(self.need_of(lease)))
     }
 
     fn fill_share(&mut self, lease: u32, share: Share) {
@@ -215,7 +219,8 @@ impl Ledger {
 
     /// The active holders of a bucket's shares, as (demand, lease).
     fn holders_of(&self, slot: u32) -> impl Iterator<Item = (ShareDemand, u32)> {
-        let active = self.bucket_leases(&self.buckets[slot]).filter(|(_, lease)| self.is_active(lease.session));
+        let active =
+            self.bucket_leases(&self.buckets[slot]).filter(|(_, lease)| self.is_active(lease.session));
         active.filter_map(|(lease, _)| Some((self.shares.holders.get(&lease)?.demand, lease)))
     }
 
@@ -226,10 +231,13 @@ impl Ledger {
         let bucket = &self.buckets[slot];
         if !all.is_empty()
             && self.refill_of(slot) == Refill::EverySecond
-            && let Some(previous) = self.find(&bucket.name(), Timestamp(bucket.window.start.0.saturating_sub(1_000)))
+            && let Some(previous) =
+                self.find(&bucket.name(), Timestamp(bucket.window.start.0.saturating_sub(1_000)))
         {
             let present: BTreeSet<_> = self.bucket_leases(bucket).map(|(_, lease)| lease.session).collect();
-            let expected = self.holders_of(previous).filter(|(_, lease)| !present.contains(&self.leases[*lease].session));
+            let expected = self
+                .holders_of(previous)
+                .filter(|(_, lease)| !present.contains(&self.leases[*lease].session));
             all.extend(expected.map(|(demand, _)| (demand, None)));
         }
         all.sort_unstable();
@@ -243,7 +251,9 @@ impl Ledger {
 
     /// What all requests for ordinary leases on a bucket are waiting for.
     pub(super) fn total_need(&self, slot: u32) -> Amount {
-        self.bucket_leases(&self.buckets[slot]).map(|(lease, _)| self.need_of(lease)).fold(0, Amount::saturating_add)
+        self.bucket_leases(&self.buckets[slot])
+            .map(|(lease, _)| self.need_of(lease))
+            .fold(0, Amount::saturating_add)
     }
 
     /// Divides a bucket among the holders of its shares. A holder keeps a surplus until someone else needs it.
@@ -254,7 +264,8 @@ impl Ledger {
         let (mut left, mut lacking, mut held) = (pool.saturating_sub(need), need, 0);
         let mut shares = Vec::with_capacity(claimants.len());
         for (remaining, (ShareDemand { wanted, min }, lease)) in (1..=count).rev().zip(claimants) {
-            let size = Some((left / remaining).max(min).min(wanted)).filter(|size| *size <= left).unwrap_or(0);
+            let size =
+                Some((left / remaining).max(min).min(wanted)).filter(|size| *size <= left).unwrap_or(0);
             let outstanding = lease.map_or(0, |lease| self.leases[lease].outstanding());
             left -= size;
             lacking = lacking.saturating_add(size.saturating_sub(outstanding));
@@ -278,7 +289,9 @@ impl Ledger {
         let withheld = self.withheld(slot, self.leases[holder].session);
         let pool = match self.borrower() {
             _ if entry.deleted || bucket.window.end <= self.now || self.has_lost_mandate() => 0,
-            Some(borrower) if borrower.is_partitioned(self.now) => free + active + i128::from(self.unrefilled(slot)),
+            Some(borrower) if borrower.is_partitioned(self.now) => {
+                free + active + i128::from(self.unrefilled(slot))
+            }
             Some(_) => match self.shares.borrowed(slot).unwrap_or_default() {
                 Share { size, is_limited: true } => i128::from(size),
                 Share { size, is_limited: false } => {

@@ -212,7 +212,10 @@ fn write_value<W: Write, T: Serialize + Default + PartialEq>(
     write_section(out, section, encoded.chunks(CHUNK_BYTES))
 }
 
-fn read_value<T: DeserializeOwned + Default>(values: &BTreeMap<u8, Vec<u8>>, section: u8) -> Result<T, Violation> {
+fn read_value<T: DeserializeOwned + Default>(
+    values: &BTreeMap<u8, Vec<u8>>,
+    section: u8,
+) -> Result<T, Violation> {
     let Some(encoded) = values.get(&section) else { return Ok(T::default()) };
     bytes::read(encoded).map_err(|error| Violation(format!("section {section}: {error}")))
 }

@@ -26,7 +26,7 @@ const RATE_SCALE: u128 = 1 << 16;
 const MIN_SAMPLE_MS: u64 = 20;
 /// A node's first lease request is for 1/N of the limit, so that the next requests need no round trip.
 const FIRST_LEASE_DIVISOR: u64 = 20;
-/// Nor is it for more than this many times the need, because a node that is lost strands its leases.
+/// With several regions, it is for at most this many times the need, because a lost region strands its leases.
 const MAX_FIRST_LEASE_NEEDS: u64 = 100;
 
 /// An allotment's moving averages.
@@ -108,9 +108,10 @@ impl Demand {
 }
 
 /// The amount to request for an allotment that has no lease.
-pub(super) fn first_want(need: Amount, limit: Amount) -> Amount {
+pub(super) fn first_want(need: Amount, limit: Amount, is_distant: bool) -> Amount {
     let need = need.max(1);
-    (limit / FIRST_LEASE_DIVISOR).clamp(need, need.saturating_mul(MAX_FIRST_LEASE_NEEDS))
+    let max = if is_distant { need.saturating_mul(MAX_FIRST_LEASE_NEEDS) } else { Amount::MAX };
+    (limit / FIRST_LEASE_DIVISOR).clamp(need, max)
 }
 
 /// The weight of the old average after `passed_ms`: 2^(-passed/half-life) scaled by 2^16, interpolated linearly between

@@ -196,7 +196,12 @@ fn a_budget_that_became_strict_lends_nothing_in_the_next_window() {
         pair.acquire(0, 1).expect("plenty").settle(&[1], row());
         pair.advance(200);
     }
-    let terms = Terms { unit: Unit::TotalTokens, enforcement: Enforcement::Strict, limit: 100, refill: crate::window::Refill::Rarely };
+    let terms = Terms {
+        unit: Unit::TotalTokens,
+        enforcement: Enforcement::Strict,
+        limit: 100,
+        refill: crate::window::Refill::Rarely,
+    };
     let name = pair.allotments[0].name().clone();
     pair.wallets[0].allotment(&name, &terms).unwrap();
     pair.apply(&Command::SetBudget(Box::new(budget(100, minute(), Enforcement::Strict))));
@@ -217,7 +222,12 @@ fn an_allowance_that_shrank_and_grew_is_no_larger_than_it_was() {
     let mut lent = 0;
     for per_node in [10, 1, 10, 1, 10] {
         let enforcement = Enforcement::Bounded { per_node };
-        let terms = Terms { unit: Unit::TotalTokens, enforcement, limit: 1_000, refill: crate::window::Refill::Rarely };
+        let terms = Terms {
+            unit: Unit::TotalTokens,
+            enforcement,
+            limit: 1_000,
+            refill: crate::window::Refill::Rarely,
+        };
         pair.wallets[0].allotment(&name, &terms).unwrap();
         while let Ok(hold) = pair.reserve(0, 1) {
             hold.settle(&[1], row());

@@ -233,7 +233,8 @@ impl WalletReservation {
     /// Settles one part now, at a cost of `actual`, so that a rolling bucket can refill while the request runs. The
     /// part's cost at the final settlement is ignored.
     pub fn prepay(&mut self, part: usize, actual: Amount) {
-        if let Some(portion) = self.portions.iter_mut().find(|own| own.part == part && own.prepaid.is_none()) {
+        if let Some(portion) = self.portions.iter_mut().find(|own| own.part == part && own.prepaid.is_none())
+        {
             portion.prepaid = Some(portion.handle.settle(mem::take(&mut portion.taken), actual));
         }
     }

@@ -75,6 +75,7 @@ impl SmallLedger {
         let slot = match &item.target {
             Target::Lease(id) => id.slot as usize,
             Target::Current(name) => self.lease_of(name, self.window(at).start),
+            Target::Share { .. } | Target::Ahead { .. } => panic!("these tests use no shares"),
             Target::Next(_) if self.window_ms == 0 => return ItemResponse::Rejected(Rejected::NoWindow),
             Target::Next(name) => self.lease_of(name, self.window(at).end),
         };

@@ -71,7 +71,11 @@ fn targets(peers: &Peers, members: &Membership<u64, Member>) -> Vec<Target> {
     let is_voter = |node: u64| members.voter_ids().any(|voter| voter == node);
     others.sort_by_key(|(node, member)| (!is_voter(**node), Some(&member.region) != region));
     others.truncate(others.iter().filter(|(node, _)| is_voter(**node)).count() + NEIGHBORS);
-    let target = |(node, member): (&u64, &Member)| Target { node: *node, address: member.address.clone(), lane: Lane::Control };
+    let target = |(node, member): (&u64, &Member)| Target {
+        node: *node,
+        address: member.address.clone(),
+        lane: Lane::Control,
+    };
     others.into_iter().map(target).collect()
 }
 

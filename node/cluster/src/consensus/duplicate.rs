@@ -14,7 +14,11 @@ const PROBE_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// Returns this node's previous address if a node with the same identity responds there. Sends no request unless the
 /// address has changed.
-pub(super) async fn find_running(peers: &Peers, current: &Member, members: &Membership<u64, Member>) -> Option<String> {
+pub(super) async fn find_running(
+    peers: &Peers,
+    current: &Member,
+    members: &Membership<u64, Member>,
+) -> Option<String> {
     let local_id = peers.local_id();
     let previous = members.get_node(&local_id).filter(|previous| previous.address != current.address)?;
     let target = Target { node: local_id, address: previous.address.clone(), lane: Lane::Control };

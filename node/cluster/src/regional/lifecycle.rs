@@ -26,7 +26,8 @@ pub(crate) async fn run(raft: Raft<Types, StateMachine>, setup: Arc<Setup>) {
         sleep(POLL_INTERVAL).await;
         let Ok(term) = raft.as_leader().map(|leader| leader.term()) else { continue };
         // A new leader may not have applied the rules yet, and must not replace them with the default.
-        if setup.global.with_state(lacks_rules) && setup.global_forward.catch_up(WRITE_TIMEOUT).await.is_err() {
+        if setup.global.with_state(lacks_rules) && setup.global_forward.catch_up(WRITE_TIMEOUT).await.is_err()
+        {
             continue;
         }
         let view = setup.gossip.peers().borrow().clone();
@@ -43,7 +44,8 @@ pub(crate) async fn run(raft: Raft<Types, StateMachine>, setup: Arc<Setup>) {
 pub(crate) async fn set_rules(setup: Arc<Setup>, rules: Rules) {
     loop {
         if setup.global.with_state(|state| state.quota().rules().is_some()) {
-            let proposal = Proposal::Quota { at: stamp(), commands: vec![RegionCommand::Configure(rules).into()] };
+            let proposal =
+                Proposal::Quota { at: stamp(), commands: vec![RegionCommand::Configure(rules).into()] };
             match setup.global_forward.write_idempotent(proposal, WRITE_TIMEOUT).await {
                 Ok(_) => return,
                 Err(error) => tracing::info!("cannot set the partition timeout yet: {error}"),

@@ -258,12 +258,17 @@ impl LocalGroup {
         if consensus.replica.with_state(|state| state.quota().keeps_quorum(&voters, is_reachable)) {
             return;
         }
-        let close = Proposal::Quota { at: stamp(), commands: vec![RegionCommand::Close { group: *id }.into()] };
+        let close =
+            Proposal::Quota { at: stamp(), commands: vec![RegionCommand::Close { group: *id }.into()] };
         if let Err(error) = setup.global_forward.write_idempotent(close, CLOSE_CALL_TIMEOUT).await {
-            return tracing::warn!(group = id.0, "the regional group keeps its quota, because it cannot close: {error}");
+            return tracing::warn!(
+                group = id.0,
+                "the regional group keeps its quota, because it cannot close: {error}"
+            );
         }
         let deadline = Instant::now() + CLOSE_TIMEOUT;
-        while !setup.global.with_state(|state| state.quota().is_group_ended(*id)) && Instant::now() < deadline {
+        while !setup.global.with_state(|state| state.quota().is_group_ended(*id)) && Instant::now() < deadline
+        {
             sleep(POLL_INTERVAL).await;
         }
     }

@@ -47,17 +47,21 @@ pub(super) async fn run(setup: Arc<Setup>, group: SessionId, stopped: Option<Arc
 /// If this node was a voter, lists the group's sessions and submits the rows in its log.
 async fn recover_log(setup: &Setup, group: SessionId, stopped: Option<Arc<LocalGroup>>) -> io::Result<()> {
     let by = NodeId(setup.peers.local_id());
-    let is_ours = |ended: &EndedGroup| ended.voters.contains(&by) && ended.listed_by.is_none_or(|node| node == by);
+    let is_ours =
+        |ended: &EndedGroup| ended.voters.contains(&by) && ended.listed_by.is_none_or(|node| node == by);
     let Some(ended) = record(setup, group).filter(is_ours) else { return Ok(()) };
     let state = match stopped {
         Some(stopped) => stopped.consensus.final_state().await,
         None => read_log(setup, group).await,
     };
     let copy = state.as_ref().ok().map(State::quota);
-    let known = copy.and_then(|ledger| Some((ledger.borrower()?.unreported_rows(ended.reports)?, ledger.last_sequences())));
+    let known = copy.and_then(|ledger| {
+        Some((ledger.borrower()?.unreported_rows(ended.reports)?, ledger.last_sequences()))
+    });
     // The other nodes wait for the list, so it is also sent if the log is unreadable or out of date.
     let (rows, sessions) = known.unwrap_or_else(|| (Vec::new(), BTreeMap::new()));
-    write_until_applied(&setup.global_forward, RegionCommand::ListSessions { group, by, sessions }.into()).await;
+    write_until_applied(&setup.global_forward, RegionCommand::ListSessions { group, by, sessions }.into())
+        .await;
     if wait_for_list(setup, group).await.is_some_and(|ended| ended.listed_by == Some(by)) {
         submit(setup, (group, None), rows.chunks(MAX_BATCH_ROWS).map(<[_]>::to_vec).collect()).await?;
     }
@@ -67,7 +71,9 @@ async fn recover_log(setup: &Setup, group: SessionId, stopped: Option<Arc<LocalG
 async fn read_log(setup: &Setup, group: SessionId) -> io::Result<State> {
     let (name, peers) = (lock(&setup.identity).name(), setup.peers.for_group(group.0));
     let (folder, mut unused) = (setup.folder(group), Handlers::default());
-    let consensus = Consensus::open(&folder, (name, &setup.member), peers, &mut unused).await.map_err(io::Error::other)?;
+    let consensus = Consensus::open(&folder, (name, &setup.member), peers, &mut unused)
+        .await
+        .map_err(io::Error::other)?;
     consensus.stop().await;
     consensus.final_state().await
 }
@@ -76,7 +82,9 @@ async fn read_log(setup: &Setup, group: SessionId) -> io::Result<State> {
 async fn recover_journals(setup: &Setup, group: SessionId) -> io::Result<()> {
     let Some(EndedGroup { sessions, .. }) = wait_for_list(setup, group).await else { return Ok(()) };
     let (folder, boot) = (setup.folder(group), BootId(lock(&setup.identity).boot_id()));
-    let journals = spawn_blocking(move || unreported_rows(&folder, boot, &sessions)).await.map_err(io::Error::other)??;
+    let journals = spawn_blocking(move || unreported_rows(&folder, boot, &sessions))
+        .await
+        .map_err(io::Error::other)??;
     for (session, parts) in journals {
         submit(setup, (group, Some(session)), parts).await?;
     }
@@ -87,7 +95,8 @@ async fn recover_journals(setup: &Setup, group: SessionId) -> io::Result<()> {
 async fn wait_for_list(setup: &Setup, group: SessionId) -> Option<EndedGroup> {
     loop {
         let ended = record(setup, group)?;
-        let is_registered = |voter: &NodeId| setup.global.with_state(|state| state.nodes().node(voter.0).is_some());
+        let is_registered =
+            |voter: &NodeId| setup.global.with_state(|state| state.nodes().node(voter.0).is_some());
         if ended.listed_by.is_some() || !ended.voters.iter().any(is_registered) {
             return Some(ended);
         }
@@ -102,10 +111,15 @@ async fn submit(
 ) -> io::Result<()> {
     for (part, rows) in (0..).zip(parts) {
         let (count, command) = (rows.len(), RegionCommand::RecoverRows { group, source, part, rows });
-        if let Outcome::Rejected(rejected) = write_until_applied(&setup.global_forward, command.into()).await {
+        if let Outcome::Rejected(rejected) = write_until_applied(&setup.global_forward, command.into()).await
+        {
             return Err(io::Error::other(rejected));
         }
-        tracing::info!(group = group.0, rows = count, "recovered usage that an ended regional group had not reported");
+        tracing::info!(
+            group = group.0,
+            rows = count,
+            "recovered usage that an ended regional group had not reported"
+        );
     }
     Ok(())
 }

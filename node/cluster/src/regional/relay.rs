@@ -77,7 +77,8 @@ async fn relay_reports(local_group: &LocalGroup) {
         });
         // Nodes that the group gave up on still have rows in their journals.
         let by = NodeId(setup.peers.local_id());
-        commands.extend(sessions.map(|sessions| RegionCommand::ListSessions { group: *id, by, sessions }.into()));
+        commands
+            .extend(sessions.map(|sessions| RegionCommand::ListSessions { group: *id, by, sessions }.into()));
         if is_due && write(&setup.global_forward, commands).await {
             sent = sequence;
         }
@@ -92,14 +93,20 @@ async fn maintain(local_group: &LocalGroup) {
     let LocalGroup { id, setup, consensus: Consensus { replica, forward, .. }, .. } = local_group;
     loop {
         wait_until_leader(local_group, MAINTENANCE_INTERVAL).await;
-        let forgotten: BTreeSet<u64> = setup.global.with_state(|state| state.nodes().forgotten().map(|(id, _)| id).collect());
-        for node in replica.with_state(|state| state.quota().nodes_to_forget(|node| forgotten.contains(&node.0))) {
+        let forgotten: BTreeSet<u64> =
+            setup.global.with_state(|state| state.nodes().forgotten().map(|(id, _)| id).collect());
+        for node in
+            replica.with_state(|state| state.quota().nodes_to_forget(|node| forgotten.contains(&node.0)))
+        {
             write(forward, vec![Command::ForgetNode { node }]).await;
         }
         // Notices carry the global leader's time, so a group is only wrong if it is ahead of that too.
         let now = stamp().max(setup.global.with_state(|state| state.quota().now()));
         if local_group.is_wanted() && replica.with_state(|state| state.quota().is_ahead_of(now)) {
-            tracing::error!(group = id.0, "replacing the regional group, because a wrong clock has moved its time ahead");
+            tracing::error!(
+                group = id.0,
+                "replacing the regional group, because a wrong clock has moved its time ahead"
+            );
             write(&setup.global_forward, vec![RegionCommand::Close { group: *id }.into()]).await;
         }
     }

@@ -152,7 +152,8 @@ impl Node {
 
     /// Sets the rules of regional quota for the whole cluster, in the background.
     pub fn set_region_rules(&self, rules: Rules) {
-        lock(&self.tasks).push(tokio::spawn(regional::lifecycle::set_rules(Arc::clone(&self.groups.setup), rules)));
+        lock(&self.tasks)
+            .push(tokio::spawn(regional::lifecycle::set_rules(Arc::clone(&self.groups.setup), rules)));
     }
 
     /// Returns this node's id.

@@ -54,23 +54,29 @@ impl Wallets {
         let started = Instant::now();
         let first = loop {
             let is_finished = timeout(POLL_INTERVAL, &mut opening).await.is_ok();
-            let usable = groups.local_groups().into_iter().filter(|group| group.is_wanted() && group.has_mandate());
+            let usable =
+                groups.local_groups().into_iter().filter(|group| group.is_wanted() && group.has_mandate());
             let mut regional = usable.filter_map(|group| group.wallet.get().cloned());
             match global.get() {
                 Some(Ok(wallet)) => break wallet.clone(),
                 Some(Err(error)) => return Err(io::Error::new(error.kind(), error.to_string())),
-                None if is_finished => return Err(io::Error::other("internal error: cannot open the wallet")),
+                None if is_finished => {
+                    return Err(io::Error::other("internal error: cannot open the wallet"));
+                }
                 None if started.elapsed() < GLOBAL_START_WAIT => {}
                 None => {
                     if let Some(wallet) = regional.find(|wallet| is_responsive(wallet, FAILOVER_DELAYS.1)) {
-                        tracing::warn!("the cluster's leader does not respond: serving from the regional group");
+                        tracing::warn!(
+                            "the cluster's leader does not respond: serving from the regional group"
+                        );
                         break wallet;
                     }
                 }
             }
         };
         let (opening, current, changes) = (opening.abort_handle(), Mutex::new(first), AtomicU64::new(0));
-        let wallets = Arc::new(Self { global, opening, groups, current, changes, refusals: Mutex::default() });
+        let wallets =
+            Arc::new(Self { global, opening, groups, current, changes, refusals: Mutex::default() });
         tokio::spawn(run(Arc::downgrade(&wallets)));
         Ok(wallets)
     }
@@ -144,7 +150,8 @@ impl Wallets {
     fn update_sharing(&self) {
         let setup = &self.groups.setup;
         let is_useful = setup.global.with_state(|state| {
-            let has_other_region = || state.nodes().all().any(|(_, node)| node.member.region != setup.member.region);
+            let has_other_region =
+                || state.nodes().all().any(|(_, node)| node.member.region != setup.member.region);
             state.quota().rules().is_some() && (!state.quota().groups().is_empty() || has_other_region())
         });
         self.all().for_each(|wallet| wallet.leases().use_shares(is_useful.then(clock::stamp), clock::now()));

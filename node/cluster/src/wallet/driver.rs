@@ -261,7 +261,10 @@ impl Driver {
                         (BatchTarget::Current(bucket), ItemResponse::Lease(state)) => {
                             Record::Leased { bucket: Cow::Borrowed(bucket), lease: state.lease }
                         }
-                        (BatchTarget::Lease(lease) | BatchTarget::Share { lease, .. }, ItemResponse::Closed) => Record::Ended { lease: *lease },
+                        (
+                            BatchTarget::Lease(lease) | BatchTarget::Share { lease, .. },
+                            ItemResponse::Closed,
+                        ) => Record::Ended { lease: *lease },
                         _ => continue,
                     };
                     if self.shared.journal.append(&mut file, record).is_err() {

@@ -41,9 +41,9 @@ pub use self::reservation::Reservation;
 pub use crate::clock;
 
 pub(crate) use self::driver::ClusterHandles;
-pub(crate) use self::recover::{unreported_rows, write_until_applied};
 use self::driver::Driver;
 use self::journal::Journal;
+pub(crate) use self::recover::{unreported_rows, write_until_applied};
 use self::reservation::Unsettled;
 
 use crate::sync::lock;

@@ -7,10 +7,10 @@ use std::path::Path;
 use std::time::Duration;
 
 use tokio::time::sleep;
-use tollgate_ratelimit::{Command, Row, RowKey};
 use tollgate_ratelimit::journal::{self, BootId, Replayed, settle_previous_session};
 use tollgate_ratelimit::ledger::command::{Batch, SessionId};
 use tollgate_ratelimit::ledger::outcome::{BatchVerdict, Outcome, UnfinishedSession};
+use tollgate_ratelimit::{Command, Row, RowKey};
 
 use super::JOURNAL;
 use super::journal::PreviousJournals;
@@ -69,8 +69,16 @@ pub(crate) fn unreported_rows(
     sessions: &BTreeMap<SessionId, u64>,
 ) -> io::Result<Vec<(SessionId, Vec<Rows>)>> {
     let journals = PreviousJournals::read(&folder.join(JOURNAL), boot)?;
-    let open = journals.sessions().into_iter().filter(|session| sessions.is_empty() || sessions.contains_key(session));
-    let parts = |session| Some((session, journal::unreported_rows(journals.replayed(session)?, sessions.get(&session).copied())));
+    let open = journals
+        .sessions()
+        .into_iter()
+        .filter(|session| sessions.is_empty() || sessions.contains_key(session));
+    let parts = |session| {
+        Some((
+            session,
+            journal::unreported_rows(journals.replayed(session)?, sessions.get(&session).copied()),
+        ))
+    };
     Ok(open.filter_map(parts).collect())
 }
 

@@ -47,7 +47,7 @@ pub(in crate::admin) fn run(admin: &Admin, runtime: &Handle) {
             match commit(admin, runtime, &revocation) {
                 Outcome::Deleted => {}
                 Outcome::Rejected => {
-                    _ = retry_at.insert(revocation.hash, Instant::now() + REJECTED_RETRY_DELAY)
+                    _ = retry_at.insert(revocation.hash, Instant::now() + REJECTED_RETRY_DELAY);
                 }
                 Outcome::Failed => break,
             }

@@ -78,11 +78,16 @@ impl Ledger {
         let ended = self.ended_groups.get_mut(&group).ok_or(Rejected::UnknownSession)?;
         let applied = ended.parts.get(&source).copied().unwrap_or(0);
         if part > applied || rows.len() > MAX_BATCH_ROWS || applied == 0 && ended.parts.len() > MAX_SESSIONS {
-            return Err(Rejected::invalid("part", format!("part {applied}, with at most {MAX_BATCH_ROWS} rows")));
+            return Err(Rejected::invalid(
+                "part",
+                format!("part {applied}, with at most {MAX_BATCH_ROWS} rows"),
+            ));
         }
         if part == applied {
             ended.parts.insert(source, applied.saturating_add(1));
-            rows.iter().for_each(|(key, row)| self.record_row(key, row));
+            for (key, row) in rows {
+                self.record_row(key, row);
+            }
         }
         Ok(())
     }

@@ -45,7 +45,9 @@ impl Ledger {
     /// The commands that give each region the group that it should have. `nodes` are all registered nodes, oldest first.
     pub fn plan_groups(&self, nodes: &[NodeFacts<'_>]) -> Vec<RegionCommand> {
         let mut regions: BTreeMap<&str, Vec<&NodeFacts<'_>>> = BTreeMap::new();
-        nodes.iter().for_each(|node| regions.entry(node.region).or_default().push(node));
+        for node in nodes {
+            regions.entry(node.region).or_default().push(node);
+        }
         let (is_multi_region, mut commands) = (regions.len() > 1, Vec::new());
         let allows_group = |own: &[&NodeFacts<'_>], min_nodes: usize| {
             own.iter().all(|node| !node.wants_no_group) && (is_multi_region || own.len() >= min_nodes)
@@ -65,7 +67,8 @@ impl Ledger {
         for (region, own) in regions.into_iter().filter(|_| self.groups().len() < MAX_REGIONS) {
             let ready: Vec<_> = own.iter().filter(|node| node.state == NodeState::Ready).collect();
             if ready.len() >= VOTERS && allows_group(&own, SINGLE_REGION_MIN_NODES) {
-                commands.push(RegionCommand::CreateGroup { region: region.to_owned(), first_voter: ready[0].id });
+                commands
+                    .push(RegionCommand::CreateGroup { region: region.to_owned(), first_voter: ready[0].id });
             }
         }
         commands

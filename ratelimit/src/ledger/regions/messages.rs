@@ -136,7 +136,10 @@ pub(super) enum BucketRequest {
     /// The group has closed the bucket, so its lease ends.
     Close,
     /// The demand of the nodes' shares, and what requests for ordinary leases are waiting for. Since data format 4.
-    Share { demand: ShareDemand, need: Amount },
+    Share {
+        demand: ShareDemand,
+        need: Amount,
+    },
 }
 
 /// A consecutive range of notices.

@@ -303,12 +303,18 @@ impl AllotmentState {
         let need = head.saturating_sub(avail);
         if self.is_sharing() {
             // Take what is free in this window, but recall nothing: the next window's share arrives sooner.
-            let may_ask = !self.is_refilling() && tracked.handle.balance.is_open_at(now) && now >= self.quiet_until;
-            return (need > 0 && may_ask).then_some(LeaseRequest { want: self.backlog, need: 0, amount: head });
+            let may_ask =
+                !self.is_refilling() && tracked.handle.balance.is_open_at(now) && now >= self.quiet_until;
+            return (need > 0 && may_ask).then_some(LeaseRequest {
+                want: self.backlog,
+                need: 0,
+                amount: head,
+            });
         }
         let want = self.demand.want(Sizing { avail, ..sizing });
+        let is_distant = tracked.handle.shared.cluster_time(now).is_some();
         if need > 0 && now >= self.retry_at {
-            let want = if first { first_want(self.backlog, terms.limit) } else { want };
+            let want = if first { first_want(self.backlog, terms.limit, is_distant) } else { want };
             let want = if tracked.recalled { need } else { want.max(need) };
             return Some(LeaseRequest { want, need, amount: head });
         }
@@ -318,10 +324,10 @@ impl AllotmentState {
         }
         if first {
             let has_spend = tracked.handle.balance.allowance.spent() > 0 || tracked.taken() > 0;
-            return has_spend.then(|| LeaseRequest { want: first_want(want, terms.limit), need: 0, amount });
+            let want = first_want(want, terms.limit, is_distant);
+            return has_spend.then_some(LeaseRequest { want, need: 0, amount });
         }
         // Where a lease is far away, even a rare caller's next request should find one.
-        let is_distant = tracked.handle.shared.cluster_time(now).is_some();
         let lacking = if is_distant { amount.saturating_sub(avail) } else { 0 };
         let (want, is_low) = (want.max(lacking), lacking > 0 || avail < self.last_grant.div_ceil(2));
         (is_low && want > 0 && self.is_used(now, round_trip_ms)).then_some(LeaseRequest {
@@ -459,12 +465,16 @@ impl AllotmentState {
         let idle = tracked.id().map(|_| {
             self.used_at.plus(self.horizons_ms(IDLE_HORIZONS, round_trip_ms)).max(now.plus(recheck_ms))
         });
-        let retry = (!self.waiting.is_empty() && !self.is_sharing()).then_some(self.retry_at.max(now.plus(1)));
+        let retry =
+            (!self.waiting.is_empty() && !self.is_sharing()).then_some(self.retry_at.max(now.plus(1)));
         let prefetch = self.prefetch_at();
         let owed = self.owed_at.filter(|_| self.has_unleased_spend());
         let ends = tracked.window.map(|_| tracked.handle.balance.until()).filter(|until| *until > now);
         let surplus = (now < self.recalled_until).then(|| now.plus(SURPLUS_CHECK_MS));
-        [rollover, idle, retry, prefetch, owed, ends, surplus, self.shares_due_at(now)].into_iter().flatten().min()
+        [rollover, idle, retry, prefetch, owed, ends, surplus, self.shares_due_at(now)]
+            .into_iter()
+            .flatten()
+            .min()
     }
 }
 

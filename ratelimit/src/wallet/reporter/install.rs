@@ -73,7 +73,9 @@ impl AllotmentState {
                 let until = clocks.latest(until);
                 self.deny(context, Denied::Exhausted { until }, until.min(now.plus(max_cache_ms)), now);
             }
-            Verdict::TooLarge { limit } => self.deny(context, Denied::TooLarge { limit }, now.plus(max_cache_ms), now),
+            Verdict::TooLarge { limit } => {
+                self.deny(context, Denied::TooLarge { limit }, now.plus(max_cache_ms), now);
+            }
             Verdict::Unreachable => self.deny(context, Denied::Unreachable, now.plus(CONTENDED_TTL_MS), now),
             Verdict::NotKept => {
                 self.pause_sharing(now);
@@ -91,7 +93,9 @@ impl AllotmentState {
             }
             *reported = Totals { settled, overrun, returned };
             let share = &mut self.leases[tracked].share;
-            share.iter_mut().for_each(|share| share.refilled -= item.target.refilled());
+            if let Some(share) = share {
+                share.refilled -= item.target.refilled();
+            }
             share.take_if(|_| item.target.wanted() == 0);
         }
     }
@@ -108,12 +112,19 @@ impl AllotmentState {
             || self.leases.iter().any(|tracked| tracked.role == Role::Ended && is_left(tracked))
     }
 
-    pub(super) fn install(&mut self, (item, context): (&Item, ItemContext), state: &LeaseState, clocks: Clocks) {
+    pub(super) fn install(
+        &mut self,
+        (item, context): (&Item, ItemContext),
+        state: &LeaseState,
+        clocks: Clocks,
+    ) {
         let LeaseState { lease, window, granted, covered, scarce, .. } = *state;
         let index = match (self.find(lease), context.target) {
             (Some(known), _) => known,
             (None, ItemTarget::Current) => self.install_current(lease, window),
-            (None, ItemTarget::Next) => self.install_next(lease, window, (item.target.wanted(), clocks.sent_at)),
+            (None, ItemTarget::Next) => {
+                self.install_next(lease, window, (item.target.wanted(), clocks.sent_at))
+            }
             (None, ItemTarget::Lease(_)) => return, // The lease was dropped in the meantime.
         };
         let own_time = self.current().handle.shared.cluster_time(clocks.now).filter(|_| self.is_sharing());

@@ -89,7 +89,12 @@ impl TrackedLease {
     pub(super) fn next_refill(&self, fill_ms: u64, now: NodeTime) -> Option<NodeTime> {
         let share = self.share.as_ref().filter(|share| share.wanted > 0 && share.deficit > 0)?;
         let rate = self.capacity().min(share.size?);
-        let at = Rolling { period_ms: fill_ms, burst: rate }.available_at(rate, &share.minted, Timestamp(now.0), 1);
+        let at = Rolling { period_ms: fill_ms, burst: rate }.available_at(
+            rate,
+            &share.minted,
+            Timestamp(now.0),
+            1,
+        );
         Some(NodeTime(at.0))
     }
 }

@@ -10,7 +10,9 @@ use super::wait::WaitResult;
 use crate::fault::{self, PlantedFault};
 use crate::ledger::FENCED_AFTER_MS;
 use crate::ledger::command::{Item, Keep, SessionId};
-use crate::ledger::outcome::{BatchResponse, BatchVerdict, ItemResponse, LeaseNotification, NotificationReason, Verdict};
+use crate::ledger::outcome::{
+    BatchResponse, BatchVerdict, ItemResponse, LeaseNotification, NotificationReason, Verdict,
+};
 use crate::time::NodeTime;
 use crate::unit::Amount;
 use crate::window::Refill;
@@ -60,7 +62,11 @@ impl Reporter {
         if fault::planted(PlantedFault::RowsSentTwice) && flight.copies > 1 {
             self.requeue_rows(flight.batch.rows.clone());
         }
-        if self.applied_at.replace(response.at).is_some_and(|before| response.at.since(before) > FENCED_AFTER_MS) {
+        if self
+            .applied_at
+            .replace(response.at)
+            .is_some_and(|before| response.at.since(before) > FENCED_AFTER_MS)
+        {
             self.retire_rolling_leases();
         }
         let valid_until = flight.sent_at.plus(self.settings.validity_ms);
@@ -86,7 +92,9 @@ impl Reporter {
                 retired.push(entry.allotment.index);
             }
         }
-        retired.into_iter().for_each(|index| self.make_urgent(index));
+        for index in retired {
+            self.make_urgent(index);
+        }
     }
 
     fn handle_item(&mut self, item: &Item, context: ItemContext, response: &ItemResponse, clocks: Clocks) {
@@ -106,9 +114,17 @@ impl Reporter {
             ItemResponse::Lease(state) => {
                 entry.install((item, context), state, clocks);
                 // A later notification makes a denial stale.
-                let is_denial = matches!(state.verdict, Verdict::Held | Verdict::Exhausted { .. } | Verdict::TooLarge { .. });
+                let is_denial = matches!(
+                    state.verdict,
+                    Verdict::Held | Verdict::Exhausted { .. } | Verdict::TooLarge { .. }
+                );
                 if !(is_stale && is_denial) {
-                    entry.apply_verdict((item, context), state, clocks, (round_trip_ms, validity_ms / HEARTBEATS));
+                    entry.apply_verdict(
+                        (item, context),
+                        state,
+                        clocks,
+                        (round_trip_ms, validity_ms / HEARTBEATS),
+                    );
                 }
                 let entry_is_sharing = entry.is_sharing();
                 let has_more = item.keep == Keep::Open && entry.has_unreported(context);
@@ -213,7 +229,9 @@ impl Reporter {
         let Some(tracked) = entry.find(notification.lease) else { return };
         match notification.reason {
             NotificationReason::Recalled => entry.leases[tracked].recalled = true,
-            NotificationReason::Changed if entry.leases[tracked].is_share() => entry.leases[tracked].recalled = true,
+            NotificationReason::Changed if entry.leases[tracked].is_share() => {
+                entry.leases[tracked].recalled = true;
+            }
             NotificationReason::Changed => {
                 entry.allotment.clear_denials();
                 entry.retry_at = now;

@@ -222,7 +222,8 @@ impl AllotmentState {
             }
         }
         for (start, wanted) in self.windows_to_request(now) {
-            let item = request_item(Target::Ahead { bucket: self.allotment.name().clone(), start, wanted }, None);
+            let item =
+                request_item(Target::Ahead { bucket: self.allotment.name().clone(), start, wanted }, None);
             let item = Item { need: request_size, ..item };
             draft.push(item, ItemContext { index, target: ItemTarget::Next, request: None });
         }
@@ -244,7 +245,12 @@ impl AllotmentState {
 }
 
 /// The item that updates a lease, or `None` if the ledger is up to date.
-fn update_item(tracked: &mut TrackedLease, lease_request: Option<LeaseRequest>, closes: bool, now: NodeTime) -> Option<Item> {
+fn update_item(
+    tracked: &mut TrackedLease,
+    lease_request: Option<LeaseRequest>,
+    closes: bool,
+    now: NodeTime,
+) -> Option<Item> {
     let id = tracked.id()?;
     if closes {
         tracked.end_share();

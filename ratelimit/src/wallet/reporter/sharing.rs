@@ -39,7 +39,11 @@ const MIN_REFILL_MS: u64 = 10;
 #[derive(Debug)]
 pub(super) enum Sharing {
     /// It starts at the next chance before `start_before`, but not before `paused_until`.
-    Off { waited_at: Option<NodeTime>, start_before: NodeTime, paused_until: NodeTime },
+    Off {
+        waited_at: Option<NodeTime>,
+        start_before: NodeTime,
+        paused_until: NodeTime,
+    },
     On(Box<DemandHistory>),
 }
 
@@ -91,7 +95,9 @@ impl AllotmentState {
 
     /// Records that others hold the rest of the bucket. Returns whether the allotment will ask for a share instead.
     pub(super) fn note_contention(&mut self, now: NodeTime) -> bool {
-        if let (Sharing::Off { start_before, .. }, Refill::EverySecond) = (&mut self.sharing, self.allotment.terms().refill) {
+        if let (Sharing::Off { start_before, .. }, Refill::EverySecond) =
+            (&mut self.sharing, self.allotment.terms().refill)
+        {
             *start_before = now.plus(BUSY_MS);
         }
         self.should_start_sharing(now)
@@ -121,7 +127,15 @@ impl AllotmentState {
         let fill_ms = refill.fast_fill_ms().unwrap_or(1);
         let history = [(now, self.current().taken() + self.backlog)].into();
         let wanted = (self.backlog.max(1), now);
-        let demand = DemandHistory { refill, fill_ms, earlier: 0, history, wanted, last_share: None, too_small_since: None };
+        let demand = DemandHistory {
+            refill,
+            fill_ms,
+            earlier: 0,
+            history,
+            wanted,
+            last_share: None,
+            too_small_since: None,
+        };
         self.sharing = Sharing::On(Box::new(demand));
         self.allotment.clear_denials();
         self.next = NextLease::NotBefore(now);
@@ -188,7 +202,8 @@ impl AllotmentState {
             }
             tracked.trim_share();
         }
-        self.leases.iter().any(|tracked| is_item_due(tracked, now)) || !self.windows_to_request(now).is_empty()
+        self.leases.iter().any(|tracked| is_item_due(tracked, now))
+            || !self.windows_to_request(now).is_empty()
     }
 
     /// The size of the first waiting request or, if that is smaller, of the latest one.
@@ -198,13 +213,15 @@ impl AllotmentState {
 
     /// Returns the size to ask for or, if sharing should stop, the time until which it should pause.
     fn measure_demand(&mut self, now: NodeTime) -> Result<Amount, NodeTime> {
-        let (current, first, backlog, used_at) = (self.current(), self.first_waiting(), self.backlog, self.used_at);
+        let (current, first, backlog, used_at) =
+            (self.current(), self.first_waiting(), self.backlog, self.used_at);
         let (taken, held) = (current.taken(), current.handle.balance.lease.parts().held().unwrap_or(0));
         let request = self.request_size();
         let shares = || self.leases.iter().filter(|tracked| tracked.is_share());
         let is_too_small = !shares().any(|tracked| tracked.capacity() >= request);
         let sizes = shares().filter_map(|tracked| tracked.share.as_ref()?.size);
-        let timeout_ms = if sizes.max().is_some_and(|size| size < request) { GIVE_UP_MS.1 } else { GIVE_UP_MS.0 };
+        let timeout_ms =
+            if sizes.max().is_some_and(|size| size < request) { GIVE_UP_MS.1 } else { GIVE_UP_MS.0 };
         let Sharing::On(demand) = &mut self.sharing else { return Err(now) };
         demand.too_small_since = is_too_small.then(|| demand.too_small_since.unwrap_or(now));
         // Ordinary leases have priority in a rolling bucket, but come too late for a window that is shared ahead.
@@ -217,7 +234,8 @@ impl AllotmentState {
             return Err(now);
         }
         // 10 % above the measured rate. The rounding keeps one request per refill at a size of 1.
-        let per_fill = |amount: Amount, ms: u64| u128::from(amount) * u128::from(demand.fill_ms) * 100 / u128::from(ms);
+        let per_fill =
+            |amount: Amount, ms: u64| u128::from(amount) * u128::from(demand.fill_ms) * 100 / u128::from(ms);
         let hundredths = per_fill(asked, elapsed_ms.max(1_000)) * 11 / 10 + per_fill(backlog, CATCH_UP_MS);
         let size = Amount::try_from((hundredths + 85) / 100).unwrap_or(MAX_AMOUNT);
         let size = size.saturating_add(held).clamp(request.min(MAX_AMOUNT), MAX_AMOUNT);

@@ -20,6 +20,7 @@ pub struct Ticket(pub u64);
 
 /// The result of enqueuing a request.
 #[derive(Debug)]
+#[expect(clippy::large_enum_variant, reason = "it is matched at once, and a box would allocate")]
 pub enum Enqueued {
     /// The request is waiting. Its result will carry this ticket.
     Pending(Ticket),

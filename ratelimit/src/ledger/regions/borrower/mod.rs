@@ -199,7 +199,10 @@ impl Ledger {
 
     /// The spend that the group has neither reported nor refilled, if the bucket is rolling.
     pub(in crate::ledger) fn unrefilled(&self, slot: u32) -> Amount {
-        let own = self.borrower().and_then(|borrower| borrower.buckets.get(&slot)).filter(|_| self.is_rolling(slot));
+        let own = self
+            .borrower()
+            .and_then(|borrower| borrower.buckets.get(&slot))
+            .filter(|_| self.is_rolling(slot));
         own.map_or(0, |own| self.buckets[slot].spent - own.spent - own.refilled)
     }
 

@@ -59,7 +59,8 @@ impl Ledger {
                 NoticeKind::Close => self.borrower_mut().is_closing = true,
                 NoticeKind::Rules(rules) => self.rules = Some(*rules),
                 NoticeKind::Share { bucket, window, share } => {
-                    if let Some(slot) = self.find(bucket, window.start).filter(|slot| self.has_shares(*slot)) {
+                    if let Some(slot) = self.find(bucket, window.start).filter(|slot| self.has_shares(*slot))
+                    {
                         self.shares.set_borrowed(slot, *share);
                         resized.insert(slot);
                     }
@@ -81,7 +82,11 @@ impl Ledger {
         Ok(())
     }
 
-    fn apply_changed_terms(&mut self, budgets: &BTreeSet<BudgetId>, notifications: &mut Vec<LeaseNotification>) {
+    fn apply_changed_terms(
+        &mut self,
+        budgets: &BTreeSet<BudgetId>,
+        notifications: &mut Vec<LeaseNotification>,
+    ) {
         let open = self.buckets.iter().filter(|(_, bucket)| budgets.contains(&bucket.budget));
         for (slot, budget) in open.map(|(slot, bucket)| (slot, bucket.budget)).collect::<Vec<_>>() {
             self.borrowed_mut(slot).availability = None;

@@ -98,7 +98,8 @@ impl Ledger {
 
     /// Refills the buckets whose rate depends on the advances. Call this before an advance shrinks.
     pub(super) fn mint_fast_buckets(&mut self) {
-        let is_fast = |entry: &BudgetEntry| entry.open_buckets > 0 && Refill::of(&entry.budget).is_fast_rolling();
+        let is_fast =
+            |entry: &BudgetEntry| entry.open_buckets > 0 && Refill::of(&entry.budget).is_fast_rolling();
         if self.rules.is_none() || !self.budgets.values().any(is_fast) {
             return;
         }
@@ -204,13 +205,15 @@ impl Ledger {
         let others = self.groups().iter().filter(|(other, _)| **other != id);
         let others = others.filter_map(|(_, other)| Some(other.advances.get(&budget)?.withheld));
         let part = |total: Amount, max: Amount, of: fn(Advance) -> Amount| {
-            let (left, rest) = (others.clone().map(of).fold(total, Amount::saturating_sub), total.saturating_sub(all));
+            let (left, rest) =
+                (others.clone().map(of).fold(total, Amount::saturating_sub), total.saturating_sub(all));
             // If the limit is small, one unit for each region is better than none.
             let min = Amount::from(self.rules.is_some() && rest >= regions as u64);
             left.min(own + (rest / (ADVANCE_DIVISOR * regions as u64)).clamp(min, max))
         };
         let refill = Refill::of(rule);
-        let has_rate = matches!(refill, Refill::Rolling { .. }) && !(self.rules.is_some() && refill.is_fast_rolling());
+        let has_rate =
+            matches!(refill, Refill::Rolling { .. }) && !(self.rules.is_some() && refill.is_fast_rolling());
         Some(Advance {
             amount: part(base_capacity(rule), self.demanded(id, budget), |one| one.amount),
             rate: if has_rate { part(rule.limit, Amount::MAX, |one| one.rate) } else { 0 },

@@ -49,7 +49,8 @@ impl Ledger {
     /// Starts a new period if the current one has ended.
     pub(super) fn age_demand(&mut self, id: SessionId) {
         let now = self.now;
-        let Some(demand) = self.demand.get_mut(&id).filter(|own| now.since(own.period_start) >= PERIOD_MS) else {
+        let Some(demand) = self.demand.get_mut(&id).filter(|own| now.since(own.period_start) >= PERIOD_MS)
+        else {
             return;
         };
         let mut last: BTreeMap<BudgetId, Amount> = BTreeMap::new();
