@@ -105,7 +105,13 @@ pub(super) fn on_exhausted() -> Vec<OnExhausted> {
 }
 
 pub(super) fn targets() -> Vec<Target> {
-    vec![Target::Current(bucket()), Target::Next(bucket()), Target::Lease(LEASE)]
+    vec![
+        Target::Current(bucket()),
+        Target::Next(bucket()),
+        Target::Lease(LEASE),
+        Target::Share { lease: LEASE, wanted: 8, refilled: 3 },
+        Target::Ahead { bucket: bucket(), start: Timestamp(1_730_415_600_000), wanted: 8 },
+    ]
 }
 
 pub(super) fn keeps() -> Vec<Keep> {
@@ -155,7 +161,12 @@ pub(super) fn commands() -> Vec<Command> {
 }
 
 fn batch() -> Batch {
-    Batch { session: SessionId(3), sequence: 12, items: items(), rows: vec![(row_key(), row())] }
+    Batch {
+        session: SessionId(3),
+        sequence: 12,
+        items: items()[..3].to_vec(),
+        rows: vec![(row_key(), row())],
+    }
 }
 
 pub(super) fn outcomes() -> Vec<Outcome> {
@@ -219,6 +230,7 @@ pub(super) fn verdicts() -> Vec<Verdict> {
         Verdict::TooLarge { limit: 500 },
         Verdict::NotKept,
         Verdict::Unreachable,
+        Verdict::Share { size: 8 },
     ]
 }
 

@@ -1,6 +1,7 @@
 //! The guarantees of regional groups and reserves, case by case. `seeded` checks them under random faults.
 
 mod harness;
+mod rules;
 mod seeded;
 #[path = "../../src/test_rng.rs"]
 mod test_rng;
@@ -195,7 +196,6 @@ fn a_group_forgets_idle_users() {
 
 /// The encoding of data format 3. Any change needs a new format version.
 #[test]
-#[expect(clippy::disallowed_methods, reason = "a golden file is renewed on request")]
 fn log_and_snapshot_encodings_are_stable() {
     let mut sim = Harness::new(minutes());
     let all @ [ap, eu] = [0, 1].map(|region| sim.create_group(region).unwrap());
@@ -205,12 +205,18 @@ fn log_and_snapshot_encodings_are_stable() {
     sim.apply(GLOBAL, RegionCommand::Close { group: ap.ledger });
     sim.sync(&all, 1);
     sim.apply(GLOBAL, RegionCommand::GiveUp { group: ap.ledger });
+    assert_encoding(sim, "regions.txt");
+}
+
+/// Compares the snapshots and the log with a golden file.
+#[expect(clippy::disallowed_methods, reason = "a golden file is renewed on request")]
+fn assert_encoding(mut sim: Harness, file: &str) {
     let hex =
         |bytes: &Vec<u8>| bytes.iter().map(|byte| format!("{byte:02x}")).collect::<Vec<_>>().concat() + "\n";
     let text: String = sim.restart().iter().chain(&sim.log).map(hex).collect();
-    let path = concat!(env!("CARGO_MANIFEST_DIR"), "/testdata/wire/regions.txt");
+    let path = format!("{}/testdata/wire/{file}", env!("CARGO_MANIFEST_DIR"));
     if std::env::var_os("UPDATE_GOLDEN").is_some() {
-        std::fs::write(path, &text).unwrap();
+        std::fs::write(&path, &text).expect("the file is writable");
     }
-    assert_eq!(std::fs::read_to_string(path).unwrap(), text);
+    assert_eq!(std::fs::read_to_string(path).expect("the file exists"), text);
 }

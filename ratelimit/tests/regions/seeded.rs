@@ -6,7 +6,7 @@ use std::collections::BTreeMap;
 use tollgate_ratelimit::Command;
 use tollgate_ratelimit::ledger::command::SessionId;
 use tollgate_ratelimit::ledger::outcome::LeaseState;
-use tollgate_ratelimit::ledger::regions::{MANDATE_MS, Phase, RegionCommand};
+use tollgate_ratelimit::ledger::regions::{MANDATE_MS, Phase, RegionCommand, Rules};
 use tollgate_ratelimit::time::Timestamp;
 use tollgate_ratelimit::window::Window;
 
@@ -53,7 +53,12 @@ impl Run {
             has_lost: false,
         };
         for step in 0..STEPS {
+            // A third of the runs keep the rules of data format 3, and a third switch midway.
+            if step == [STEPS, STEPS / 2, 0][(seed % 3) as usize] {
+                run.sim.apply(GLOBAL, RegionCommand::Configure(Rules::default()));
+            }
             run.step(step);
+            run.collect_forfeited();
             if step % restart_every == 0 {
                 run.sim.restart();
             }
@@ -72,6 +77,7 @@ impl Run {
                 let (user, need) =
                     (format!("u{}", step / 150 + rng.below(2)), pick(rng, &[1, 20, 50, 100, 100, 200]));
                 self.open.extend(sim.ask(node, &user, need).map(|lease| (node, user.clone(), lease)));
+                self.collect_forfeited();
                 self.check();
             }
             60..115 if !self.open.is_empty() => self.settle(),
@@ -95,6 +101,18 @@ impl Run {
                 sim.apply(GLOBAL, RegionCommand::GiveUp { group });
             }
             _ => {}
+        }
+    }
+
+    /// A fenced node forfeits its rolling leases, which then count as spent in full.
+    fn collect_forfeited(&mut self) {
+        let Self { open, sim, spent, .. } = self;
+        let is_forfeited = |(node, user, lease): &mut (Node, String, LeaseState)| {
+            let known = sim.ledgers[&node.ledger].leases(&bucket(user), lease.window.start);
+            sim.budget.window == ROLLING && known.iter().all(|view| view.record.lease != lease.lease)
+        };
+        for (_, user, lease) in open.extract_if(.., is_forfeited) {
+            spent.entry((user, lease.window.start)).or_default().push((sim.now, lease.granted));
         }
     }
 

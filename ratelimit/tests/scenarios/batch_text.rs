@@ -11,7 +11,8 @@ impl World {
         match target {
             Target::Current(bucket) => self.bucket_text(bucket),
             Target::Next(bucket) => format!("next {}", self.bucket_text(bucket)),
-            Target::Lease(lease) => self.lease_name(*lease),
+            Target::Ahead { bucket, .. } => format!("share of {}", self.bucket_text(bucket)),
+            Target::Lease(lease) | Target::Share { lease, .. } => self.lease_name(*lease),
         }
     }
 

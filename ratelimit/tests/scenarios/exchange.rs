@@ -131,7 +131,7 @@ impl World {
                 (Target::Lease(lease), ItemResponse::Closed) => {
                     one.append(&Record::Ended { lease: *lease })?;
                 }
-                (Target::Current(_) | Target::Next(_) | Target::Lease(_), _) => {}
+                _ => {}
             }
         }
         Ok(())

@@ -1,0 +1,100 @@
+//! What data format 4 adds: the partition timeout, advances that follow demand, and the recovery of rows.
+
+use std::collections::BTreeMap;
+
+use tollgate_ratelimit::ledger::command::{Item, NodeId, SessionId, Target};
+use tollgate_ratelimit::ledger::outcome::Verdict::{Granted, Share, Unreachable};
+use tollgate_ratelimit::ledger::regions::{RegionCommand, Rules};
+use tollgate_ratelimit::ledger::rows::Cursor;
+use tollgate_ratelimit::window::{Rolling, Window};
+use tollgate_ratelimit::{Outcome, Row, RowKey};
+
+use super::assert_encoding;
+use super::harness::{GLOBAL, Harness, LIMIT, Node, bucket, item};
+
+const LARGE: u64 = 6_000_000_000;
+/// The advance in tokens of a group without demand.
+const MIN_ADVANCE: u64 = 250_000;
+
+fn configured(window: Window, limit: u64, rules: Rules) -> (Harness, [Node; 3]) {
+    let mut sim = Harness::new(window);
+    sim.apply(GLOBAL, RegionCommand::Configure(rules));
+    sim.limit(limit);
+    let nodes = [0, 1, 2].map(|region| sim.create_group(region).expect("the first"));
+    sim.sync(&nodes, 2);
+    (sim, nodes)
+}
+
+fn advance(sim: &Harness, node: Node) -> u64 {
+    sim.global().groups()[&node.ledger].advances().map(|(_, amount)| amount).sum()
+}
+
+#[test]
+fn a_partitioned_region_serves_until_the_partition_timeout() {
+    for minutes in [1, 5, 180] {
+        let rules = Rules { partition_ms: minutes * 60_000 };
+        let (mut sim, [ap, eu, us]) = configured(Window::Lifetime, LIMIT, rules);
+        sim.sync(&[eu, us], minutes * 50);
+        assert_eq!(sim.spend(ap, "alice", 1, &[]), Granted, "{minutes} minutes");
+        sim.sync(&[eu, us], minutes * 10 + 1);
+        assert_eq!(sim.spend(ap, "bob", 1, &[]), Unreachable, "{minutes} minutes");
+        sim.sync(&[ap, eu, us], 3);
+        assert_eq!(sim.spend(ap, "bob", 1, &[]), Granted, "{minutes} minutes");
+    }
+}
+
+#[test]
+fn an_advance_follows_demand_and_not_the_limit() {
+    let (mut sim, all @ [ap, eu, _]) = configured(Window::Lifetime, LARGE, Rules::default());
+    assert_eq!([ap, eu].map(|node| advance(&sim, node)), [MIN_ADVANCE; 2]);
+    assert_eq!(sim.spend(ap, "alice", 1_000_000, &all), Granted);
+    sim.sync(&all, 5);
+    assert!((8_000_000..32_000_000).contains(&advance(&sim, ap)), "{}", advance(&sim, ap));
+    assert_eq!(advance(&sim, eu), MIN_ADVANCE);
+    assert_eq!(sim.spend(ap, "bob", 8_000_000, &[]), Granted);
+    sim.sync(&all, 4 * 3_600);
+    assert_eq!(advance(&sim, ap), MIN_ADVANCE);
+}
+
+fn recover(group: SessionId, source: Option<SessionId>, part: u32) -> RegionCommand {
+    let key = RowKey { consumer: "alice".into(), model: "m".into(), backend: "b".into(), hour: 1_666 };
+    let rows = vec![(key, Row { requests: 1, ..Row::default() })];
+    RegionCommand::RecoverRows { group, source, part, rows }
+}
+
+fn requests(sim: &Harness) -> u64 {
+    let rows = sim.global().rows().entries(&mut Cursor::default(), usize::MAX);
+    rows.iter().map(|entry| entry.row.requests).sum()
+}
+
+#[test]
+fn rows_of_a_lost_group_are_recovered_once() {
+    let (mut sim, [Node { ledger: group, session }, ..]) =
+        configured(Window::Lifetime, LIMIT, Rules::default());
+    assert!(matches!(sim.apply(GLOBAL, recover(group, None, 0)), Outcome::Rejected(_)), "it is still open");
+    sim.apply(GLOBAL, RegionCommand::GiveUp { group });
+    assert!(matches!(sim.apply(GLOBAL, recover(group, None, 1)), Outcome::Rejected(_)), "part 0 is missing");
+    for (source, part, expected) in [(None, 0, 1), (None, 0, 1), (None, 1, 2), (Some(session), 0, 3)] {
+        sim.apply(GLOBAL, recover(group, source, part));
+        sim.restart();
+        assert_eq!(requests(&sim), expected, "{source:?}, part {part}");
+    }
+}
+
+/// The encoding of data format 4. Any change needs a new format version.
+#[test]
+fn log_and_snapshot_encodings_are_stable() {
+    let window = Window::Rolling(Rolling { period_ms: 1_000, burst: LIMIT });
+    let (mut sim, all @ [ap, eu, _]) = configured(window, LIMIT, Rules::default());
+    let lease = sim.ask(ap, "alice", 10).unwrap().lease;
+    let share = Item { need: 1, ..item(Target::Share { lease, wanted: 200, refilled: 0 }) };
+    assert!(matches!(sim.send(ap, share).unwrap().verdict, Share { .. }));
+    sim.sync(&all, 2);
+    sim.send(eu, Item { need: 1, ..item(Target::Current(bucket("bob"))) });
+    let group = eu.ledger;
+    sim.apply(GLOBAL, RegionCommand::GiveUp { group });
+    let sessions = BTreeMap::from([(eu.session, 1)]);
+    sim.apply(GLOBAL, RegionCommand::ListSessions { group, by: NodeId(1), sessions });
+    sim.apply(GLOBAL, recover(group, None, 0));
+    assert_encoding(sim, "regions-4.txt");
+}
