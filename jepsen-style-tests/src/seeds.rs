@@ -1,4 +1,4 @@
-//! Code that both simulators use for a campaign (one run per seed in a range): running seeds in parallel, and parsing
+//! Code that the simulators use for a campaign (one run per seed in a range): running seeds in parallel, and parsing
 //! options.
 
 use std::fmt::Debug;

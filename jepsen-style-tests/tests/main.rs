@@ -5,6 +5,7 @@ mod model;
 mod model_faults;
 mod raft_sim;
 mod real;
+mod region_sim;
 mod sim;
 mod tidy;
 

@@ -6,6 +6,7 @@ use tollgate_ratelimit::Ledger;
 use tollgate_ratelimit::budget::{Budget, BudgetId};
 use tollgate_ratelimit::ledger::command::{Batch, Command, Item, Keep, LeaseId, NodeId, SessionId, Target};
 use tollgate_ratelimit::ledger::outcome::{Applied, BatchResponse, ItemResponse, LeaseNotification, Outcome};
+use tollgate_ratelimit::ledger::regions::{RegionCommand, Rules};
 use tollgate_ratelimit::selector::Dimension;
 use tollgate_ratelimit::time::Timestamp;
 use tollgate_ratelimit::window::Period;
@@ -44,6 +45,7 @@ impl Cluster {
         for budget in [budget("organisation", vec![], scenario.limit()), user] {
             global.ledger.apply(&Command::SetBudget(Box::new(budget)), START);
         }
+        global.ledger.apply(&RegionCommand::Configure(Rules::default()).into(), START);
         global
     }
 
@@ -74,8 +76,8 @@ impl Cluster {
 
     fn is_organisation_item(&mut self, item: &Item, item_response: &ItemResponse) -> bool {
         match &item.target {
-            Target::Lease(id) => self.organisation_leases.contains(id),
-            Target::Current(name) | Target::Next(name) => {
+            Target::Lease(id) | Target::Share { lease: id, .. } => self.organisation_leases.contains(id),
+            Target::Current(name) | Target::Next(name) | Target::Ahead { bucket: name, .. } => {
                 let is_organisation = name.budget == ORGANISATION;
                 if let (true, ItemResponse::Lease(state)) = (is_organisation, item_response) {
                     self.organisation_leases.insert(state.lease);

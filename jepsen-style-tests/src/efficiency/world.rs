@@ -9,6 +9,7 @@ use tollgate_ratelimit::unit::Unit;
 use tollgate_ratelimit::wallet::{
     Allotment, Enqueued, Part, RefusalReason, Refused, Terms, WaitResult, WalletReservation,
 };
+use tollgate_ratelimit::window::Refill;
 use tollgate_ratelimit::{Row, RowKey, Usage};
 
 use super::cluster::{ORGANISATION, START, USER};
@@ -36,7 +37,7 @@ pub(super) enum Event {
     Ledger(LedgerEvent),
     Response(usize, BatchResponse),
     Notification(usize, LeaseNotification),
-    End(usize, Running),
+    End(usize, Box<Running>),
 }
 
 /// The complete state of an efficiency run.
@@ -133,7 +134,7 @@ impl World {
                 self.nodes[node].wallet.notify(&notification, self.clock());
                 self.poll_soon(node);
             }
-            Event::End(node, running) => self.end(node, running),
+            Event::End(node, running) => self.end(node, *running),
         }
     }
 
@@ -148,6 +149,8 @@ impl World {
     }
 
     fn poll(&mut self, node: usize) {
+        let cluster_time = (self.scenario.design() == Design::Groups).then(|| START.plus(self.now_ms));
+        self.nodes[node].wallet.use_shares(cluster_time, self.clock());
         let now = self.clock();
         let woken = self.nodes[node].wallet.tick(now);
         if let Some(batch) = self.nodes[node].wallet.poll(now) {
@@ -201,7 +204,12 @@ impl World {
             let name = BucketName { budget, key: Key(key.into()) };
             // The wallet sizes its first lease as a fraction of this limit.
             let limit = if self.scenario.design() == Design::LongLeases { 10 * limit } else { limit };
-            let terms = Terms { unit: Unit::TotalTokens, enforcement: Enforcement::Strict, limit, refill: tollgate_ratelimit::window::Refill::Rarely };
+            let terms = Terms {
+                unit: Unit::TotalTokens,
+                enforcement: Enforcement::Strict,
+                limit,
+                refill: Refill::Rarely,
+            };
             self.nodes[request.node].wallet.allotment(&name, &terms).expect("fewer users than allotments")
         })
     }
@@ -233,7 +241,7 @@ impl World {
                 for name in names {
                     self.bucket(name).reserve(request.bound);
                 }
-                let running = Running { reservation, request, window };
+                let running = Box::new(Running { reservation, request, window });
                 self.queue.push(self.now_ms + request.duration_ms, Event::End(request.node, running));
             }
             Err(Refused { part, reason }) => {

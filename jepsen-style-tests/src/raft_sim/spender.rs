@@ -154,8 +154,8 @@ impl Spender {
 
     fn apply_response(&mut self, item: &Item, response: &ItemResponse) {
         let budget = match &item.target {
-            Target::Current(name) | Target::Next(name) => name.budget,
-            Target::Lease(id) => {
+            Target::Current(name) | Target::Next(name) | Target::Ahead { bucket: name, .. } => name.budget,
+            Target::Lease(id) | Target::Share { lease: id, .. } => {
                 let known = self.leases.iter().find(|(_, local)| local.lease.lease == *id);
                 *known.expect("batches name only known leases").0
             }

@@ -24,9 +24,15 @@ impl World {
                 self.crash(node);
                 self.forget(node);
             }),
-            Fault::Stop(region) => running(region).into_iter().for_each(|node| self.nodes[node].life = stopping),
+            Fault::Stop(region) => {
+                for node in running(region) {
+                    self.nodes[node].life = stopping;
+                }
+            }
             Fault::Start(region) => {
-                for node in self.nodes.iter_mut().filter(|node| node.region == region && node.life == Life::Down) {
+                for node in
+                    self.nodes.iter_mut().filter(|node| node.region == region && node.life == Life::Down)
+                {
                     (node.life, node.is_leaving) = (Life::Running, false);
                 }
             }
@@ -74,7 +80,8 @@ impl World {
             cluster: now.plus(node.cluster_ahead_ms),
             is_verified: true,
         };
-        let reachable = self.nodes.iter().filter(|peer| peer.is_up() && self.latency_ms(region, peer.region).is_some());
+        let reachable =
+            self.nodes.iter().filter(|peer| peer.is_up() && self.latency_ms(region, peer.region).is_some());
         let peers: Vec<_> = reachable.map(reading).collect();
         let mut own = Reading { wall: now.plus(ahead_ms), cluster: now.plus(ahead_ms), is_verified: false };
         if self.version == Version::Current {

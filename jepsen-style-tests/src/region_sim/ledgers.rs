@@ -3,7 +3,9 @@
 
 use tollgate_ratelimit::ledger::command::{NodeId, SessionId};
 use tollgate_ratelimit::ledger::outcome::{Applied, BatchResponse, LeaseNotification, Outcome};
-use tollgate_ratelimit::ledger::regions::{NodeFacts, NodeState, Notices, Phase, RegionCommand, Report, VOTERS};
+use tollgate_ratelimit::ledger::regions::{
+    NodeFacts, NodeState, Notices, Phase, RegionCommand, Report, VOTERS,
+};
 use tollgate_ratelimit::time::Timestamp;
 use tollgate_ratelimit::{Command, Ledger};
 
@@ -70,7 +72,9 @@ impl World {
             Message::Proposed(id, command) => {
                 let Some(at) = self.leader_time(id) else { return };
                 let borrower = self.ledgers[&id].ledger.borrower();
-                if matches!(command, Command::Batches(_)) && borrower.is_some_and(|own| own.is_mandate_expired(at)) {
+                if matches!(command, Command::Batches(_))
+                    && borrower.is_some_and(|own| own.is_mandate_expired(at))
+                {
                     return;
                 }
                 let quorum_ms = if id == GLOBAL { 2 * self.plan.latency_ms } else { 0 };
@@ -89,9 +93,11 @@ impl World {
     fn commit(&mut self, id: SessionId, command: &Command, at: Timestamp) -> Option<Outcome> {
         let ledger = &mut self.ledgers.get_mut(&id)?.ledger;
         if let Command::Batches(batches) = command {
-            let is_next = |session, sequence| ledger.sessions().any(|own| own.0 == session && own.3 + 1 == sequence);
+            let is_next =
+                |session, sequence| ledger.sessions().any(|own| own.0 == session && own.3 + 1 == sequence);
             let new = batches.iter().filter(|batch| is_next(batch.session, batch.sequence));
-            self.truth.reported += new.flat_map(|batch| &batch.rows).map(|(_, row)| row.requests).sum::<u64>();
+            self.truth.reported +=
+                new.flat_map(|batch| &batch.rows).map(|(_, row)| row.requests).sum::<u64>();
         }
         let Applied { outcome, notifications } = ledger.apply(command, at);
         if let Outcome::Answers(responses) = &outcome {
@@ -106,7 +112,8 @@ impl World {
     }
 
     fn send_to_node(&mut self, id: SessionId, session: SessionId, message: impl FnOnce(usize) -> Message) {
-        let owner = self.nodes.iter().position(|node| node.purses.get(&id).is_some_and(|own| own.session == session));
+        let owner =
+            self.nodes.iter().position(|node| node.purses.get(&id).is_some_and(|own| own.session == session));
         if let Some(node) = owner
             && let Some(latency_ms) = self.latency_ms(self.ledgers[&id].region, self.nodes[node].region)
         {
@@ -123,9 +130,11 @@ impl World {
         for id in self.groups() {
             let Some(at) = self.leader_time(id) else { continue };
             let Replica { ledger, region, voters, sent_report, sent_notices } = &self.ledgers[&id];
-            let (borrower, region, now_ms) = (ledger.borrower().expect("a group is a borrower"), *region, self.now_ms);
+            let (borrower, region, now_ms) =
+                (ledger.borrower().expect("a group is a borrower"), *region, self.now_ms);
             let (applied, is_due) = (borrower.notices_applied, borrower.is_due(at.max(ledger.now())));
-            let is_new = |report: &&Report| sent_report.0 < report.sequence || now_ms >= sent_report.1 + RESEND_MS;
+            let is_new =
+                |report: &&Report| sent_report.0 < report.sequence || now_ms >= sent_report.1 + RESEND_MS;
             let mut commands = Vec::new();
             if let Some(report) = borrower.report.as_ref().filter(is_new) {
                 let voters: Vec<_> = voters.iter().map(|voter| NodeId(*voter as u64)).collect();
@@ -135,7 +144,8 @@ impl World {
                     commands.push(RegionCommand::ListSessions { group: id, by, sessions });
                 }
             }
-            let from = if now_ms >= sent_notices.1 + RESEND_MS { applied } else { sent_notices.0.max(applied) };
+            let from =
+                if now_ms >= sent_notices.1 + RESEND_MS { applied } else { sent_notices.0.max(applied) };
             let pending = self.global().groups().get(&id).and_then(|group| group.notices(from));
             let sequence = borrower.report.as_ref().map_or(0, |report| report.sequence);
             let replica = self.ledgers.get_mut(&id).expect("the group exists");
@@ -149,7 +159,9 @@ impl World {
             } else if is_due {
                 self.apply(id, &RegionCommand::ApplyNotices(Notices::none(applied)).into());
             }
-            commands.into_iter().for_each(|command| self.propose(region, GLOBAL, command.into()));
+            for command in commands {
+                self.propose(region, GLOBAL, command.into());
+            }
         }
     }
 
@@ -174,7 +186,9 @@ impl World {
         }
         self.apply(GLOBAL, &Command::Tick);
         let live = self.global().groups().iter().filter(|(_, group)| group.phase != Phase::Lost);
-        let new = live.filter(|(id, _)| !self.ledgers.contains_key(id)).map(|(id, group)| (*id, group.region.clone()));
+        let new = live
+            .filter(|(id, _)| !self.ledgers.contains_key(id))
+            .map(|(id, group)| (*id, group.region.clone()));
         for (id, region) in new.collect::<Vec<_>>() {
             let region = region.parse().expect("a region is named by its index");
             let voters = self.running_in(region).take(VOTERS).collect();
@@ -192,7 +206,9 @@ impl World {
         let Some(at) = self.leader_time(id) else { return };
         self.apply(id, &Command::Tick);
         let Replica { ledger, voters, .. } = &self.ledgers[&id];
-        let is_forgotten = |node: NodeId| (0..).zip(&self.nodes).any(|(id, own)| id == node.0 && own.life == Life::Forgotten);
+        let is_forgotten = |node: NodeId| {
+            (0..).zip(&self.nodes).any(|(id, own)| id == node.0 && own.life == Life::Forgotten)
+        };
         let (forgotten, is_ahead) = (ledger.nodes_to_forget(is_forgotten), ledger.is_ahead_of(at));
         let gone = voters.iter().position(|voter| self.nodes[*voter].life != Life::Running);
         let spare = self.running_in(region).find(|node| !voters.contains(node));
@@ -211,8 +227,10 @@ impl World {
     fn remove_group(&mut self, id: SessionId) {
         let Replica { ledger, voters, .. } = &self.ledgers[&id];
         let reports = self.global().ended_group(id).map(|ended| ended.reports);
-        let rows = reports.and_then(|reports| ledger.borrower()?.unreported_rows(reports)).unwrap_or_default();
-        let survivor = voters.iter().find(|voter| self.nodes[**voter].is_up()).map(|voter| NodeId(*voter as u64));
+        let rows =
+            reports.and_then(|reports| ledger.borrower()?.unreported_rows(reports)).unwrap_or_default();
+        let survivor =
+            voters.iter().find(|voter| self.nodes[**voter].is_up()).map(|voter| NodeId(*voter as u64));
         let sessions = ledger.last_sequences();
         if let Some(by) = survivor.filter(|_| reports.is_some()) {
             self.apply(GLOBAL, &RegionCommand::ListSessions { group: id, by, sessions }.into());

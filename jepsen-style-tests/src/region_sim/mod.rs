@@ -8,6 +8,7 @@
 //!                     truth ─▶ properties
 //! ```
 
+pub mod campaign;
 mod faults;
 mod ledgers;
 mod node;
@@ -16,14 +17,12 @@ mod requests;
 mod truth;
 mod world;
 
-use std::ops::Range;
 use std::panic::{AssertUnwindSafe, catch_unwind};
 
 use self::plan::Plan;
 pub use self::truth::Outcome;
 use self::world::World;
 use crate::properties::Violation;
-use crate::seeds::{FailedSeed, run_all};
 
 /// The behavior to simulate.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -38,9 +37,4 @@ pub enum Version {
 pub fn run(plan: &Plan, version: Version) -> Result<Outcome, Violation> {
     let result = catch_unwind(AssertUnwindSafe(|| World::new(plan.clone(), version).run()));
     result.unwrap_or_else(|payload| Err(Violation::from_panic(&*payload)))
-}
-
-/// Runs the plan of each seed, and stops early after ten failures.
-pub fn campaign(seeds: &Range<u64>, threads: u64) -> Vec<FailedSeed> {
-    run_all(seeds, threads, 10, |seed| run(&Plan::new(seed), Version::Current).err())
 }

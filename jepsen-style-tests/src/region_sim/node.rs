@@ -79,7 +79,8 @@ impl Node {
 
 impl World {
     pub(super) fn running_in(&self, region: usize) -> impl Iterator<Item = usize> {
-        (0..self.nodes.len()).filter(move |node| self.nodes[*node].region == region && self.nodes[*node].life == Life::Running)
+        (0..self.nodes.len())
+            .filter(move |node| self.nodes[*node].region == region && self.nodes[*node].life == Life::Running)
     }
 
     pub(super) fn run_node(&mut self, index: usize) -> Result<(), Violation> {
@@ -95,23 +96,32 @@ impl World {
         for (id, purse) in &mut node.purses {
             self.requests.woken.extend(purse.wallet.tick(now).into_iter().map(|result| (index, *id, result)));
             if let Some(batch) = purse.wallet.poll(now) {
-                purse.pending = purse.pending.filter(|(sequence, _)| *sequence == batch.sequence).or(Some((batch.sequence, now_ms)));
+                purse.pending = purse
+                    .pending
+                    .filter(|(sequence, _)| *sequence == batch.sequence)
+                    .or(Some((batch.sequence, now_ms)));
                 batches.push((*id, batch));
             }
         }
         let is_responsive = |id: &SessionId| {
             node.purses.get(id).is_some_and(|purse| {
-                purse.wallet.is_valid(now) && purse.pending.is_none_or(|(_, at_ms)| now_ms < at_ms + FAILOVER_MS)
+                purse.wallet.is_valid(now)
+                    && purse.pending.is_none_or(|(_, at_ms)| now_ms < at_ms + FAILOVER_MS)
             })
         };
         node.current = node.group.into_iter().chain([GLOBAL]).find(is_responsive).unwrap_or(node.current);
-        batches.into_iter().for_each(|(id, batch)| self.propose(region, id, Command::Batches(vec![batch])));
+        for (id, batch) in batches {
+            self.propose(region, id, Command::Batches(vec![batch]));
+        }
         Ok(())
     }
 
     pub(super) fn handle_response(&mut self, node: usize, id: SessionId, response: &BatchResponse) {
         let now = self.node_time();
-        let Some(purse) = self.nodes[node].purses.get_mut(&id).filter(|own| own.session == response.session) else { return };
+        let Some(purse) = self.nodes[node].purses.get_mut(&id).filter(|own| own.session == response.session)
+        else {
+            return;
+        };
         if purse.pending.take_if(|(sequence, _)| *sequence == response.sequence).is_some() {
             for item in &response.items {
                 if let ItemResponse::Lease(state) = item {
@@ -119,7 +129,9 @@ impl World {
                 }
             }
         }
-        self.requests.woken.extend(purse.wallet.handle(response, now).into_iter().map(|result| (node, id, result)));
+        self.requests
+            .woken
+            .extend(purse.wallet.handle(response, now).into_iter().map(|result| (node, id, result)));
     }
 
     /// Follows the global state, and opens and closes wallets accordingly.
@@ -140,12 +152,15 @@ impl World {
             self.open_wallet(index, *id);
         }
         let node = &self.nodes[index];
-        let cluster_time = (self.version == Version::Current).then(|| self.true_time().plus(node.cluster_ahead_ms));
+        let cluster_time =
+            (self.version == Version::Current).then(|| self.true_time().plus(node.cluster_ahead_ms));
         let mut drained = Vec::new();
         for (id, purse) in &node.purses {
             purse.wallet.use_shares(cluster_time, now);
             if !wanted.contains(id) && (node.current != *id || !is_running) && !purse.wallet.is_in_use() {
-                self.requests.woken.extend(purse.wallet.drain(now).into_iter().map(|result| (index, *id, result)));
+                self.requests
+                    .woken
+                    .extend(purse.wallet.drain(now).into_iter().map(|result| (index, *id, result)));
                 drained.extend(purse.wallet.drained().then_some((*id, purse.session)));
             }
         }
@@ -167,13 +182,16 @@ impl World {
             return;
         }
         self.nodes[index].incarnation += 1;
-        let open = Command::OpenSession { node: NodeId(index as u64), incarnation: self.nodes[index].incarnation };
+        let open =
+            Command::OpenSession { node: NodeId(index as u64), incarnation: self.nodes[index].incarnation };
         let Some(Outcome::SessionOpened { session, earlier }) = self.apply(id, &open) else { return };
         for unfinished in earlier {
             self.apply(id, &Command::CloseSession { session: unfinished.session });
         }
         let wallet = Wallet::new(session, Settings::default());
-        self.nodes[index].purses.insert(id, Purse { wallet, session, windows: BTreeMap::new(), pending: None });
+        self.nodes[index]
+            .purses
+            .insert(id, Purse { wallet, session, windows: BTreeMap::new(), pending: None });
     }
 
     /// Ends a clean stop once the wallets are closed and the group can do without this node.
@@ -181,10 +199,13 @@ impl World {
         let node = &self.nodes[index];
         let Life::Stopping { since_ms } = node.life else { return Ok(()) };
         let (region, is_leaving, mut must_wait) = (node.region, node.is_leaving, !node.purses.is_empty());
-        if let Some((&id, replica)) = self.ledgers.iter().find(|(_, replica)| replica.voters.contains(&index)) {
+        if let Some((&id, replica)) = self.ledgers.iter().find(|(_, replica)| replica.voters.contains(&index))
+        {
             let voters: Vec<_> = replica.voters.iter().map(|voter| NodeId(*voter as u64)).collect();
             let is_up = |voter: NodeId| (0..).zip(&self.nodes).any(|(id, own)| id == voter.0 && own.is_up());
-            let must_close = self.version == Version::Current && !must_wait && !replica.ledger.keeps_quorum(&voters, is_up);
+            let must_close = self.version == Version::Current
+                && !must_wait
+                && !replica.ledger.keeps_quorum(&voters, is_up);
             must_wait |= must_close || is_leaving;
             if must_close {
                 self.propose(region, GLOBAL, RegionCommand::Close { group: id }.into());

@@ -103,7 +103,8 @@ pub enum Fault {
 impl Plan {
     /// Three regions of three nodes, 150 ms apart, without faults. Each region gets one request every three seconds.
     pub fn healthy(kind: Kind, limit: Amount) -> Self {
-        let traffic = Traffic { regions: vec![0, 1, 2], interval_us: 1_000_000, is_random: false, duration_ms: 200 };
+        let traffic =
+            Traffic { regions: vec![0, 1, 2], interval_us: 1_000_000, is_random: false, duration_ms: 200 };
         Self {
             seed: 1,
             nodes: [3; REGIONS],
@@ -130,7 +131,8 @@ impl Plan {
             _ => (Kind::Slots, rng.pick(&[1, 3, 4]), rng.pick(&[500, 6_000])),
         };
         let regions = if rng.chance(1, 2) { vec![0, 1, 2] } else { vec![rng.index(REGIONS)] };
-        let traffic = Traffic { regions, interval_us: interval_ms * 1_000, is_random: false, duration_ms: 200 };
+        let traffic =
+            Traffic { regions, interval_us: interval_ms * 1_000, is_random: false, duration_ms: 200 };
         Self {
             seed,
             nodes: [rng.pick(&[1, 3]), rng.pick(&[3, 3, 4]), rng.pick(&[2, 3, 4])],

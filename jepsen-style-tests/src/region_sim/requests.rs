@@ -6,7 +6,9 @@ use std::mem::take;
 
 use tollgate_ratelimit::budget::{BucketName, Key};
 use tollgate_ratelimit::ledger::command::SessionId;
-use tollgate_ratelimit::wallet::{Enqueued, Part, RefusalReason, Refused, Terms, Ticket, WaitResult, WalletReservation};
+use tollgate_ratelimit::wallet::{
+    Enqueued, Part, RefusalReason, Refused, Terms, Ticket, WaitResult, WalletReservation,
+};
 use tollgate_ratelimit::window::Refill;
 use tollgate_ratelimit::{Row, RowKey};
 
@@ -71,7 +73,8 @@ impl World {
             }
         }
         for (_, _, reservation) in self.requests.running.extract_if(.., |(end_ms, ..)| *end_ms <= now_ms) {
-            let key = RowKey { consumer: "app".to_owned(), model: String::new(), backend: String::new(), hour: 0 };
+            let key =
+                RowKey { consumer: "app".to_owned(), model: String::new(), backend: String::new(), hour: 0 };
             let cost = u64::from(self.plan.kind != Kind::Slots);
             reservation.settle(&[cost], (key, Row { requests: 1, ..Row::default() }));
         }
@@ -92,29 +95,42 @@ impl World {
         let Requests { rng, next_us, sent, .. } = &mut self.requests;
         *next_us += if traffic.is_random { rng.delay_ms(traffic.interval_us) } else { traffic.interval_us };
         *sent += 1;
-        nodes.get(if traffic.is_random { rng.index(nodes.len()) } else { *sent % nodes.len().max(1) }).copied()
+        nodes
+            .get(if traffic.is_random { rng.index(nodes.len()) } else { *sent % nodes.len().max(1) })
+            .copied()
     }
 
     fn admit(&mut self, request: Request) -> Result<(), Violation> {
         let (node, now) = (&self.nodes[request.node], self.node_time());
-        let (Some((id, budget)), Some(purse)) = (&node.budget, node.purses.get(&node.current)) else { return Ok(()) };
+        let (Some((id, budget)), Some(purse)) = (&node.budget, node.purses.get(&node.current)) else {
+            return Ok(());
+        };
         let name = BucketName { budget: *id, key: Key::default() };
-        let allotment = purse.wallet.allotment(&name, &Terms::of(budget)).expect("there is one bucket per budget");
+        let allotment =
+            purse.wallet.allotment(&name, &Terms::of(budget)).expect("there is one bucket per budget");
         let (parts, ledger) = ([Part { allotment: &allotment, amount: 1 }], node.current);
         match purse.wallet.enqueue(&parts, now.plus(250 + 20 * self.plan.latency_ms), now) {
-            Enqueued::Pending(ticket) => _ = self.requests.waiting.insert((request.node, ledger, ticket), request),
+            Enqueued::Pending(ticket) => {
+                _ = self.requests.waiting.insert((request.node, ledger, ticket), request);
+            }
             Enqueued::Ready(result) => self.decide(request, ledger, result)?,
         }
         Ok(())
     }
 
-    fn decide(&mut self, request: Request, ledger: SessionId, result: Result<WalletReservation, Refused>) -> Result<(), Violation> {
+    fn decide(
+        &mut self,
+        request: Request,
+        ledger: SessionId,
+        result: Result<WalletReservation, Refused>,
+    ) -> Result<(), Violation> {
         let (node, now_ms) = (&self.nodes[request.node], self.now_ms);
         let mut reservation = match result {
             Ok(reservation) => reservation,
             Err(Refused { reason, .. }) => {
                 let contended_ms = request.contended_ms.unwrap_or(now_ms);
-                let is_contended = matches!(reason, RefusalReason::Contended { .. }) && now_ms < contended_ms + CONTENTION_MS.0;
+                let is_contended = matches!(reason, RefusalReason::Contended { .. })
+                    && now_ms < contended_ms + CONTENTION_MS.0;
                 if !is_contended && node.current == ledger {
                     return self.check_refusal(request, reason);
                 }
@@ -124,7 +140,8 @@ impl World {
             }
         };
         let lease = reservation.reserved_parts().find_map(|part| part.lease);
-        let Some(window) = lease.and_then(|lease| node.purses.get(&ledger)?.windows.get(&lease).copied()) else {
+        let Some(window) = lease.and_then(|lease| node.purses.get(&ledger)?.windows.get(&lease).copied())
+        else {
             return Ok(()); // The wallet was closed.
         };
         let is_prepaid = node.budget.as_ref().is_some_and(|(_, budget)| Refill::of(budget).is_fast_rolling());

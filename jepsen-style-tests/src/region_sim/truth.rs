@@ -80,7 +80,10 @@ impl World {
     pub(super) fn check_refusal(&mut self, request: Request, reason: RefusalReason) -> Result<(), Violation> {
         self.truth.outcome.refused.push((request.arrived_ms, self.now_ms - request.arrived_ms, reason));
         if self.is_calm_since(request.arrived_ms) && self.has_room(request) {
-            let detail = format_args!("node {} refused a request from {} ms: {reason}", request.node, request.arrived_ms);
+            let detail = format_args!(
+                "node {} refused a request from {} ms: {reason}",
+                request.node, request.arrived_ms
+            );
             return Err(self.violation("room is used", detail));
         }
         Ok(())
@@ -89,20 +92,26 @@ impl World {
     fn has_room(&self, request: Request) -> bool {
         let (traffic, region) = (&self.plan.traffic, self.nodes[request.node].region);
         let silent = self.global().groups().iter().filter(|(id, _)| !self.global().is_active(**id));
-        let advanced: Amount = silent.clone().flat_map(|(_, group)| group.advances()).map(|(_, amount)| amount).sum();
-        let held: Amount = silent.flat_map(|(id, _)| self.global().outstanding(*id)).map(|(_, amount)| amount).sum();
+        let advanced: Amount =
+            silent.clone().flat_map(|(_, group)| group.advances()).map(|(_, amount)| amount).sum();
+        let held: Amount =
+            silent.flat_map(|(id, _)| self.global().outstanding(*id)).map(|(_, amount)| amount).sum();
         let unspent = self.limit.saturating_sub(advanced + held);
         // Steady traffic at up to 80 % of a rate.
-        let fits = |period_ms: u64| !traffic.is_random && period_ms * 1_000 * 5 <= unspent * traffic.interval_us * 4;
+        let fits =
+            |period_ms: u64| !traffic.is_random && period_ms * 1_000 * 5 <= unspent * traffic.interval_us * 4;
         match self.plan.kind {
             Kind::EverySecond => fits(1_000),
             Kind::Rolling(period_ms) => fits(period_ms) && self.calm_ms(request.arrived_ms) >= period_ms,
             Kind::Slots => unspent > 0 && fits(traffic.duration_ms + 12 * self.plan.latency_ms),
             Kind::Lifetime | Kind::EveryMinute => {
                 let arrived = Timestamp(self.true_time().0 - (self.now_ms - request.arrived_ms));
-                let start = self.plan.budget(1).window.span_at(arrived).map(|span| span.start).unwrap_or_default();
+                let start =
+                    self.plan.budget(1).window.span_at(arrived).map(|span| span.start).unwrap_or_default();
                 let spent: Amount = self.truth.spent.get(&start).map_or(0, |spent| spent.iter().sum());
-                let reserved = self.bucket().map_or(0, |name| self.global().reserved_elsewhere(&name, start, &region.to_string()));
+                let reserved = self
+                    .bucket()
+                    .map_or(0, |name| self.global().reserved_elsewhere(&name, start, &region.to_string()));
                 // Waiting requests may take the last units first.
                 spent + reserved + self.max_stranded() + self.nodes.len() as u64 / 3 < self.limit
             }
@@ -135,22 +144,35 @@ impl World {
     pub(super) fn check_reserve(&self, region: usize) -> Result<(), Violation> {
         let group = self.ledgers.iter().find(|(id, replica)| **id != GLOBAL && replica.region == region);
         let is_open = |id| self.global().groups().get(id).is_some_and(|group| group.phase == Phase::Open);
-        let (Some((_, replica)), Some(name)) = (group.filter(|(id, _)| is_open(*id)), self.bucket()) else { return Ok(()) };
-        let reserved = self.global().reserved(name.budget).and_then(|all| all.get(&region.to_string()).copied());
-        let Some(reserved) = reserved.filter(|_| self.has_budget && self.truth.losses == 0 && self.calm_ms(self.now_ms) >= 8_000) else {
+        let (Some((_, replica)), Some(name)) = (group.filter(|(id, _)| is_open(*id)), self.bucket()) else {
             return Ok(());
         };
-        let start = self.plan.budget(1).window.span_at(self.true_time()).map(|span| span.start).unwrap_or_default();
+        let reserved =
+            self.global().reserved(name.budget).and_then(|all| all.get(&region.to_string()).copied());
+        let Some(reserved) = reserved
+            .filter(|_| self.has_budget && self.truth.losses == 0 && self.calm_ms(self.now_ms) >= 8_000)
+        else {
+            return Ok(());
+        };
+        let start =
+            self.plan.budget(1).window.span_at(self.true_time()).map(|span| span.start).unwrap_or_default();
         let spent = self.truth.spent.get(&start).copied().unwrap_or_default();
         let due = reserved.saturating_sub(spent[region]).min(self.limit.saturating_sub(spent.iter().sum()));
         let mut probe = replica.ledger.clone();
-        let opened = probe.apply(&Command::OpenSession { node: NodeId(u64::MAX - 1), incarnation: 1 }, self.true_time());
+        let opened = probe
+            .apply(&Command::OpenSession { node: NodeId(u64::MAX - 1), incarnation: 1 }, self.true_time());
         let CommandOutcome::SessionOpened { session, .. } = opened.outcome else { return Ok(()) };
         let items = vec![empty_item(Target::Current(name.clone()))];
-        probe.apply(&Command::Batches(vec![Batch { session, sequence: 1, items, rows: Vec::new() }]), self.true_time());
-        let held = probe.bucket(&name, start).map_or(0, |bucket| bucket.free + i128::from(bucket.outstanding));
+        probe.apply(
+            &Command::Batches(vec![Batch { session, sequence: 1, items, rows: Vec::new() }]),
+            self.true_time(),
+        );
+        let held =
+            probe.bucket(&name, start).map_or(0, |bucket| bucket.free + i128::from(bucket.outstanding));
         if held < i128::from(due) {
-            return Err(self.violation("reserve is local", format_args!("region {region} holds {held} of {due}")));
+            return Err(
+                self.violation("reserve is local", format_args!("region {region} holds {held} of {due}"))
+            );
         }
         Ok(())
     }
@@ -158,12 +180,19 @@ impl World {
     /// "A clean stop holds nothing": a connected region whose nodes have all stopped has no group.
     pub(super) fn check_stopped(&self, region: usize, since_ms: u64) -> Result<(), Violation> {
         let is_down = self.nodes.iter().filter(|node| node.region == region).all(|node| !node.is_up());
-        let has_group = self.global().groups().values().any(|group| group.region == region.to_string() && group.phase != Phase::Lost);
+        let has_group = self
+            .global()
+            .groups()
+            .values()
+            .any(|group| group.region == region.to_string() && group.phase != Phase::Lost);
         let is_disturbed = self.truth.disturbances.iter().any(|(_, fault)| {
             matches!(fault, Fault::Partition(_) | Fault::Crash(_) | Fault::LoseTwo(_) | Fault::BootAhead(..))
         });
         if is_down && has_group && !is_disturbed {
-            return Err(self.violation("a clean stop holds nothing", format_args!("region {region} stopped at {since_ms} ms")));
+            return Err(self.violation(
+                "a clean stop holds nothing",
+                format_args!("region {region} stopped at {since_ms} ms"),
+            ));
         }
         Ok(())
     }
@@ -172,26 +201,38 @@ impl World {
     pub(super) fn check_end(&self) -> Result<(), Violation> {
         let global = self.global();
         let has_quorum = |id| self.leader_time(id).is_some();
-        if let Some((id, _)) = global.groups().iter().find(|(id, group)| group.phase == Phase::Closing && has_quorum(**id)) {
+        if let Some((id, _)) =
+            global.groups().iter().find(|(id, group)| group.phase == Phase::Closing && has_quorum(**id))
+        {
             return Err(self.violation("groups finish closing", format_args!("{id:?} is still closing")));
         }
         let rows = global.rows().entries(&mut Cursor::default(), usize::MAX);
-        let (recorded, reported) = (rows.iter().map(|entry| entry.row.requests).sum::<u64>(), self.truth.reported);
+        let (recorded, reported) =
+            (rows.iter().map(|entry| entry.row.requests).sum::<u64>(), self.truth.reported);
         if recorded > reported || recorded < reported && self.ledgers.keys().all(|id| has_quorum(*id)) {
-            return Err(self.violation("rows are complete", format_args!("{recorded} of {reported} requests are recorded")));
+            return Err(self.violation(
+                "rows are complete",
+                format_args!("{recorded} of {reported} requests are recorded"),
+            ));
         }
-        let is_gone = |node: NodeId| (0..).zip(&self.nodes).any(|(id, own)| id == node.0 && own.life != Life::Running);
+        let is_gone =
+            |node: NodeId| (0..).zip(&self.nodes).any(|(id, own)| id == node.0 && own.life != Life::Running);
         let silent = global.sessions().filter(|(id, node, ..)| is_gone(*node) || !global.is_active(*id));
         let held: Amount = silent.flat_map(|(id, ..)| global.outstanding(id)).map(|(_, amount)| amount).sum();
         let stranded = held + global.buckets().map(|bucket| bucket.forfeited).sum::<Amount>();
         if stranded > self.max_stranded() && self.plan.kind == Kind::Lifetime {
-            return Err(self.violation("little is stranded", format_args!("{stranded} are held or forfeited")));
+            return Err(
+                self.violation("little is stranded", format_args!("{stranded} are held or forfeited"))
+            );
         }
         for replica in self.ledgers.values() {
             let bytes = snapshot(&replica.ledger);
-            let restored = Reader::begin(&bytes[..]).ok().and_then(|mut reader| Ledger::read(&mut reader, 2).ok());
+            let restored =
+                Reader::begin(&bytes[..]).ok().and_then(|mut reader| Ledger::read(&mut reader, 2).ok());
             if restored.is_none_or(|restored| snapshot(&restored) != bytes) {
-                return Err(self.violation("replicas agree", format_args!("a snapshot restores to another state")));
+                return Err(
+                    self.violation("replicas agree", format_args!("a snapshot restores to another state"))
+                );
             }
         }
         Ok(())

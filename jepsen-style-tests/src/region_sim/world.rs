@@ -47,7 +47,9 @@ impl World {
             version,
             now_ms: 0,
             ledgers: [(GLOBAL, Replica::new(0, Vec::new()))].into(),
-            nodes: (0..REGIONS).flat_map(|region| (0..plan.nodes[region]).map(move |_| Node::new(region))).collect(),
+            nodes: (0..REGIONS)
+                .flat_map(|region| (0..plan.nodes[region]).map(move |_| Node::new(region)))
+                .collect(),
             network: Queue::default(),
             is_cut: [false; REGIONS],
             limit: plan.limit,
@@ -113,7 +115,11 @@ impl World {
         let desired = self.has_budget.then(|| self.plan.budget(self.limit));
         let mut commands = self.global().reconcile(desired.into_iter().collect(), self.true_time());
         let is_retired = self.global().budget("budget").is_some_and(|(_, budget)| budget.is_retired());
-        if self.version == Version::Format3 && !self.has_budget && is_retired && self.global().buckets().count() == 0 {
+        if self.version == Version::Format3
+            && !self.has_budget
+            && is_retired
+            && self.global().buckets().count() == 0
+        {
             commands = vec![Command::DeleteBudget { name: "budget".to_owned() }];
         }
         for command in commands {

@@ -100,8 +100,7 @@ impl World {
     pub(super) fn terms(&self) -> Vec<Option<(BudgetId, Terms)>> {
         let known = self.plan.config.budgets.iter().map(|planned| {
             let (id, budget) = self.cluster.ledger.budget(&planned.name)?;
-            let terms =
-                Terms::of(budget);
+            let terms = Terms::of(budget);
             Some((id, terms))
         });
         known.collect()

@@ -1,0 +1,125 @@
+//! Runs the region simulator: seeded plans, rate limits over a distance, and the faults of data format 3.
+
+use tollgate_jepsen::region_sim::campaign::Campaign;
+use tollgate_jepsen::region_sim::plan::{Fault, Kind, Plan, Traffic};
+use tollgate_jepsen::region_sim::{Version, run};
+
+const DAY_MS: u64 = 86_400_000;
+const WARM_UP_MS: u64 = 26_000;
+
+#[test]
+fn seeded_plans_violate_no_property() {
+    let failed = Campaign { seeds: 0..100, threads: 1 }.run();
+    assert!(failed.is_empty(), "{failed:#?}");
+}
+
+#[test]
+fn seeds_that_once_failed_violate_no_property() {
+    for seed in [100, 169, 201] {
+        assert_eq!(run(&Plan::new(seed), Version::Current).err(), None, "seed {seed}");
+    }
+}
+
+/// Asserts that `plan` violates `property` under the rules of data format 3, and nothing under today's.
+#[track_caller]
+fn assert_fixed(property: &str, plan: &Plan) {
+    let violation = run(plan, Version::Format3).expect_err("format 3 has this fault");
+    assert_eq!(violation.property, property, "{violation}");
+    assert_eq!(run(plan, Version::Current).err(), None);
+}
+
+fn plan(kind: Kind, limit: u64, faults: &[(u64, Fault)]) -> Plan {
+    Plan { faults: faults.to_vec(), step_ms: 50, ..Plan::healthy(kind, limit) }
+}
+
+#[test]
+fn a_group_leader_that_boots_a_day_ahead_does_not_spend_a_later_window() {
+    let faults = [(20_000, Fault::BootAhead(1, DAY_MS)), (30_000, Fault::FixClocks)];
+    assert_fixed("current window", &plan(Kind::EveryMinute, 100, &faults));
+}
+
+#[test]
+fn a_budget_that_is_removed_and_reapplied_in_a_partition_is_not_overspent() {
+    let faults = [
+        (5_900, Fault::Partition(1)),
+        (5_950, Fault::RemoveBudget),
+        (50_000, Fault::ReapplyBudget),
+        (120_000, Fault::Heal(1)),
+    ];
+    assert_fixed("never overspent", &plan(Kind::Lifetime, 24, &faults));
+}
+
+#[test]
+fn a_region_that_stops_cleanly_holds_nothing_of_a_lowered_limit() {
+    let faults = [(20_000, Fault::Stop(1)), (40_000, Fault::LowerLimit)];
+    assert_fixed("a clean stop holds nothing", &plan(Kind::Lifetime, 1_000_000, &faults));
+}
+
+#[test]
+fn a_lost_group_strands_an_amount_that_follows_its_demand() {
+    let faults = [(20_000, Fault::LoseTwo(1))];
+    assert_fixed("little is stranded", &plan(Kind::Lifetime, 1_000_000, &faults));
+}
+
+#[test]
+fn the_rows_of_a_lost_group_reach_the_ledger() {
+    let faults = [(20_000, Fault::Partition(1)), (40_000, Fault::LoseTwo(1)), (41_000, Fault::Heal(1))];
+    assert_fixed("rows are complete", &plan(Kind::EverySecond, 100, &faults));
+}
+
+#[test]
+fn a_group_with_a_dead_node_finishes_closing() {
+    let faults = [(20_000, Fault::Crash(1)), (30_000, Fault::ToggleGroups)];
+    let plan = Plan { nodes: [3, 4, 3], ..plan(Kind::Lifetime, 200, &faults) };
+    assert_fixed("groups finish closing", &plan);
+}
+
+#[test]
+fn a_new_region_holds_its_reserve_before_its_first_request() {
+    let faults = [
+        (1_000, Fault::Reserve(2)),
+        (30_000, Fault::Join(2)),
+        (50_000, Fault::Partition(2)),
+        (60_000, Fault::Heal(2)),
+    ];
+    let mut plan = Plan { nodes: [3, 3, 2], ..plan(Kind::Lifetime, 60, &faults) };
+    plan.traffic.regions = vec![0];
+    assert_fixed("reserve is local", &plan);
+}
+
+/// Sends 80 % of a rate limit, from one region and from all, with and without groups.
+fn assert_rate_is_served(kind: Kind, limit: u64, period_ms: u64) {
+    for (has_groups, regions) in [(true, &[1][..]), (true, &[0, 1, 2]), (false, &[1]), (false, &[0, 1, 2])] {
+        let interval_us = period_ms * 1_250 / limit;
+        let traffic = Traffic { regions: regions.to_vec(), interval_us, is_random: false, duration_ms: 200 };
+        let length_ms = 60_000 + 2 * period_ms;
+        let plan = Plan { has_groups, length_ms, traffic, ..Plan::healthy(kind, limit) };
+        let outcome = run(&plan, Version::Current).expect("no property is violated");
+        assert_eq!(outcome.refused, [], "{plan:?}");
+        let warm = outcome.admitted.iter().filter(|(at_ms, _)| *at_ms > WARM_UP_MS);
+        let mut waits: Vec<u64> = warm.map(|(_, wait_ms)| *wait_ms).collect(); // In virtual time.
+        waits.sort_unstable();
+        assert_eq!(waits[waits.len() / 2], 0, "{plan:?}");
+    }
+}
+
+#[test]
+fn traffic_below_a_rolling_limit_is_admitted_without_waiting() {
+    for (limit, period_ms) in [(10, 1_000), (100, 1_000), (60, 60_000), (600, 60_000)] {
+        assert_rate_is_served(Kind::Rolling(period_ms), limit, period_ms);
+    }
+}
+
+#[test]
+fn traffic_below_the_limit_of_a_short_window_is_admitted_without_waiting() {
+    assert_rate_is_served(Kind::EverySecond, 10, 1_000);
+    assert_rate_is_served(Kind::EverySecond, 100, 1_000);
+    assert_rate_is_served(Kind::EveryMinute, 600, 60_000);
+}
+
+#[test]
+fn leases_alone_refuse_traffic_below_a_rate_limit() {
+    let mut plan = Plan::healthy(Kind::Rolling(1_000), 10);
+    plan.traffic.interval_us = 125_000;
+    assert_fixed("room is used", &plan);
+}
