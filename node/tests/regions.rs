@@ -6,17 +6,22 @@ use std::time::{Duration, Instant};
 use serde_json::Value;
 use tollgate_harness::cluster::Cluster;
 use tollgate_harness::manifest::{GATEWAY, openai, route, rule};
+use tollgate_harness::skip::skip;
 use tollgate_harness::{Gateway, Process, Simulator, TestRequest, until};
+
+use crate::releases::faketime;
 
 const LIMIT: u64 = 24;
 /// Half of the limit, divided between two regions.
 const ADVANCE: u64 = 6;
 
 async fn start(regions: &[&'static str], more: &str) -> (Simulator, Cluster) {
+    start_with(regions, &format!("window: {{lifetime: true}}{more}")).await
+}
+
+async fn start_with(regions: &[&'static str], fields: &str) -> (Simulator, Cluster) {
     let simulator = Simulator::start(&[]).await;
-    let spec = format!(
-        "{{unit: requests, limit: {LIMIT}, per: ['header:x-user'], window: {{lifetime: true}}{more}}}"
-    );
+    let spec = format!("{{unit: requests, limit: {LIMIT}, per: ['header:x-user'], {fields}}}");
     let budget = format!("---\nkind: Budget\nmetadata: {{name: each}}\nspec: {spec}\n");
     let routes = route("all", "", &rule("sim", "{name: openai}", ""));
     let cluster = Cluster::in_regions(
@@ -43,13 +48,21 @@ async fn wait_for_lease_source(cluster: &Cluster, indexes: &[usize], source: &st
 async fn wait_for_us_region(cluster: &Cluster, predicate: impl Fn(&Value) -> bool) -> Value {
     let deadline = Instant::now() + Duration::from_mins(2);
     loop {
-        let region = node(cluster, 0).admin_json("/v1/regions").await[1].take();
+        let region = node(cluster, 0).admin_json("/v1/regions").await[1].clone();
         if predicate(&region) {
             return region;
         }
         assert!(Instant::now() < deadline, "{region}");
         tokio::time::sleep(Duration::from_millis(100)).await;
     }
+}
+
+async fn readiness(cluster: &Cluster, index: usize) -> u16 {
+    node(cluster, index).admin.send(&TestRequest::get("/readyz")).await.status
+}
+
+async fn wait_for_readiness(cluster: &Cluster, index: usize, status: u16) {
+    until("readiness", async || (readiness(cluster, index).await == status).then_some(())).await;
 }
 
 fn chat(user: &str) -> TestRequest {
@@ -95,8 +108,13 @@ async fn a_region_serves_while_isolated_and_returns_its_quota_when_it_shrinks() 
 
     cluster.kill(0);
     spend(&cluster, &[1, 2, 3], "bob", ADVANCE).await;
-    assert_refused(&cluster, 2, "bob", 503).await;
-    node(&cluster, 2).admin.send(&TestRequest::get("/readyz")).await.expect(200);
+    wait_for_readiness(&cluster, 2, 200).await;
+    until("a node that refuses most requests is not ready", async || {
+        assert_refused(&cluster, 2, "bob", 503).await;
+        (readiness(&cluster, 2).await == 503).then_some(())
+    })
+    .await;
+    wait_for_readiness(&cluster, 2, 200).await; // Other users still have an advance.
     cluster.kill(1); // It founded the group, and leads it.
     spend(&cluster, &[2, 3], "carol", ADVANCE).await;
 
@@ -159,4 +177,118 @@ async fn a_regional_reserve_needs_no_raft_group() {
         node(&cluster, 0).admin_json("/v1/ledger?region=us&group_by=region").await["rows"][0]["requests"],
         10
     );
+}
+
+#[tokio::test]
+async fn a_region_that_stops_cleanly_returns_its_advance_and_gets_it_back() {
+    let (_simulator, mut cluster) = start(&["eu", "us", "us", "us"], "").await;
+    wait_for_lease_source(&cluster, &[1, 2, 3], "region").await;
+    spend(&cluster, &[1, 2, 3], "alice", 3).await;
+    for index in [3, 2, 1] {
+        cluster.stop(index).await;
+    }
+    spend(&cluster, &[0], "bob", LIMIT).await;
+    for index in [1, 2, 3] {
+        cluster.restart(index).await;
+    }
+    wait_for_lease_source(&cluster, &[1, 2, 3], "region").await;
+    assert_refused(&cluster, 1, "bob", 429).await;
+    spend(&cluster, &[1, 2, 3], "alice", LIMIT - 3).await;
+    assert_refused(&cluster, 0, "alice", 429).await;
+}
+
+#[tokio::test]
+async fn a_node_that_restarts_in_a_partition_serves_from_its_group() {
+    let (_simulator, mut cluster) = start(&["eu", "us", "us", "us"], "").await;
+    wait_for_lease_source(&cluster, &[1, 2, 3], "region").await;
+    // With later log entries, the node also has on disk that the group is open.
+    spend(&cluster, &[2], "bob", 1).await;
+    node(&cluster, 2).ledger_row("sim", 1).await;
+    cluster.kill(0);
+    spend(&cluster, &[2], "alice", 2).await;
+    cluster.kill(2);
+    cluster.restart(2).await;
+    spend(&cluster, &[2], "alice", ADVANCE - 2).await;
+    assert_refused(&cluster, 2, "alice", 503).await;
+    cluster.restart(0).await;
+    assert_eq!(node(&cluster, 0).ledger_row("sim", 1 + ADVANCE).await["requests"], 1 + ADVANCE);
+}
+
+#[tokio::test]
+async fn the_survivor_of_a_lost_group_reports_what_the_region_served() {
+    let (_simulator, mut cluster) = start(&["eu", "us", "us", "us"], "").await;
+    wait_for_lease_source(&cluster, &[1, 2, 3], "region").await;
+    cluster.kill(0);
+    spend(&cluster, &[3], "alice", ADVANCE).await;
+    cluster.kill(1);
+    cluster.kill(2);
+    cluster.restart(0).await;
+    for name in ["node-1", "node-2"] {
+        until("forgotten", async || {
+            (command(&cluster, 0, &["node", "forget", name]).await.0 == 0).then_some(())
+        })
+        .await;
+    }
+    wait_for_us_region(&cluster, |region| region["quota"] == "lost").await;
+    assert_eq!(node(&cluster, 0).ledger_row("sim", ADVANCE).await["requests"], ADVANCE);
+}
+
+#[tokio::test]
+async fn the_partition_timeout_applies_to_the_whole_cluster() {
+    let (_simulator, mut cluster) = start(&["eu", "us", "us", "us"], "").await;
+    cluster.arguments = vec!["--partition-timeout", "3h"];
+    cluster.stop(3).await;
+    cluster.restart(3).await;
+    let hours = |region: &Value| region["alone_s"].as_u64().map(|seconds| seconds.div_ceil(3_600));
+    wait_for_us_region(&cluster, |region| hours(region) == Some(3)).await;
+    let (code, output) = Process::run(&["run", "--partition-timeout", "10s"], &[]).await;
+    assert!(code == 2 && output.contains("from 1m to 7d"), "{output}");
+}
+
+#[tokio::test]
+async fn nodes_that_boot_a_day_ahead_do_not_start_the_next_window() {
+    let Some(faketime) = faketime() else {
+        return skip("regions", "a clock must be set ahead", "libfaketime");
+    };
+    let hour = (jiff::Timestamp::now().to_zoned(jiff::tz::TimeZone::UTC).hour() + 12) % 24;
+    let window = format!("window: {{every: day, hour: {hour}}}");
+    let (_simulator, mut cluster) = start_with(&["eu", "us", "us", "us"], &window).await;
+    wait_for_lease_source(&cluster, &[1, 2, 3], "region").await;
+    spend(&cluster, &[1], "alice", LIMIT).await;
+    let ahead = [
+        ("LD_PRELOAD", faketime.to_str().unwrap()),
+        ("FAKETIME", "+1d"),
+        ("FAKETIME_DONT_FAKE_MONOTONIC", "1"),
+    ];
+    cluster.variables = ahead.map(|(name, value)| (name.into(), value.into())).into();
+    // Whichever node leads the group afterwards, its clock is wrong.
+    for index in [1, 2, 3] {
+        cluster.kill(index);
+        cluster.restart(index).await;
+        let status = node(&cluster, index).admin_json("/v1/status").await;
+        let correction_ms = status["cluster"]["clock_correction_ms"].as_i64().unwrap();
+        assert_eq!((correction_ms.abs() + 60_000) / 3_600_000, 24, "{status}");
+    }
+    wait_for_lease_source(&cluster, &[1, 2, 3], "region").await;
+    spend(&cluster, &[1, 2, 3], "bob", 3).await;
+    assert_refused(&cluster, 2, "alice", 429).await;
+}
+
+#[tokio::test]
+async fn all_nodes_of_a_region_can_leave_at_once() {
+    let (_simulator, mut cluster) = start(&["eu", "us", "us", "us"], "").await;
+    wait_for_lease_source(&cluster, &[1, 2, 3], "region").await;
+    spend(&cluster, &[1, 2, 3], "alice", 3).await;
+    let leave = async |index| assert_eq!(command(&cluster, index, &["node", "leave"]).await.0, 0);
+    tokio::join!(leave(1), leave(2), leave(3));
+    for leaving in cluster.nodes[1..].iter_mut().flatten() {
+        leaving.process.exited().await;
+        let output = leaving.process.output();
+        assert!(output.contains("left the cluster permanently"), "{output}");
+    }
+    wait_for_us_region(&cluster, Value::is_null).await;
+    spend(&cluster, &[0], "alice", LIMIT - 3).await;
+    // A node that is removed from the log too early cannot learn that its group has closed.
+    let output = node(&cluster, 0).process.output();
+    assert!(output.matches("membership: remove node").count() <= 3, "{output}");
 }

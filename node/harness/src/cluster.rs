@@ -24,8 +24,10 @@ pub struct Cluster {
     learners: Vec<usize>,
     /// The regions of the first nodes, by index.
     pub regions: Vec<&'static str>,
-    /// Environment variables for all nodes.
-    variables: Vec<(String, String)>,
+    /// Environment variables for nodes that are started from now on.
+    pub variables: Vec<(String, String)>,
+    /// More arguments for nodes that are started from now on.
+    pub arguments: Vec<&'static str>,
 }
 
 impl Cluster {
@@ -84,6 +86,7 @@ impl Cluster {
             learners: Vec::new(),
             regions: Vec::new(),
             variables: Vec::new(),
+            arguments: Vec::new(),
         }
     }
 
@@ -124,6 +127,7 @@ impl Cluster {
             arguments.push("--learner");
         }
         arguments.extend(self.regions.get(index).into_iter().flat_map(|region| ["--region", region]));
+        arguments.extend(&self.arguments);
         let manifest = if first { self.manifest.as_str() } else { "" };
         let mut variables: Vec<_> = self.variables.iter().map(|(name, value)| (&**name, &**value)).collect();
         if let Some(kubeconfig) = &self.kubeconfig {
