@@ -93,14 +93,18 @@ fn assert_rate_is_served(kind: Kind, limit: u64, period_ms: u64) {
         let interval_us = period_ms * 1_250 / limit;
         let traffic = Traffic { regions: regions.to_vec(), interval_us, is_random: false, duration_ms: 200 };
         let length_ms = 60_000 + 2 * period_ms;
-        let plan = Plan { has_groups, length_ms, traffic, ..Plan::healthy(kind, limit) };
-        let outcome = run(&plan, Version::Current).expect("no property is violated");
-        assert_eq!(outcome.refused, [], "{plan:?}");
-        let warm = outcome.admitted.iter().filter(|(at_ms, _)| *at_ms > WARM_UP_MS);
-        let mut waits: Vec<u64> = warm.map(|(_, wait_ms)| *wait_ms).collect(); // In virtual time.
-        waits.sort_unstable();
-        assert_eq!(waits[waits.len() / 2], 0, "{plan:?}");
+        assert_is_served(&Plan { has_groups, length_ms, traffic, ..Plan::healthy(kind, limit) });
     }
+}
+
+/// Asserts that no request is refused, and that the median request does not wait after the warm-up.
+fn assert_is_served(plan: &Plan) {
+    let outcome = run(plan, Version::Current).expect("no property is violated");
+    assert_eq!(outcome.refused, [], "{plan:?}");
+    let warm = outcome.admitted.iter().filter(|(at_ms, _)| *at_ms > WARM_UP_MS);
+    let mut waits: Vec<u64> = warm.map(|(_, wait_ms)| *wait_ms).collect(); // In virtual time.
+    waits.sort_unstable();
+    assert_eq!(waits[waits.len() / 2], 0, "{plan:?}");
 }
 
 #[test]
@@ -115,6 +119,22 @@ fn traffic_below_the_limit_of_a_short_window_is_admitted_without_waiting() {
     assert_rate_is_served(Kind::EverySecond, 10, 1_000);
     assert_rate_is_served(Kind::EverySecond, 100, 1_000);
     assert_rate_is_served(Kind::EveryMinute, 600, 60_000);
+}
+
+#[test]
+fn a_group_and_single_nodes_divide_a_window_by_their_number_of_nodes() {
+    for (nodes, regions) in [([1, 3, 0], &[0, 1][..]), ([1, 4, 0], &[0, 1]), ([2, 3, 1], &[0, 1, 2])] {
+        for duration_ms in [200, 3_000] {
+            let traffic =
+                Traffic { regions: regions.to_vec(), interval_us: 125_000, is_random: false, duration_ms };
+            assert_is_served(&Plan {
+                nodes,
+                length_ms: 60_000,
+                traffic,
+                ..Plan::healthy(Kind::EverySecond, 10)
+            });
+        }
+    }
 }
 
 #[test]

@@ -78,7 +78,7 @@ impl Ledger {
             Err(rejected) => return ItemResponse::Rejected(rejected),
         };
         self.apply_totals(slot, item);
-        self.set_demand(slot, ShareDemand { wanted: item.target.wanted(), min: item.need });
+        self.set_demand(slot, ShareDemand { wanted: item.target.wanted(), min: item.need, nodes: 1 });
         let bucket = self.leases[slot].bucket;
         let response = match item.keep {
             Keep::Close => {

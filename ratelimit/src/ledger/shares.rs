@@ -52,6 +52,8 @@ pub(super) struct ShareDemand {
     pub(super) wanted: Amount,
     /// The size of one request. A smaller share is useless.
     pub(super) min: Amount,
+    /// The number of nodes that this is for. A group's demand has the weight of all its nodes that hold a share.
+    pub(super) nodes: u32,
 }
 
 /// The most that a holder may keep.
@@ -87,13 +89,14 @@ impl Shares {
 
 impl Ledger {
     /// Makes a lease a share, or an ordinary lease if nothing is wanted. The bucket must be refilled up to now.
-    pub(super) fn set_demand(&mut self, lease: u32, ShareDemand { wanted, min }: ShareDemand) {
-        if wanted == 0 {
+    pub(super) fn set_demand(&mut self, lease: u32, demand: ShareDemand) {
+        if demand.wanted == 0 {
             self.shares.holders.remove(&lease);
             return;
         }
         let holder = self.shares.holders.entry(lease).or_default();
-        (holder.demand, holder.is_notified) = (ShareDemand { wanted: wanted.min(MAX_AMOUNT), min }, false);
+        let (wanted, nodes) = (demand.wanted.min(MAX_AMOUNT), demand.nodes.max(1));
+        (holder.demand, holder.is_notified) = (ShareDemand { wanted, nodes, ..demand }, false);
         self.shares.needs.remove(&lease);
         let lease = &mut self.leases[lease];
         self.buckets[lease.bucket].denied -= u32::from(std::mem::take(&mut lease.denied_need) > 0);
@@ -183,6 +186,7 @@ impl Ledger {
         demands.reduce(|sum, one| ShareDemand {
             wanted: sum.wanted.saturating_add(one.wanted),
             min: sum.min.min(one.min),
+            nodes: sum.nodes.saturating_add(one.nodes),
         })
     }
 
@@ -224,7 +228,7 @@ impl Ledger {
         active.filter_map(|(lease, _)| Some((self.shares.holders.get(&lease)?.demand, lease)))
     }
 
-    /// The demands for a bucket, smallest first, each with its lease. Holders in the previous window that have not asked
+    /// The demands for a bucket, smallest per node first, each with its lease. Holders in the previous window that have not asked
     /// for this one yet are included without a lease. Otherwise the first to ask would have to give their part back.
     fn claimants(&self, slot: u32) -> Vec<(ShareDemand, Option<u32>)> {
         let mut all: Vec<_> = self.holders_of(slot).map(|(demand, lease)| (demand, Some(lease))).collect();
@@ -240,7 +244,7 @@ impl Ledger {
                 .filter(|(_, lease)| !present.contains(&self.leases[*lease].session));
             all.extend(expected.map(|(demand, _)| (demand, None)));
         }
-        all.sort_unstable();
+        all.sort_unstable_by_key(|&(demand, lease)| (demand.wanted / u64::from(demand.nodes), demand, lease));
         all
     }
 
@@ -263,9 +267,11 @@ impl Ledger {
         let (pool, count) = (self.pool(slot, any), claimants.len() as u64);
         let (mut left, mut lacking, mut held) = (pool.saturating_sub(need), need, 0);
         let mut shares = Vec::with_capacity(claimants.len());
-        for (remaining, (ShareDemand { wanted, min }, lease)) in (1..=count).rev().zip(claimants) {
-            let size =
-                Some((left / remaining).max(min).min(wanted)).filter(|size| *size <= left).unwrap_or(0);
+        let mut remaining: u128 = claimants.iter().map(|(demand, _)| u128::from(demand.nodes)).sum();
+        for (ShareDemand { wanted, min, nodes }, lease) in claimants {
+            let fair = Amount::try_from(u128::from(left) * u128::from(nodes) / remaining).unwrap_or(left);
+            remaining -= u128::from(nodes);
+            let size = Some(fair.max(min).min(wanted)).filter(|size| *size <= left).unwrap_or(0);
             let outstanding = lease.map_or(0, |lease| self.leases[lease].outstanding());
             left -= size;
             lacking = lacking.saturating_add(size.saturating_sub(outstanding));

@@ -238,7 +238,9 @@ impl AllotmentState {
             |amount: Amount, ms: u64| u128::from(amount) * u128::from(demand.fill_ms) * 100 / u128::from(ms);
         let hundredths = per_fill(asked, elapsed_ms.max(1_000)) * 11 / 10 + per_fill(backlog, CATCH_UP_MS);
         let size = Amount::try_from((hundredths + 85) / 100).unwrap_or(MAX_AMOUNT);
-        let size = size.saturating_add(held).clamp(request.min(MAX_AMOUNT), MAX_AMOUNT);
+        // In-flight requests occupy a rolling share, but not the share of a later window.
+        let occupied = if demand.refill == Refill::EverySecond { 0 } else { held };
+        let size = size.saturating_add(occupied).clamp(request.min(MAX_AMOUNT), MAX_AMOUNT);
         let (wanted, at) = demand.wanted;
         if size > wanted || now.since(at) >= SHRINK_AFTER_MS {
             demand.wanted = (size, now);
