@@ -1,6 +1,10 @@
 //! Budget admission, refusals and recorded usage, compared with the usage that the provider reports.
 
+use std::time::Duration;
+
 use serde_json::Value;
+use tokio::task::JoinSet;
+use tokio::time::sleep;
 
 use tollgate_harness::canned::{Canned, Then};
 use tollgate_harness::gateway::Settings;
@@ -389,4 +393,18 @@ async fn an_invalid_budget_refuses_the_requests_it_matches() {
     })
     .await;
     assert_eq!(gateway.send(&TestRequest::chat("text")).await.status, 429);
+}
+
+#[tokio::test]
+async fn long_responses_do_not_hold_back_a_limit_on_requests_per_second() {
+    let (gateway, _simulator) =
+        setup(&budget("rate", "unit: requests, limit: 4, window: {rolling: 1s}")).await;
+    send_when_ready(&gateway, &TestRequest::chat("gpt")).await.expect(200);
+    let mut running = JoinSet::new();
+    for _ in 0..6 {
+        sleep(Duration::from_secs(1)).await;
+        let (client, request) = (gateway.client, TestRequest::chat("gpt").simulate("latency=10s"));
+        running.spawn(async move { client.send(&request).await.status });
+    }
+    assert_eq!(running.join_all().await, [200; 6]);
 }
