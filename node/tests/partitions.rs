@@ -146,4 +146,9 @@ async fn commands_name_the_regions_that_do_not_respond() {
             assert!(output.contains(words), "{command}: {words}: {output}");
         }
     }
+    let (store, admin) = (tempfile::tempdir().unwrap(), leader.admin.address.to_string());
+    let passphrase = [("TOLLGATE_BACKUP_PASSPHRASE", "correct horse battery staple")];
+    let (code, output) =
+        Process::run(&["backup", store.path().to_str().unwrap(), "--admin", &admin], &passphrase).await;
+    assert!(code == 0 && output.contains("usage in region us"), "{output}");
 }

@@ -33,7 +33,7 @@ pub(crate) struct Store {
 impl Store {
     /// Like `open`, but creates a missing folder with the permissions `mode`.
     pub(crate) fn create(location: &str, mode: u32) -> Result<Self, String> {
-        if let Some(folder) = folder_of(location) {
+        if let Some(folder) = folder_of(location).filter(|folder| !std::path::Path::new(folder).is_file()) {
             let created = DirBuilder::new().recursive(true).mode(mode).create(folder);
             created.map_err(|error| format!("{folder}: {error}"))?;
         }
@@ -43,6 +43,9 @@ impl Store {
     /// Opens a folder, or `s3://bucket/prefix` with settings from the `AWS_*` environment variables.
     pub(crate) fn open(location: &str) -> Result<Self, String> {
         if let Some(folder) = folder_of(location) {
+            if !std::fs::metadata(folder).map_err(|error| format!("{folder}: {error}"))?.is_dir() {
+                return Err(format!("{folder} is not a directory"));
+            }
             let objects = LocalFileSystem::new_with_prefix(folder).map_err(|error| error.to_string())?;
             return Ok(Self { objects: Box::new(objects.with_fsync(true)), prefix: Path::default() });
         }
@@ -138,7 +141,12 @@ pub(crate) fn part_of(bytes: &Bytes, index: usize) -> Bytes {
 }
 
 fn folder_of(location: &str) -> Option<&str> {
-    if location.contains("://") { location.strip_prefix("file://") } else { Some(location) }
+    // `s3:/bucket` is a mistyped address, not a folder.
+    if location.contains("://") || location.starts_with("s3:") {
+        location.strip_prefix("file://")
+    } else {
+        Some(location)
+    }
 }
 
 fn block_on<T>(call: impl Future<Output = object_store::Result<T>>) -> io::Result<T> {

@@ -37,7 +37,7 @@ pub(super) async fn set(Call { admin, operator, body, .. }: Call) -> JsonResult<
     retention::check(format, days).map_err(|refused| ApiError::unprocessable(refused.to_string()))?;
     if let Some(loss) = describe_loss(&archive, days, now).filter(|_| !confirm) {
         return Err(ApiError::conflict(format!(
-            "{loss}. Nothing was changed: repeat with confirm (--confirm)"
+            "{loss}. Nothing was changed. To proceed, add --confirm (in the API, `confirm`)"
         )));
     }
     let entry = AuditEntry {

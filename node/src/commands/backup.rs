@@ -8,8 +8,8 @@ use tollgate_cluster::backup::BackupKey;
 use tollgate_cluster::state::archive::Digest;
 use tollgate_ledger::backup::{self, BackupOptions, BackupSource, OnMissing, Report, RestoreOptions};
 
-use super::admin_client::{RequestBody, operator_name, send_request};
-use super::inspect::print_result;
+use super::admin_client::{RequestBody, call_admin, operator_name, send_request};
+use super::inspect::{parse_response, print_result, print_warnings};
 use crate::admin::backup::PATH;
 use crate::settings::{BackupArgs, RestoreArgs};
 
@@ -40,6 +40,11 @@ fn create(args: &BackupArgs) -> Result<String, String> {
     let on_missing = if *partial { OnMissing::Skip } else { OnMissing::Fail };
     let options = BackupOptions { destination, passphrase: &passphrase, verify: *verify, on_missing };
     let report = backup::create(&BackupSource { state: &state, part: &part }, &options)?;
+    // The backup is complete even if this request fails.
+    if let Ok(budgets) = call_admin(target, Method::GET, "/v1/budgets").and_then(|text| parse_response(&text))
+    {
+        print_warnings(&budgets["missing_regions"]);
+    }
     Ok(format!("wrote {}\n", summarize(&report)))
 }
 

@@ -97,6 +97,11 @@ async fn backups_are_incremental_and_damage_is_reported() {
     let restore = ["restore", store.to_str().unwrap(), "--data", data.to_str().unwrap()];
 
     assert!(Process::run(&backup, &[]).await.1.contains("expected a passphrase"));
+    let file = own.join("join-token");
+    for (destination, words) in [("s3:/bucket", "s3://BUCKET"), (file.to_str().unwrap(), "not a directory")] {
+        check(&["backup", destination, "--admin", &admin], 1, words).await;
+    }
+    check(&restore, 1, "No such file or directory").await;
     check(&backup, 0, "1 volumes, 1 copied").await;
     check(&backup, 0, "1 volumes, 0 copied").await;
     let (code, text) = Process::run(&restore, &[(PASSPHRASE.0, "another long passphrase")]).await;
