@@ -15,7 +15,7 @@ fn seeded_plans_violate_no_property() {
 
 #[test]
 fn seeds_that_once_failed_violate_no_property() {
-    for seed in [100, 169, 201] {
+    for seed in [100, 169, 201, 1_447] {
         assert_eq!(run(&Plan::new(seed), Version::Current).err(), None, "seed {seed}");
     }
 }
