@@ -63,6 +63,7 @@ impl Publisher {
         if is_published && !self.has_deferred_budget {
             return is_complete;
         }
+        self.store.persist();
         let resources = if self.generated.is_empty() || defines_routing(&view) {
             with_defaults(&view.resources, &self.store.defaults)
         } else {

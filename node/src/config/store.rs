@@ -118,6 +118,13 @@ impl Store {
         self.caught_up.load(Ordering::Relaxed)
     }
 
+    /// Blocks until this node has its replica's state on disk, so that a crash in a partition cannot bring back a
+    /// deleted key. A slow or failed disk must not keep a change from taking effect, so this gives up after a second.
+    pub(crate) fn persist(&self) {
+        let sync = async { tokio::time::timeout(Duration::from_secs(1), self.member.node.sync_log()).await };
+        let _reported_by_readiness = self.runtime().block_on(sync);
+    }
+
     /// Whether this node serves from its regional group and cannot reach a quorum of the cluster.
     pub(crate) fn is_partitioned(&self) -> bool {
         self.member.wallet.is_regional() && self.member.node.quorum_problem().is_some()

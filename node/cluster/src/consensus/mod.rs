@@ -186,6 +186,10 @@ impl Consensus {
         self.raft.metrics().borrow_watched().current_leader == Some(self.peers.local_id())
     }
 
+    pub(crate) async fn sync_log(&self) -> std::io::Result<()> {
+        self.log.sync().await
+    }
+
     /// Returns the error that stopped the group, if any.
     pub(crate) fn failure(&self) -> Option<String> {
         let log_error = self.log.failure().map(|error| format!("the Raft log failed: {error}"));

@@ -74,6 +74,14 @@ impl Log {
         outcome.await.unwrap_or_else(|_| Err(queue::closed_error()))
     }
 
+    /// Waits until all earlier changes are durable.
+    pub async fn sync(&self) -> io::Result<()> {
+        let (sender, outcome) = oneshot::channel();
+        let done: SyncCallback = Box::new(move |result| drop(sender.send(result)));
+        self.enqueue(0, |_: &mut State| (Operation::Sync, Some(done))).await?;
+        outcome.await.unwrap_or_else(|_| Err(queue::closed_error()))
+    }
+
     /// Stores a value, which becomes durable with the next sync or when the log becomes idle.
     pub async fn save_unsynced(&self, slot: Slot, value: Vec<u8>) -> io::Result<()> {
         self.put(slot, value, None).await

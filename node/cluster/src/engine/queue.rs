@@ -48,7 +48,13 @@ pub(super) enum Operation {
     TruncateAfter(Option<u64>),
     Purge(u64),
     Put(Slot, Vec<u8>),
-    Read { first: u64, end: u64, reply: oneshot::Sender<io::Result<Vec<Record>>> },
+    /// Changes nothing. Its callback waits for the earlier operations.
+    Sync,
+    Read {
+        first: u64,
+        end: u64,
+        reply: oneshot::Sender<io::Result<Vec<Record>>>,
+    },
 }
 
 /// The capacity units used by a job of this size.

@@ -127,12 +127,13 @@ impl Writer {
     }
 
     fn execute(&mut self, operation: Operation) -> io::Result<()> {
-        self.unsynced |= !matches!(operation, Operation::Read { .. });
+        self.unsynced |= !matches!(operation, Operation::Read { .. } | Operation::Sync);
         match operation {
             Operation::Append(entries) => self.engine.append(&entries),
             Operation::TruncateAfter(last) => self.engine.truncate_after(last),
             Operation::Purge(last) => self.engine.purge(last),
             Operation::Put(slot, value) => self.engine.put(slot, &value),
+            Operation::Sync => Ok(()),
             Operation::Read { first, end, reply } => {
                 let entries = self.engine.entries(first, end);
                 let outcome = entries.as_ref().map(drop).map_err(clone_error);

@@ -156,6 +156,11 @@ impl Node {
             .push(tokio::spawn(regional::lifecycle::set_rules(Arc::clone(&self.groups.setup), rules)));
     }
 
+    /// Waits until the applied state would survive a crash, even if the node then cannot reach a leader.
+    pub async fn sync_log(&self) -> io::Result<()> {
+        self.global.sync_log().await
+    }
+
     /// Returns this node's id.
     pub fn id(&self) -> u64 {
         self.global.peers.local_id()
