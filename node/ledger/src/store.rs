@@ -88,7 +88,12 @@ impl Store {
     pub(crate) fn read(&self, name: &str, size: u64, mut output: impl Write) -> io::Result<Digest> {
         let (path, mut context) = (self.path(name), Context::new(&SHA256));
         for start in (0..size).step_by(PART_BYTES) {
-            let part = block_on(self.objects.get_range(&path, start..size.min(start + PART_BYTES as u64)))?;
+            // Some S3-compatible servers do not respond correctly to range requests, so avoid them if possible.
+            let part = if size <= PART_BYTES as u64 {
+                block_on(async { self.objects.get(&path).await?.bytes().await })?
+            } else {
+                block_on(self.objects.get_range(&path, start..size.min(start + PART_BYTES as u64)))?
+            };
             context.update(&part);
             output.write_all(&part)?;
         }
