@@ -221,9 +221,9 @@ impl World {
         let held: Amount = silent.flat_map(|(id, ..)| global.outstanding(id)).map(|(_, amount)| amount).sum();
         let stranded = held + global.buckets().map(|bucket| bucket.forfeited).sum::<Amount>();
         // A region may also strand its reserve.
-        let reserves = self.bucket().and_then(|name| global.reserved(name.budget));
+        let by_region = self.bucket().and_then(|name| global.reserved(name.budget));
         let lost = global.groups().iter().filter(|(id, _)| !global.is_active(**id));
-        let reserved: Amount = lost.filter_map(|(_, group)| reserves?.get(&group.region)).sum();
+        let reserved: Amount = lost.filter_map(|(_, group)| by_region?.get(&group.region)).sum();
         if stranded > self.max_stranded() + reserved && self.plan.kind == Kind::Lifetime {
             return Err(
                 self.violation("little is stranded", format_args!("{stranded} are held or forfeited"))
