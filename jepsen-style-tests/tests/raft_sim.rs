@@ -18,7 +18,7 @@ fn three_hundred_seeds_satisfy_every_property() {
     let stats = result.stats;
     let frequent = [stats.requests, stats.edits, stats.reads, stats.unknown, stats.crashes, stats.partitions];
     assert!(frequent.iter().all(|count| *count > 2 * SEEDS), "too few events: {stats:?}");
-    let rare = [stats.installed, stats.replaced];
+    let rare = [stats.installed, stats.replaced, stats.expired];
     assert!(rare.iter().all(|count| *count > SEEDS / 4), "too few events: {stats:?}");
 }
 

@@ -45,7 +45,7 @@ pub(super) async fn run(world: World, name: &'static str) {
 }
 
 /// Performs a linearizable read. Returns the leader, whose state must include every acknowledged entry.
-async fn linearizable_read(world: &World) -> Option<RunningNode> {
+pub(super) async fn linearizable_read(world: &World) -> Option<RunningNode> {
     let up = world.all_running();
     let (_, running) = up.get(world.with_rng(|rng| rng.index(up.len())))?.clone();
     let (from_ms, acknowledged) = (now_ms(), world.with(|world| world.observer.last_acknowledged));

@@ -2,7 +2,9 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use tollgate_cluster::state::archive::Volume;
 use tollgate_ratelimit::budget::BudgetId;
+use tollgate_ratelimit::ledger::rows::Rows;
 use tollgate_ratelimit::time::Timestamp;
 use tollgate_ratelimit::unit::Amount;
 use tollgate_ratelimit::{Ledger, Row};
@@ -20,6 +22,10 @@ pub(super) struct GroundTruth {
     reported: BTreeMap<String, Row>,
     /// The values of the acknowledged edits of each resource.
     pub(super) edits: BTreeMap<&'static str, BTreeSet<u64>>,
+    /// The volumes that were closed, in order.
+    pub(super) volumes: Vec<Volume>,
+    /// The rows of those volumes.
+    archived: Rows,
 }
 
 impl GroundTruth {
@@ -49,11 +55,17 @@ impl GroundTruth {
         Err(Violation::new("no lost update", format!("two edits set {name} to {number}")))
     }
 
+    /// Records a volume and the rows that it took from the ledger.
+    pub(super) fn archive(&mut self, volume: Volume, rows: &Rows) {
+        self.volumes.push(volume);
+        self.archived.merge(rows);
+    }
+
     /// Checks that the ledger matches the ground truth. Call this after every batch has been acknowledged.
     pub(super) fn compare(&self, ledger: &Ledger) -> Result<(), Violation> {
         ledger.check().map_err(|violation| Violation::new("the ledger's invariants hold", violation.0))?;
         let mut rows: BTreeMap<String, Row> = BTreeMap::new();
-        for (key, row) in ledger.rows().rows() {
+        for (key, row) in ledger.rows().rows().chain(self.archived.rows()) {
             rows.entry(key.consumer).or_default().merge(row);
         }
         for (client, reported) in &self.reported {

@@ -4,9 +4,9 @@ use openraft::async_runtime::watch::WatchReceiver;
 use tollgate_cluster::state::{Proposal, State};
 
 use super::client::propose;
-use super::editor;
 use super::machine::start;
 use super::world::{Machine, World, sleep};
+use super::{archiver, editor};
 use crate::properties::Violation;
 
 const POLL_INTERVAL_MS: u64 = 50;
@@ -81,6 +81,7 @@ fn compare(world: &World) -> Result<(), Violation> {
     }
     first.replica.with_state(|state| {
         editor::compare(world, state)?;
+        archiver::compare(world, state)?;
         world.with(|world| world.truth.compare(state.quota()))
     })
 }

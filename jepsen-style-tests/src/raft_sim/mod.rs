@@ -1,6 +1,6 @@
 //! A deterministic, single-threaded simulation of the real consensus code: openraft on simulated time, with Tollgate's
 //! log writer, log store, state machine and snapshots. Disks lose power. The network delays and drops messages, and is
-//! partitioned. Spenders are clients that spend from budgets, and editors are clients that edit resources.
+//! partitioned. Spenders spend from budgets, editors edit resources, and an archiver closes and expires ledger volumes.
 //!
 //! ```text
 //!  spenders ─┐                    ┌─ NetworkEndpoint ── delays, losses, partitions
@@ -14,6 +14,7 @@
 //! budget is exceeded, linearizable reads are never stale, and no node fails fatally. Checked after the faults end: all
 //! nodes have identical state, and the ledger has each batch exactly once.
 
+mod archiver;
 pub mod campaign;
 mod client;
 pub mod distance;
@@ -97,6 +98,8 @@ pub struct RunStats {
     pub installed: u64,
     /// Nodes replaced after a disk loss.
     pub replaced: u64,
+    /// Ledger volumes that expired.
+    pub expired: u64,
 }
 
 /// Runs a seed to completion or to the first violation. A panic counts as a violation.
@@ -124,7 +127,8 @@ async fn drive(world: &World) {
     }
     let spenders = (1..=4).map(|number| SimRuntime::spawn(spender::run(world.clone(), number)));
     let editors = ["one", "one", "two"].map(|name| SimRuntime::spawn(editor::run(world.clone(), name)));
-    let clients: Vec<_> = spenders.chain(editors).collect();
+    let archiver = SimRuntime::spawn(archiver::run(world.clone()));
+    let clients: Vec<_> = spenders.chain(editors).chain([archiver]).collect();
     let replacement = nemesis::run(world, LENGTH_MS).await;
     health::heal(world).await;
     if let Some(Err(error)) = futures_util::future::OptionFuture::from(replacement).await {
@@ -154,6 +158,7 @@ impl RunStats {
             partitions,
             installed,
             replaced,
+            expired,
         } = other;
         self.requests += requests;
         self.acknowledged += acknowledged;
@@ -165,5 +170,6 @@ impl RunStats {
         self.partitions += partitions;
         self.installed += installed;
         self.replaced += replaced;
+        self.expired += expired;
     }
 }
