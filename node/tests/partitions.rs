@@ -74,6 +74,8 @@ async fn keys_are_revoked_without_the_leader_and_deleted_when_it_returns() {
 
     let output = run(node(&cluster, 1), "key delete bob/key-1", 3).await;
     assert!(output.contains("only partly revoked") && output.contains("region eu: node-0"), "{output}");
+    let output = run(node(&cluster, 1), "key delete bob/mistyped", 1).await;
+    assert!(output.contains("has no key default/bob/mistyped"), "{output}");
     let request = TestRequest::post("/v1/keys", json!({"consumer": "filed", "remove": "k"}).to_string());
     let error = node(&cluster, 2).admin.send(&request).await.expect(503).json()["error"].take();
     assert_eq!(error["revocation"]["committed"], false);

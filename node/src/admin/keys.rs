@@ -123,10 +123,15 @@ fn last_used(admin: &Admin) -> Result<HashMap<String, String>, LedgerQueryError>
 pub(super) async fn edit(Call { admin, operator, body, .. }: Call) -> JsonResult<KeyChangeResult> {
     let request: KeyChange = body.json().await?;
     let (removes_key, fallback) = (request.remove.is_some(), request.local_revocation(&admin, &operator));
-    if let Some(local) = &fallback
+    if let Some(key) = request.removed_key()
         && revocation::is_partitioned(&admin).await
     {
-        return Err(revocation::revoke_locally(&admin, local).await);
+        return Err(match &fallback {
+            Some(local) => revocation::revoke_locally(&admin, local).await,
+            None => ApiError::unavailable(format!(
+                "nothing was revoked: this node has no key {key}, and cannot reach the cluster leader. Check the name with `tollgate key list`"
+            )),
+        });
     }
     let result = change(&admin, &ChangeRequest::Keys(request), ChangeOptions::DEFAULT, &operator).await;
     if let Some(local) = &fallback
@@ -147,11 +152,16 @@ impl KeyChange {
         Self { consumer, add: None, end: None, remove: Some(name) }
     }
 
+    /// The key's full name, if this change only removes a key.
+    fn removed_key(&self) -> Option<String> {
+        let name = self.remove.as_ref().filter(|_| self.add.is_none() && self.end.is_none())?;
+        let (namespace, consumer) = self.consumer_name();
+        Some(format!("{namespace}/{consumer}/{name}"))
+    }
+
     /// Returns the key to revoke without the leader, if this change only removes a key that this node knows.
     fn local_revocation(&self, admin: &Admin, by: &str) -> Option<LocalRevocation> {
-        let name = self.remove.as_ref().filter(|_| self.add.is_none() && self.end.is_none())?;
-        let (active, (namespace, consumer)) = (admin.gateway.config.latest(), self.consumer_name());
-        let key = format!("{namespace}/{consumer}/{name}");
+        let (key, active) = (self.removed_key()?, admin.gateway.config.latest());
         let revocation = Revocation {
             hash: active.snapshot.quota.consumers.hash_of(&key)?,
             revision: active.view.revision,
