@@ -117,8 +117,9 @@ pub(super) async fn reserve_for(
             estimate => break estimate?,
         }
     };
-    let mut pending = PendingReservation { routed, estimate };
     let mut deadline = Instant::now() + wait;
+    let final_deadline = deadline + gateway.limits.contention_wait;
+    let mut pending = PendingReservation { routed, estimate, final_deadline };
     let mut contention = None;
     if let Some(&full) = pending.estimate.decide(Stage::UpperBound).first() {
         let last_denial = match pending.reserve(full, deadline).await? {
@@ -132,7 +133,9 @@ pub(super) async fn reserve_for(
     }
     let count_started = Instant::now();
     pending.estimate.refine().await?;
-    deadline += count_started.elapsed(); // Counting tokens is not part of the wait.
+    let counting = count_started.elapsed(); // Not part of the wait.
+    deadline += counting;
+    pending.final_deadline += counting;
     match pending.try_all(others, deadline).await? {
         Ok(active) => Ok(active),
         // If the second attempt only timed out, the first refusal is more informative.
@@ -154,6 +157,8 @@ pub(super) fn covers(share: &Share, routed: Routed<'_>, candidate: usize) -> boo
 struct PendingReservation<'a> {
     routed: Routed<'a>,
     estimate: CostEstimate<'a>,
+    /// Each further attempt gets its own timeout, which is seconds in a multi-region cluster. This bounds their sum.
+    final_deadline: Instant,
 }
 
 impl PendingReservation<'_> {
@@ -249,6 +254,7 @@ impl PendingReservation<'_> {
         let max_wait =
             if permit.is_ok() { limits.contention_wait } else { self.routed.gateway.admission_wait() };
         let started = Instant::now();
+        let max_wait = max_wait.min(self.final_deadline.saturating_duration_since(started));
         loop {
             let waited = started.elapsed();
             let should_fail_over =
@@ -283,7 +289,7 @@ impl PendingReservation<'_> {
         loop {
             let (amounts, intent) = (self.estimate.amounts(size.length)?, self.estimate.intent(size.length));
             let shares = &self.estimate.account.shares;
-            let timeout = until.saturating_duration_since(Instant::now());
+            let timeout = until.min(self.final_deadline).saturating_duration_since(Instant::now());
             let requested = (shares.allotments(), &amounts[..]);
             let Refused { part: index, reason } =
                 match shares.wallet().reserve(requested, &intent, timeout).await {
