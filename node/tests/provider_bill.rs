@@ -3,6 +3,7 @@
 //! Each row of a table has its own consumer and budget, so that one gateway serves the whole table.
 
 mod access;
+mod connections;
 mod input;
 mod output;
 mod usage;

@@ -84,7 +84,8 @@ impl StubRequest {
     }
 }
 
-async fn read(stream: &mut TcpStream, address: SocketAddr) -> Option<StubRequest> {
+/// Reads one request from a connection to the server at `address`.
+pub async fn read(stream: &mut TcpStream, address: SocketAddr) -> Option<StubRequest> {
     let mut read = Vec::new();
     loop {
         if let Some((head, body)) = String::from_utf8_lossy(&read).split_once("\r\n\r\n") {

@@ -3,6 +3,7 @@
 mod environment;
 mod proxy;
 mod race;
+mod stale;
 
 use std::future::Future;
 use std::io;
@@ -18,6 +19,7 @@ use hyper_util::rt::TokioIo;
 use rustls::pki_types::ServerName;
 use tokio::io::{AsyncRead, AsyncWrite};
 use tokio::net::{TcpStream, UnixStream};
+use tokio::time::Instant;
 use tokio_rustls::TlsConnector;
 use tokio_rustls::client::TlsStream;
 use tollgate_crds::{Backend, Egress, Endpoint, Roots, UpstreamTls};
@@ -25,6 +27,8 @@ use tower_service::Service;
 
 use super::tls;
 use race::tcp;
+use stale::StaleDetector;
+pub use stale::is_stale;
 
 /// Covers the TCP connection, the proxy's CONNECT response and the TLS handshake.
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(5);
@@ -94,6 +98,7 @@ struct Shared {
     unix: Option<PathBuf>,
     egress: Egress,
     tls: Option<(TlsConnector, Option<ServerName<'static>>)>,
+    is_h2_only: bool,
 }
 
 impl Connector {
@@ -107,7 +112,12 @@ impl Connector {
                 Some((TlsConnector::from(Arc::new(config)), name))
             }
         };
-        let shared = Shared { unix: transport.unix.clone(), egress: transport.egress.clone(), tls };
+        let shared = Shared {
+            unix: transport.unix.clone(),
+            egress: transport.egress.clone(),
+            tls,
+            is_h2_only: transport.h2,
+        };
         Ok(Self { shared: Arc::new(shared) })
     }
 }
@@ -124,17 +134,20 @@ impl Service<Uri> for Connector {
     fn call(&mut self, uri: Uri) -> Self::Future {
         let shared = Arc::clone(&self.shared);
         Box::pin(async move {
+            let started = Instant::now();
             let opened = tokio::time::timeout(CONNECT_TIMEOUT, shared.open(&uri)).await;
-            opened.map_err(|_| {
+            let stream = opened.map_err(|_| {
                 let message = format!("connection timed out after {} s", CONNECT_TIMEOUT.as_secs());
                 io::Error::new(io::ErrorKind::TimedOut, message)
-            })?
+            })??;
+            let is_h2 = shared.is_h2_only || stream.is_h2();
+            Ok(TokioIo::new(if is_h2 { stream } else { Box::new(StaleDetector::new(stream, started)) }))
         })
     }
 }
 
 impl Shared {
-    async fn open(&self, uri: &Uri) -> io::Result<UpstreamConnection> {
+    async fn open(&self, uri: &Uri) -> io::Result<Box<dyn Stream>> {
         let host = uri.host().unwrap_or_default().trim_start_matches('[').trim_end_matches(']');
         let port = uri.port_u16().unwrap_or(if self.tls.is_some() { 443 } else { 80 });
         let stream: Box<dyn Stream> = if let Some(path) = &self.unix {
@@ -144,13 +157,12 @@ impl Shared {
         } else {
             Box::new(tcp((host, port)).await?)
         };
-        let Some((connector, name)) = &self.tls else { return Ok(TokioIo::new(stream)) };
+        let Some((connector, name)) = &self.tls else { return Ok(stream) };
         let name = match name {
             Some(name) => name.clone(),
             None => tls::server_name(host).map_err(io::Error::other)?,
         };
-        let stream: Box<dyn Stream> = Box::new(connector.connect(name, stream).await?);
-        Ok(TokioIo::new(stream))
+        Ok(Box::new(connector.connect(name, stream).await?))
     }
 }
 
@@ -163,15 +175,30 @@ pub trait Stream: AsyncRead + AsyncWrite + Send + Unpin {
     fn is_h2(&self) -> bool {
         false
     }
+
+    /// Takes the socket's pending error, such as a reset that arrived after the server's close.
+    fn take_error(&self) -> Option<io::Error>;
 }
 
-impl Stream for TcpStream {}
+impl Stream for TcpStream {
+    fn take_error(&self) -> Option<io::Error> {
+        Self::take_error(self).ok()?
+    }
+}
 
-impl Stream for UnixStream {}
+impl Stream for UnixStream {
+    fn take_error(&self) -> Option<io::Error> {
+        Self::take_error(self).ok()?
+    }
+}
 
 impl Stream for TlsStream<Box<dyn Stream>> {
     fn is_h2(&self) -> bool {
         self.get_ref().1.alpn_protocol() == Some(b"h2")
+    }
+
+    fn take_error(&self) -> Option<io::Error> {
+        self.get_ref().0.take_error()
     }
 }
 

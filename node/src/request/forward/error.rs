@@ -43,6 +43,8 @@ pub(super) enum RetryDecision {
     WithLargerContext,
     /// Retry the same backend immediately with another API key.
     WithAnotherKey,
+    /// Retry the same backend immediately, because it did not read the request.
+    OnAnotherConnection,
     /// Retry only at another backend, for example after a rate limit or a timeout.
     OtherBackend,
     /// Retry at another backend, or at the same one after a backoff.

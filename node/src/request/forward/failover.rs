@@ -89,6 +89,7 @@ impl<'a> Failover<'a> {
             RetryDecision::WithLargerContext if self.needs_larger_context => self.fallback(),
             RetryDecision::WithLargerContext | RetryDecision::Never => None,
             RetryDecision::WithAnotherKey if self.attempts == 1 && self.has_retries() => Some(index),
+            RetryDecision::OnAnotherConnection => self.has_retries().then_some(index),
             RetryDecision::WithAnotherKey | RetryDecision::OtherBackend => self.fallback(),
             // Retrying the same backend adds to its load, so it is paid from the retry budget.
             RetryDecision::AnyBackend => self.fallback().or_else(|| {

@@ -370,7 +370,11 @@ impl<'a> Attempt<'a> {
         match send::send(self.gateway, endpoint, request, timeout).await {
             Ok(response) => Ok(SendOutcome { response, credential }),
             Err(SendError::Timeout(_)) => Err(self.timeout_error(timeout).started_if_sent(was_sent)),
-            Err(error) => {
+            Err(error @ SendError::StaleConnection(_)) => {
+                let refusal = error.into_refusal(self.backend_name());
+                Err(AttemptError::new(refusal, RetryDecision::OnAnotherConnection))
+            }
+            Err(error @ SendError::Connection(_)) => {
                 Err(AttemptError::new(error.into_refusal(self.backend_name()), RetryDecision::AnyBackend)
                     .started_if_sent(was_sent))
             }

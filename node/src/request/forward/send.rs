@@ -6,11 +6,12 @@ use std::task::{Context, Poll};
 use std::time::Duration;
 
 use bytes::Bytes;
-use http::{Request, Response};
+use http::{HeaderMap, Request, Response, header};
 use hyper::body::{Body, Frame, Incoming as IncomingBody, SizeHint};
 use hyper_util::client::legacy::Error as ClientError;
+use hyper_util::client::legacy::connect::capture_connection;
 use tollgate_upstream::body::UpstreamBody;
-use tollgate_upstream::{Endpoint, StreamPermit};
+use tollgate_upstream::{Endpoint, StreamPermit, connect};
 
 use super::{tls_error, with_timeout};
 use crate::request::gateway::Gateway;
@@ -25,10 +26,13 @@ pub(crate) struct PermitBody {
 /// Why no response headers arrived.
 pub(crate) enum SendError {
     Connection(ClientError),
+    /// The server closed a pooled connection without reading the request.
+    StaleConnection(ClientError),
     Timeout(Duration),
 }
 
-/// Sends a request and waits for the response headers. A failure counts against the endpoint's circuit breaker.
+/// Sends a request and waits for the response headers. Any failure but a stale connection counts against the endpoint's
+/// circuit breaker.
 pub(crate) async fn send(
     gateway: &Gateway,
     endpoint: &Endpoint,
@@ -37,6 +41,7 @@ pub(crate) async fn send(
 ) -> Result<Response<PermitBody>, SendError> {
     let error = match with_timeout(timeout, start(endpoint, request)).await {
         Some(Ok(response)) => return Ok(response),
+        Some(Err(error)) if connect::is_stale(&error) => return Err(SendError::StaleConnection(error)),
         Some(Err(error)) => SendError::Connection(error),
         None => SendError::Timeout(timeout.unwrap_or_default()),
     };
@@ -47,18 +52,34 @@ pub(crate) async fn send(
 /// Sends a request without a timeout or health tracking.
 pub(crate) fn start(
     endpoint: &Endpoint,
-    request: Request<UpstreamBody>,
+    mut request: Request<UpstreamBody>,
 ) -> impl Future<Output = Result<Response<PermitBody>, ClientError>> + use<> {
     let (client, permit) = endpoint.client();
+    let connection = capture_connection(&mut request);
     let response = client.request(request);
-    async { Ok(response.await?.map(|body| PermitBody { body, permit })) }
+    async move {
+        let response = response.await?;
+        if closes_unannounced(response.headers())
+            && let Some(connection) = &*connection.connection_metadata()
+        {
+            connection.poison();
+        }
+        Ok(response.map(|body| PermitBody { body, permit }))
+    }
+}
+
+/// Whether the server closes the connection after this response, although it does not say so. llama.cpp's server does
+/// after every stream. It discards a request that arrives meanwhile without a reset, so the failure would be charged.
+fn closes_unannounced(headers: &HeaderMap) -> bool {
+    headers.get(header::SERVER).is_some_and(|server| server == "llama.cpp")
+        && headers.contains_key(header::TRANSFER_ENCODING)
 }
 
 impl SendError {
     /// Returns the error for the client. The underlying cause is only logged, because it can contain addresses.
     pub(crate) fn into_refusal(self, backend: String) -> Refusal {
         let error = match self {
-            Self::Connection(error) => error,
+            Self::Connection(error) | Self::StaleConnection(error) => error,
             Self::Timeout(timeout) => return Refusal::UpstreamTimeout { backend, timeout },
         };
         tracing::debug!(%backend, %error, source = ?std::error::Error::source(&error), "upstream request failed");

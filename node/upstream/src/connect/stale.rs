@@ -1,0 +1,136 @@
+//! Recognizes a request that was written to a pooled HTTP/1 connection while the server was closing it.
+//!
+//! A server may close an idle connection at any time (RFC 9112, section 9.5). The client then sees a close without a
+//! response, as it does when a server fails in the middle of a request. Only the first case also causes a TCP reset,
+//! because data that the server never read is lost (RFC 9293, section 3.6.1).
+
+use std::error::Error;
+use std::io::{self, ErrorKind, IoSlice};
+use std::pin::Pin;
+use std::task::{Context, Poll, ready};
+use std::time::Duration;
+
+use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
+use tokio::time::{Instant, Sleep, sleep};
+
+use super::Stream;
+
+/// A reset follows the close within one round trip. The wait for it is the time that connecting took, plus this margin.
+const RESET_MARGIN: Duration = Duration::from_millis(100);
+
+/// The cause of a failure that [`is_stale`] recognizes.
+#[derive(Debug, thiserror::Error)]
+#[error("the server closed an idle connection without reading the request")]
+struct StaleConnection;
+
+/// Whether a request failed because the server closed a reused connection without reading it.
+pub fn is_stale(error: &(dyn Error + 'static)) -> bool {
+    std::iter::successors(Some(error), |cause| (*cause).source())
+        .filter_map(|cause| cause.downcast_ref::<io::Error>()?.get_ref())
+        .any(<dyn Error + Send + Sync>::is::<StaleConnection>)
+}
+
+/// An HTTP/1 connection whose errors [`is_stale`] can classify.
+pub(super) struct StaleDetector {
+    stream: Box<dyn Stream>,
+    reset_wait: Duration,
+    state: State,
+}
+
+enum State {
+    /// The server has sent nothing yet.
+    New,
+    /// The last transfer was from the server.
+    Responded,
+    /// A further request was written, and nothing has been read since.
+    Reused,
+    /// The server closed the connection in the state `Reused`. A reset may follow until this timer expires.
+    Closed(Pin<Box<Sleep>>),
+}
+
+impl StaleDetector {
+    /// Wraps a connection that has just been opened. Connecting began at `started`.
+    pub(super) fn new(stream: Box<dyn Stream>, started: Instant) -> Self {
+        Self { stream, reset_wait: started.elapsed() + RESET_MARGIN, state: State::New }
+    }
+
+    fn poll_write_with(
+        &mut self,
+        write: impl FnOnce(Pin<&mut dyn Stream>) -> Poll<io::Result<usize>>,
+    ) -> Poll<io::Result<usize>> {
+        if matches!(self.state, State::Responded) {
+            self.state = State::Reused;
+        }
+        write(Pin::new(&mut *self.stream)).map_err(|error| self.classify(error))
+    }
+
+    /// A write that fails on a reused connection means that the server did not get the whole request.
+    fn classify(&self, error: io::Error) -> io::Error {
+        let is_reused = matches!(self.state, State::Reused | State::Closed(_));
+        let is_closed = matches!(error.kind(), ErrorKind::BrokenPipe | ErrorKind::ConnectionReset);
+        if is_reused && is_closed { io::Error::new(error.kind(), StaleConnection) } else { error }
+    }
+}
+
+impl AsyncRead for StaleDetector {
+    fn poll_read(
+        self: Pin<&mut Self>,
+        context: &mut Context<'_>,
+        buffer: &mut ReadBuf<'_>,
+    ) -> Poll<io::Result<()>> {
+        let this = self.get_mut();
+        loop {
+            if let State::Closed(timer) = &mut this.state {
+                ready!(timer.as_mut().poll(context));
+                return Poll::Ready(
+                    this.stream.take_error().map_or(Ok(()), |error| Err(this.classify(error))),
+                );
+            }
+            let filled = buffer.filled().len();
+            let result = ready!(Pin::new(&mut this.stream).poll_read(context, buffer));
+            let has_data = buffer.filled().len() > filled;
+            // TLS reports a close without `close_notify` as `UnexpectedEof`.
+            let is_closed =
+                result.as_ref().map_or_else(|error| error.kind() == ErrorKind::UnexpectedEof, |()| !has_data);
+            if has_data {
+                this.state = State::Responded;
+            }
+            if !is_closed || !matches!(this.state, State::Reused) {
+                return Poll::Ready(result);
+            }
+            this.state = State::Closed(Box::pin(sleep(this.reset_wait)));
+        }
+    }
+}
+
+impl AsyncWrite for StaleDetector {
+    fn poll_write(self: Pin<&mut Self>, context: &mut Context<'_>, bytes: &[u8]) -> Poll<io::Result<usize>> {
+        self.get_mut().poll_write_with(|stream| stream.poll_write(context, bytes))
+    }
+
+    fn poll_write_vectored(
+        self: Pin<&mut Self>,
+        context: &mut Context<'_>,
+        slices: &[IoSlice<'_>],
+    ) -> Poll<io::Result<usize>> {
+        self.get_mut().poll_write_with(|stream| stream.poll_write_vectored(context, slices))
+    }
+
+    fn is_write_vectored(&self) -> bool {
+        self.stream.is_write_vectored()
+    }
+
+    fn poll_flush(mut self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<io::Result<()>> {
+        Pin::new(&mut self.stream).poll_flush(context).map_err(|error| self.classify(error))
+    }
+
+    fn poll_shutdown(mut self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<io::Result<()>> {
+        Pin::new(&mut self.stream).poll_shutdown(context)
+    }
+}
+
+impl Stream for StaleDetector {
+    fn take_error(&self) -> Option<io::Error> {
+        self.stream.take_error()
+    }
+}
