@@ -60,8 +60,8 @@ impl Member {
     /// The reason why this node cannot reach consensus with the others, if any.
     pub(crate) fn partition_reason(&self) -> Option<String> {
         self.node.quorum_problem().or_else(|| {
-            // A partition can be one-way: this node may receive from a leader that it cannot reach.
-            let silence = self.wallet.current().pending_for();
+            // Gossip does not see a partition that is one-way or blocks only TCP.
+            let silence = self.wallet.leader_silence();
             let is_long = silence > LEADER_TIMEOUT.0 + LEADER_TIMEOUT.1 * self.node.round_trip();
             is_long.then(|| format!("the leader has not responded for {} s", silence.as_secs()))
         })

@@ -3,6 +3,7 @@
 
 use std::time::{Duration, Instant};
 
+use futures_util::future::join_all;
 use serde_json::Value;
 use tollgate_harness::cluster::Cluster;
 use tollgate_harness::manifest::{GATEWAY, openai, route, rule};
@@ -212,6 +213,30 @@ async fn a_node_that_restarts_in_a_partition_serves_from_its_group() {
     assert_refused(&cluster, 2, "alice", 503).await;
     cluster.restart(0).await;
     assert_eq!(node(&cluster, 0).ledger_row("sim", 1 + ADVANCE).await["requests"], 1 + ADVANCE);
+}
+
+/// A leader that cannot write its log still gossips, like one behind a firewall that blocks only TCP.
+#[tokio::test]
+async fn a_region_notices_a_partition_that_gossip_does_not_see() {
+    let (_simulator, cluster) = start(&["eu", "us", "us", "us"], "").await;
+    wait_for_lease_source(&cluster, &[1, 2, 3], "region").await;
+    node(&cluster, 0).process.limit_file_size("1");
+    until("the partition to be noticed", async || {
+        let response = node(&cluster, 2).admin.send(&TestRequest::get("/readyz")).await;
+        (response.status == 200 && response.text().contains("the leader has not responded")).then_some(())
+    })
+    .await;
+
+    // These requests find the advance leased to other nodes, and then spent.
+    let request = chat("bob").simulate("latency=500ms");
+    let sends = [1, 2, 3].into_iter().cycle().take(18).map(|index| node(&cluster, index).send(&request));
+    let statuses: Vec<u16> = join_all(sends).await.iter().map(|response| response.status).collect();
+    assert!(statuses.iter().all(|status| [200, 503].contains(status)), "{statuses:?}");
+    until("a node that refuses most requests is not ready", async || {
+        node(&cluster, 2).send(&request).await;
+        (readiness(&cluster, 2).await == 503).then_some(())
+    })
+    .await;
 }
 
 #[tokio::test]

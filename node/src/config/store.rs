@@ -125,9 +125,10 @@ impl Store {
         let _reported_by_readiness = self.runtime().block_on(sync);
     }
 
-    /// Whether this node serves from its regional group and cannot reach a quorum of the cluster.
+    /// Whether this node serves from its regional group and cannot reach the cluster leader.
     pub(crate) fn is_partitioned(&self) -> bool {
-        self.member.wallet.is_regional() && self.member.node.quorum_problem().is_some()
+        let wallets = &self.member.wallet;
+        wallets.is_regional() && (!wallets.has_reached_leader() || self.member.partition_reason().is_some())
     }
 
     /// Waits until this node's replica has applied all earlier writes.

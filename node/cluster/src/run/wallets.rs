@@ -17,6 +17,7 @@ use tollgate_ratelimit::wallet::Heartbeats;
 use super::Node;
 use super::refusals::RecentRefusals;
 use crate::clock;
+use crate::raft::types::LogPosition;
 use crate::regional::Groups;
 use crate::sync::lock;
 use crate::wallet::{NodeWallet, NodeWalletStats};
@@ -42,6 +43,8 @@ pub struct Wallets {
     /// How many times `current` has changed.
     changes: AtomicU64,
     refusals: Mutex<RecentRefusals>,
+    /// The last global log entry that this node applied, and when that was first seen.
+    global_progress: Mutex<(Option<LogPosition>, Instant)>,
 }
 
 impl Wallets {
@@ -75,8 +78,8 @@ impl Wallets {
             }
         };
         let (opening, current, changes) = (opening.abort_handle(), Mutex::new(first), AtomicU64::new(0));
-        let wallets =
-            Arc::new(Self { global, opening, groups, current, changes, refusals: Mutex::default() });
+        let (refusals, global_progress) = (Mutex::default(), Mutex::new((None, Instant::now())));
+        let wallets = Arc::new(Self { global, opening, groups, current, changes, refusals, global_progress });
         tokio::spawn(run(Arc::downgrade(&wallets)));
         Ok(wallets)
     }
@@ -100,6 +103,19 @@ impl Wallets {
     pub fn is_regional(&self) -> bool {
         let current = self.current();
         !self.is_global(&current) && is_responsive(&current, FAILOVER_DELAYS.1)
+    }
+
+    /// Whether the global ledger has responded since this node started.
+    pub fn has_reached_leader(&self) -> bool {
+        self.global.get().is_some()
+    }
+
+    /// How long this node has been waiting for a leader. A regional group writes to the global log every second, so its
+    /// nodes also count the time since the last global entry.
+    pub fn leader_silence(&self) -> Duration {
+        let global =
+            if self.is_regional() { lock(&self.global_progress).1.elapsed() } else { Duration::ZERO };
+        self.current().pending_for().max(global)
     }
 
     /// Whether a considerable part of the recent requests was refused because no ledger could be reached.
@@ -146,6 +162,13 @@ impl Wallets {
         self.global().is_some_and(|global| global.ptr_eq(wallet))
     }
 
+    fn record_global_progress(&self) {
+        let (applied, mut progress) = (self.groups.setup.global.position().0, lock(&self.global_progress));
+        if progress.0 != applied {
+            *progress = (applied, Instant::now());
+        }
+    }
+
     /// Lets the wallets use standing shares if the cluster has them, and has more than one region or a group.
     fn update_sharing(&self) {
         let setup = &self.groups.setup;
@@ -181,6 +204,7 @@ async fn run(wallets: Weak<Wallets>) {
     while let Some(wallets) = wallets.upgrade() {
         wallets.select_current();
         wallets.update_sharing();
+        wallets.record_global_progress();
         lock(&wallets.refusals).record(wallets.current().outcomes(), wallets.changes(), clock::now());
         let local_groups = wallets.groups.local_groups().into_iter();
         let unwanted: Vec<_> = local_groups

@@ -271,8 +271,10 @@ impl PendingReservation<'_> {
             .await;
             match self.try_all(others, Instant::now() + self.routed.gateway.admission_wait()).await? {
                 Ok(active) => return Ok(active),
-                // A timeout is less informative than the earlier refusal.
-                Err(denial) if denial.is_inconclusive() => {}
+                // A timeout is less informative than the earlier refusal, except in a partition.
+                Err(denial)
+                    if denial.is_inconclusive()
+                        && self.routed.gateway.member.partition_reason().is_none() => {}
                 Err(denial) => last_denial = denial,
             }
         }
