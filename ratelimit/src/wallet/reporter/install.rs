@@ -16,6 +16,8 @@ use crate::wallet::shared::SharedState;
 /// While the ledger recalls leases from other nodes, the lease request is retried after two round trips or this time,
 /// whichever is longer.
 const MIN_RETRY_MS: u64 = 20;
+/// A lease whose window may have ended in transit is usable for at most this long after that end.
+const MAX_EXTENSION_MS: u64 = 1_000;
 
 /// Relates the cluster time of a response to this node's clock.
 #[derive(Clone, Copy)]
@@ -142,11 +144,13 @@ impl AllotmentState {
         match (context.target, tracked.role) {
             (ItemTarget::Next, Role::Next) => balance.set_period(from, until),
             (ItemTarget::Current, Role::Current) => {
-                // The ledger says that this window is current, whatever this node's clock says.
+                // The ledger says that this window is current, whatever this node's clock says. But a partition can
+                // delay the response for any length of time.
                 if until <= clocks.now && window.end != Timestamp::NEVER {
-                    until = clocks.latest(window.end);
+                    let extended = clocks.latest(window.end).max(clocks.now.plus(1));
+                    until = extended.min(until.plus(MAX_EXTENSION_MS));
                 }
-                balance.set_period(NodeTime(0), until.max(clocks.now.plus(1)));
+                balance.set_period(NodeTime(0), until);
             }
             (ItemTarget::Lease(_) | ItemTarget::Next, Role::Current) => {
                 balance.set_period(NodeTime(0), until);
