@@ -30,7 +30,7 @@ const NEED_TTL_MS: u64 = 3_000;
 pub(super) struct Shares {
     /// By lease.
     holders: BTreeMap<u32, Holder>,
-    /// By lease on a bucket with shares, what its requests for an ordinary lease are waiting for, and since when.
+    /// By lease on a bucket that shares or groups compete for, what its requests for an ordinary lease are waiting for, and since when.
     needs: BTreeMap<u32, (Amount, Timestamp)>,
     /// In a regional ledger, by bucket, the group's share of the global bucket.
     borrowed: BTreeMap<u32, Share>,
@@ -102,9 +102,10 @@ impl Ledger {
         self.buckets[lease.bucket].denied -= u32::from(std::mem::take(&mut lease.denied_need) > 0);
     }
 
-    /// Records what requests for an ordinary lease are waiting for, so that shares shrink to make room for them.
+    /// Records what requests for an ordinary lease are waiting for, so that shares and groups leave room for them.
     pub(super) fn set_need(&mut self, lease: u32, need: Amount) {
-        if need > 0 && self.has_shares(self.leases[lease].bucket) {
+        let has_groups = self.rules.is_some() && !self.groups().is_empty();
+        if need > 0 && (has_groups || self.has_shares(self.leases[lease].bucket)) {
             self.shares.needs.insert(lease, (need, self.now));
         } else {
             self.shares.needs.remove(&lease);
@@ -248,7 +249,7 @@ impl Ledger {
         all
     }
 
-    fn need_of(&self, lease: u32) -> Amount {
+    pub(super) fn need_of(&self, lease: u32) -> Amount {
         let recent = self.shares.needs.get(&lease).filter(|(_, at)| self.now.since(*at) < NEED_TTL_MS);
         recent.map_or(0, |(need, _)| *need)
     }

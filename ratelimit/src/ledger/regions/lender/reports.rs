@@ -103,18 +103,21 @@ impl Ledger {
         self.record_demand(lease, delta.settled - delta.forfeited.min(delta.settled), need);
         self.set_demand(lease, demand);
         let free = self.lendable(lease);
+        // A group that only restocks must not take what was recalled for a request elsewhere.
+        let unneeded = free.saturating_sub(self.total_need(slot).saturating_sub(self.need_of(lease)));
         match delta.request {
             BucketRequest::Share { .. } if demand.wanted > 0 => {
                 self.set_need(lease, need);
                 self.grant_share(lease, notifications);
             }
             BucketRequest::Close => self.end_lease(lease),
-            BucketRequest::TopUp(amount) if amount <= free => self.lend(lease, amount),
+            BucketRequest::TopUp(amount) if amount <= unneeded => self.lend(lease, amount),
             BucketRequest::More { want, need, min_need } => {
                 let unlent = free.saturating_add(Amount::try_from(self.left_in_groups(slot)).unwrap_or(0));
-                let even = unlent / u64::from(self.buckets[slot].leases);
+                let even = unlent / self.competitors(lease);
                 let share = even.saturating_sub(delta.idle);
-                let granted = if free < min_need { 0 } else { want.min(share).max(need).min(free) };
+                let granted =
+                    if free < min_need { 0 } else { want.min(share).min(unneeded).max(need).min(free) };
                 let waits = (granted < min_need).then_some((min_need, need));
                 self.group_mut(id).leases.entry(lease).or_default().waits = waits;
                 self.lend(lease, granted);
@@ -138,6 +141,18 @@ impl Ledger {
         }
         self.recall_owed(slot);
         self.notify_denied(slot, notifications);
+    }
+
+    /// The number of holders among which the rest of a lease's bucket is divided. Since data format 4, it excludes groups
+    /// that are not using the bucket, and empty leases that nodes still have from before their group opened.
+    fn competitors(&self, requester: u32) -> u64 {
+        let leases = self.bucket_leases(&self.buckets[self.leases[requester].bucket]);
+        let competing = leases.filter(|(slot, lease)| {
+            let is_held = lease.outstanding() > 0 || lease.denied_need > 0;
+            let is_in_use = self.group_lease(*slot).map_or(is_held, |lent| lent.is_in_use);
+            is_in_use || *slot == requester || self.rules.is_none()
+        });
+        competing.count() as u64
     }
 
     /// Lends a group the part of its region's reserve that it lacks. A group that opened the bucket with less than its
