@@ -100,6 +100,15 @@ impl World {
             .copied()
     }
 
+    const fn lease_wait_ms(&self) -> u64 {
+        250 + 20 * self.plan.latency_ms
+    }
+
+    /// The time until a request's final deadline.
+    const fn wait_left_ms(&self, request: Request) -> u64 {
+        (request.arrived_ms + self.lease_wait_ms() + CONTENTION_MS.0).saturating_sub(self.now_ms)
+    }
+
     fn admit(&mut self, request: Request) -> Result<(), Violation> {
         let (node, now) = (&self.nodes[request.node], self.node_time());
         let (Some((id, budget)), Some(purse)) = (&node.budget, node.purses.get(&node.current)) else {
@@ -109,7 +118,8 @@ impl World {
         let allotment =
             purse.wallet.allotment(&name, &Terms::of(budget)).expect("there is one bucket per budget");
         let (parts, ledger) = ([Part { allotment: &allotment, amount: 1 }], node.current);
-        match purse.wallet.enqueue(&parts, now.plus(250 + 20 * self.plan.latency_ms), now) {
+        let timeout_ms = self.lease_wait_ms().min(self.wait_left_ms(request));
+        match purse.wallet.enqueue(&parts, now.plus(timeout_ms), now) {
             Enqueued::Pending(ticket) => {
                 _ = self.requests.waiting.insert((request.node, ledger, ticket), request);
             }
@@ -130,7 +140,8 @@ impl World {
             Err(Refused { reason, .. }) => {
                 let contended_ms = request.contended_ms.unwrap_or(now_ms);
                 let is_contended = matches!(reason, RefusalReason::Contended { .. })
-                    && now_ms < contended_ms + CONTENTION_MS.0;
+                    && now_ms < contended_ms + CONTENTION_MS.0
+                    && self.wait_left_ms(request) > CONTENTION_MS.1;
                 if !is_contended && node.current == ledger {
                     return self.check_refusal(request, reason);
                 }
