@@ -15,7 +15,7 @@ fn seeded_plans_violate_no_property() {
 
 #[test]
 fn seeds_that_once_failed_violate_no_property() {
-    for seed in [100, 169, 201, 1_447] {
+    for seed in [100, 169, 201, 1_447, 1_749, 1_818, 2_286, 2_399, 2_760, 3_024, 3_240, 5_435] {
         assert_eq!(run(&Plan::new(seed), Version::Current).err(), None, "seed {seed}");
     }
 }
@@ -134,6 +134,17 @@ fn a_group_and_single_nodes_divide_a_window_by_their_number_of_nodes() {
                 ..Plan::healthy(Kind::EverySecond, 10)
             });
         }
+    }
+}
+
+#[test]
+fn a_limit_with_fewer_requests_than_nodes_is_served_by_leases() {
+    let cases = [(Kind::EverySecond, true), (Kind::EverySecond, false), (Kind::Rolling(1_000), false)];
+    for (kind, has_groups) in cases {
+        let traffic =
+            Traffic { regions: vec![0, 1, 2], interval_us: 320_000, is_random: false, duration_ms: 200 };
+        let plan = Plan { has_groups, length_ms: 90_000, traffic, ..plan(kind, 4, &[]) };
+        assert_eq!(run(&plan, Version::Current).map(|outcome| outcome.refused), Ok(Vec::new()), "{plan:?}");
     }
 }
 

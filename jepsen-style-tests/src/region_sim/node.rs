@@ -157,6 +157,9 @@ impl World {
         let mut drained = Vec::new();
         for (id, purse) in &node.purses {
             purse.wallet.use_shares(cluster_time, now);
+            purse
+                .wallet
+                .set_node_count(self.nodes.iter().filter(|node| node.life != Life::Forgotten).count());
             if !wanted.contains(id) && (node.current != *id || !is_running) && !purse.wallet.is_in_use() {
                 self.requests
                     .woken

@@ -239,6 +239,11 @@ impl Wallet {
         self.shared.set_cluster_time(cluster_time, now);
     }
 
+    /// Sets the number of nodes that may compete for shares.
+    pub fn set_node_count(&self, count: usize) {
+        self.shared.set_node_count(count as u64);
+    }
+
     /// The number of reservations since the wallet was created, and how many of them are open.
     pub fn reservations(&self) -> (u64, u64) {
         let (started, ended) = self.shared.reservations();

@@ -55,6 +55,8 @@ pub(super) struct SharedState {
     valid_until: AtomicU64,
     /// Cluster time minus node time, or 0 if the wallet must not use shares.
     clock_offset: AtomicU64,
+    /// The number of nodes in the cluster, or 0 if it is unknown.
+    node_count: AtomicU64,
 }
 
 impl SharedState {
@@ -69,6 +71,7 @@ impl SharedState {
             draining: AtomicBool::new(false),
             valid_until: AtomicU64::new(0),
             clock_offset: AtomicU64::new(0),
+            node_count: AtomicU64::new(0),
         }
     }
 
@@ -174,6 +177,14 @@ impl SharedState {
     pub(super) fn cluster_time(&self, now: NodeTime) -> Option<Timestamp> {
         let offset = self.clock_offset.load(Ordering::Relaxed);
         (offset != 0).then(|| Timestamp(now.0.wrapping_add(offset)))
+    }
+
+    pub(super) fn set_node_count(&self, count: u64) {
+        self.node_count.store(count, Ordering::Relaxed);
+    }
+
+    pub(super) fn node_count(&self) -> u64 {
+        self.node_count.load(Ordering::Relaxed)
     }
 
     pub(super) fn take_low(&self) -> Vec<u32> {

@@ -172,12 +172,16 @@ impl Wallets {
     /// Lets the wallets use standing shares if the cluster has them, and has more than one region or a group.
     fn update_sharing(&self) {
         let setup = &self.groups.setup;
-        let is_useful = setup.global.with_state(|state| {
+        let (is_useful, node_count) = setup.global.with_state(|state| {
             let has_other_region =
                 || state.nodes().all().any(|(_, node)| node.member.region != setup.member.region);
-            state.quota().rules().is_some() && (!state.quota().groups().is_empty() || has_other_region())
+            let is_distributed = !state.quota().groups().is_empty() || has_other_region();
+            (state.quota().rules().is_some() && is_distributed, state.nodes().all().count())
         });
-        self.all().for_each(|wallet| wallet.leases().use_shares(is_useful.then(clock::stamp), clock::now()));
+        for wallet in self.all() {
+            wallet.leases().use_shares(is_useful.then(clock::stamp), clock::now());
+            wallet.leases().set_node_count(node_count);
+        }
     }
 
     /// Selects the current wallet. If neither ledger responds, keeps the current one, which holds the leases.

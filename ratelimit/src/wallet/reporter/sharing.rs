@@ -1,6 +1,9 @@
 //! Decides when an allotment uses standing shares instead of ordinary leases, and how large they should be. See
 //! `ledger::shares`. An allotment switches when requests keep waiting for a bucket that refills within seconds, and
 //! switches back when it is idle or its share is too small for a request.
+//!
+//! If the bucket is too small to give every node a share for one request, a share that waits for a rare request starves
+//! other nodes. Then only a node with about one request per refill keeps a share.
 
 use std::collections::VecDeque;
 
@@ -13,6 +16,8 @@ use crate::window::Refill;
 
 /// A second wait within this time starts sharing, and this long without a request ends it.
 const BUSY_MS: u64 = 3_000;
+/// Fewer requests than this say nothing about their rate.
+const MIN_STEADY_REQUESTS: u64 = 2;
 /// Demand is averaged over this time, in samples of `SAMPLE_MS`.
 const HISTORY_MS: u64 = 8_000;
 const SAMPLE_MS: u64 = 250;
@@ -86,8 +91,10 @@ impl AllotmentState {
 
     /// Records that a request has begun to wait.
     pub(super) fn note_wait(&mut self, now: NodeTime) {
+        let fill_ms = self.allotment.terms().refill.fast_fill_ms().filter(|_| !self.is_divisible());
+        let busy_ms = fill_ms.map_or(BUSY_MS, |fill_ms| max_request_interval_ms(fill_ms).min(BUSY_MS));
         if let Sharing::Off { waited_at, start_before, .. } = &mut self.sharing
-            && waited_at.replace(now).is_some_and(|before| now.since(before) < BUSY_MS)
+            && waited_at.replace(now).is_some_and(|before| now.since(before) < busy_ms)
         {
             *start_before = now.plus(BUSY_MS);
         }
@@ -108,12 +115,22 @@ impl AllotmentState {
         (paused_until..start_before).contains(&now) && self.current().id().is_some() && self.can_share(now)
     }
 
+    fn bucket_capacity(&self) -> Amount {
+        let terms = self.allotment.terms();
+        if let Refill::Rolling { burst, .. } = terms.refill { burst } else { terms.limit }
+    }
+
+    /// Whether every node of the cluster can have a share for one request.
+    fn is_divisible(&self) -> bool {
+        self.request_size().saturating_mul(self.current().handle.shared.node_count())
+            <= self.bucket_capacity()
+    }
+
     fn can_share(&self, now: NodeTime) -> bool {
         let (terms, shared) = (self.allotment.terms(), &self.current().handle.shared);
-        let capacity = if let Refill::Rolling { burst, .. } = terms.refill { burst } else { terms.limit };
         terms.enforcement == Enforcement::Strict
             && terms.refill.fast_fill_ms().is_some()
-            && self.first_waiting() <= capacity
+            && self.first_waiting() <= self.bucket_capacity()
             && shared.cluster_time(now).is_some()
             && !shared.is_draining()
     }
@@ -216,7 +233,7 @@ impl AllotmentState {
         let (current, first, backlog, used_at) =
             (self.current(), self.first_waiting(), self.backlog, self.used_at);
         let (taken, held) = (current.taken(), current.handle.balance.lease.parts().held().unwrap_or(0));
-        let request = self.request_size();
+        let (request, is_divisible) = (self.request_size(), self.is_divisible());
         let shares = || self.leases.iter().filter(|tracked| tracked.is_share());
         let is_too_small = !shares().any(|tracked| tracked.capacity() >= request);
         let sizes = shares().filter_map(|tracked| tracked.share.as_ref()?.size);
@@ -230,7 +247,9 @@ impl AllotmentState {
             return Err(now.plus(PAUSE_MS));
         }
         let (asked, elapsed_ms) = demand.record(taken.saturating_add(backlog), now);
-        if backlog == 0 && held == 0 && now.since(used_at) >= BUSY_MS.max(demand.fill_ms) {
+        let steady_requests = (elapsed_ms / max_request_interval_ms(demand.fill_ms)).max(MIN_STEADY_REQUESTS);
+        let is_wasteful = !is_divisible && asked / request < steady_requests;
+        if backlog == 0 && held == 0 && (is_wasteful || now.since(used_at) >= BUSY_MS.max(demand.fill_ms)) {
             return Err(now);
         }
         // 10 % above the measured rate. The rounding keeps one request per refill at a size of 1.
@@ -313,6 +332,11 @@ impl DemandHistory {
         let (since, before) = self.history[0];
         (total.saturating_sub(before), now.since(since))
     }
+}
+
+/// The longest interval between requests at which they use most of a share for one request.
+const fn max_request_interval_ms(fill_ms: u64) -> u64 {
+    fill_ms + fill_ms / 5 + 1
 }
 
 /// Whether a share has news for the ledger, or has to remind it of what it lacks.
