@@ -2,12 +2,14 @@
 //!
 //! - If every request that reached the provider got a complete response, the ledger has each request once, with the
 //!   provider's token count. Requests that a killed node had not recorded may count at their maximum cost.
+//! - A node that is killed after admitting a request cannot know whether it sent it. The ledger may have such a request
+//!   as `unknown`, although the provider never saw it.
 //! - If some responses were incomplete, the ledger has at least the complete responses, and no request twice.
 //! - Requests that a node served in the seconds before it lost data may be missing.
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use crate::real::history::{History, Request, RequestOutcome};
+use crate::real::history::{History, LedgerUsage, Request, RequestOutcome};
 
 /// A node reports its usage to the cluster within this time.
 const REPORT_DELAY_MS: u64 = 5_000;
@@ -22,9 +24,12 @@ pub fn check(history: &History) -> Vec<String> {
         }
     }
     let lost = lost_models(history);
+    let max_unsent = |model: &str, recorded: &LedgerUsage| {
+        recorded.estimated_requests + recorded.unknown_requests.min(killed_requests(history, model))
+    };
     let mut violations = Vec::new();
     for (model, recorded) in history.ledger.iter().filter(|(model, _)| !history.truth.contains_key(*model)) {
-        if recorded.requests > recorded.estimated_requests {
+        if recorded.requests > max_unsent(model, recorded) {
             violations.push(format!("{model}: in the ledger but unknown to the provider: {recorded:?}"));
         }
     }
@@ -32,12 +37,14 @@ pub fn check(history: &History) -> Vec<String> {
         let Some((requests, tokens)) = completed.get(model.as_str()).copied() else { continue };
         let recorded = history.ledger.get(model).copied().unwrap_or_default();
         let known = recorded.tokens - recorded.unknown_tokens.min(recorded.tokens);
+        let max = truth.requests + max_unsent(model, &recorded);
         let is_correct = if lost.contains(model.as_str()) {
-            recorded.requests <= truth.requests + recorded.estimated_requests
+            recorded.requests <= max
         } else if requests == truth.requests && recorded.estimated_requests == 0 {
-            recorded.requests == truth.requests && known <= truth.tokens && truth.tokens <= recorded.tokens
+            (truth.requests..=max).contains(&recorded.requests)
+                && known <= truth.tokens
+                && truth.tokens <= recorded.tokens
         } else {
-            let max = truth.requests + recorded.estimated_requests;
             (requests..=max).contains(&recorded.requests) && tokens <= recorded.tokens
         };
         if !is_correct {
@@ -47,6 +54,16 @@ pub fn check(history: &History) -> Vec<String> {
         }
     }
     violations
+}
+
+/// The number of a model's requests that were in flight when their node was stopped, and got no response.
+fn killed_requests(history: &History, model: &str) -> u64 {
+    let was_killed = |request: &&Request| {
+        request.model == model
+            && request.end == RequestOutcome::Lost
+            && history.is_stopped(request.node, (request.from_ms, request.until_ms), 0)
+    };
+    history.requests.iter().filter(was_killed).count() as u64
 }
 
 /// The models whose usage may have been known only to a node that lost data.
@@ -65,8 +82,37 @@ fn lost_models(history: &History) -> BTreeSet<&str> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::real::history::{Budget, LedgerUsage, ProviderUsage};
+    use crate::real::history::{Budget, FaultRecord, ProviderUsage};
     use crate::real::properties::examples::request;
+
+    #[test]
+    fn only_a_killed_request_may_be_unknown_to_the_provider() {
+        for (stops, unknown_requests, is_true) in [(true, 1, true), (false, 1, false), (true, 0, false)] {
+            let served = request(0, Budget::Ample, RequestOutcome::Served(20));
+            let lost = Request { end: RequestOutcome::Lost, ..served.clone() };
+            let unknown_tokens = 20 * unknown_requests;
+            let ledger = LedgerUsage {
+                requests: 2,
+                tokens: 40,
+                unknown_requests,
+                unknown_tokens,
+                estimated_requests: 0,
+            };
+            let history = History {
+                faults: vec![FaultRecord {
+                    until_ms: 1_000,
+                    nodes: vec![0],
+                    stops,
+                    ..FaultRecord::default()
+                }],
+                truth: [(served.model.clone(), ProviderUsage { requests: 1, tokens: 20 })].into(),
+                ledger: [(served.model.clone(), ledger)].into(),
+                requests: vec![served, lost],
+                ..History::default()
+            };
+            assert_eq!(check(&history).is_empty(), is_true, "stops: {stops}, {ledger:?}");
+        }
+    }
 
     #[test]
     fn each_complete_response_is_recorded_once() {
