@@ -254,7 +254,9 @@ impl PendingReservation<'_> {
         let max_wait =
             if permit.is_ok() { limits.contention_wait } else { self.routed.gateway.admission_wait() };
         let started = Instant::now();
-        let max_wait = max_wait.min(self.final_deadline.saturating_duration_since(started));
+        // The last attempt needs its whole timeout. Otherwise it would settle for a smaller reservation.
+        let time_left = self.final_deadline.saturating_duration_since(started);
+        let max_wait = max_wait.min(time_left.saturating_sub(self.routed.gateway.admission_wait()));
         loop {
             let waited = started.elapsed();
             let should_fail_over =
