@@ -126,9 +126,7 @@ pub(super) enum Balance {
     NodeShare,
     /// What remains after the waiting requests.
     Available,
-    /// All that this node could get now.
-    Remaining,
-    /// Like `Remaining`, but includes what other nodes have leased and other requests have reserved.
+    /// All that is not spent, including what other nodes have leased and other requests have reserved.
     Unspent,
     /// The whole limit.
     Limit,
@@ -158,11 +156,10 @@ fn growing(max_length: u64, history: &History, budgets: &Budgets<'_>) -> Reserva
         history.typical_lengths[index].unwrap_or(DEFAULT_LENGTHS[index]) + history.tokens_in_flight
     });
     let mut sizes = descending([p90, median], max_length, OutputControl::Growing);
-    // The last choice takes all that is left, but no less than the median. It is tried even if it seems unaffordable:
-    // other nodes' leases are not visible here, so only the leader's refusal is final.
+    // The last choice takes all that is unspent, including other nodes' leases, but no less than the median. It is tried
+    // even if it seems unaffordable, because only the leader's refusal is final.
     let min = history.typical_lengths[1].unwrap_or(0).max(MIN_CAP);
-    let affordable =
-        longest_affordable(min..=median, |length| budgets.can_afford(length, Balance::Remaining));
+    let affordable = longest_affordable(min..=median, |length| budgets.can_afford(length, Balance::Unspent));
     if sizes.iter().all(|longer| longer.length > affordable) {
         sizes.push(ReservationSize {
             length: affordable,
@@ -286,7 +283,7 @@ mod tests {
                 left.map(|left| match balance {
                     Balance::Leased => 0,
                     Balance::Limit => 1_000_000,
-                    Balance::NodeShare | Balance::Available | Balance::Remaining | Balance::Unspent => left,
+                    Balance::NodeShare | Balance::Available | Balance::Unspent => left,
                 })
             },
             counts_usage: &|_| true,
@@ -364,6 +361,17 @@ mod tests {
                 assert_eq!(decided(&demand, 7_000, Some(left + 7_000)), expected, "after the input: {why}");
             }
         }
+    }
+
+    #[test]
+    fn the_last_cap_includes_what_other_nodes_have_leased() {
+        let budgets = Budgets {
+            cost: &|length| smallvec![length],
+            balance: &|_, balance| Some(if matches!(balance, Balance::Unspent) { 20 } else { 0 }),
+            counts_usage: &|_| true,
+        };
+        let last = growing(1_000, &history(false), &budgets).pop().unwrap();
+        assert_eq!((last.length, last.control), (20, Capped));
     }
 
     #[test]

@@ -278,7 +278,6 @@ impl<'a> CostEstimate<'a> {
                 Balance::Leased => share.allotment.avail(member.wallet.now()),
                 Balance::NodeShare => quota::available(member, share, 0) / member.node_count(),
                 Balance::Available => quota::available(member, share, 0),
-                Balance::Remaining => quota::remaining_uncached(member, share).amount,
                 Balance::Limit => share.budget.budget.limit,
                 Balance::Unspent => quota::unspent(member, share),
             })
