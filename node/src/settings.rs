@@ -254,7 +254,7 @@ pub(crate) struct Run {
     /// Maximum time that a request waits for budget before it is refused. A bare number is in milliseconds.
     ///
     /// By default, there are two limits. A request waits up to 250ms plus ten network round trips for a lease from the
-    /// cluster, and up to 5s for budget that in-flight requests have reserved.
+    /// cluster, and up to 5s more for a leader election or for budget that in-flight requests have reserved.
     #[arg(long, value_name = "DURATION", value_parser = clock::milliseconds)]
     pub(crate) admission_wait: Option<Duration>,
 

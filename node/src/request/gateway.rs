@@ -72,6 +72,14 @@ impl Gateway {
         self.limits.admission_wait.unwrap_or_else(measured)
     }
 
+    /// Whether a request that got no response from the cluster should keep waiting. Until this node detects a partition,
+    /// the likely cause is a leader election. An explicit `--admission-wait` is not extended.
+    pub(crate) fn waits_for_election(&self) -> bool {
+        self.limits.admission_wait.is_none()
+            && self.member.partition_reason().is_none()
+            && self.member.failure().is_none()
+    }
+
     /// Milliseconds since this node started: the clock of circuit breakers. Never 0, which they treat as unset.
     pub(crate) fn elapsed_ms(&self) -> u64 {
         u64::try_from(self.started.elapsed().as_millis()).unwrap_or(u64::MAX).saturating_add(1)

@@ -42,6 +42,8 @@ pub struct Wallets {
     current: Mutex<NodeWallet>,
     /// How many times `current` has changed.
     changes: AtomicU64,
+    /// The number of requests that were refused because no ledger could be reached.
+    unreachable: AtomicU64,
     refusals: Mutex<RecentRefusals>,
     /// The last global log entry that this node applied, and when that was first seen.
     global_progress: Mutex<(Option<LogPosition>, Instant)>,
@@ -77,9 +79,16 @@ impl Wallets {
                 }
             }
         };
-        let (opening, current, changes) = (opening.abort_handle(), Mutex::new(first), AtomicU64::new(0));
-        let (refusals, global_progress) = (Mutex::default(), Mutex::new((None, Instant::now())));
-        let wallets = Arc::new(Self { global, opening, groups, current, changes, refusals, global_progress });
+        let wallets = Arc::new(Self {
+            global,
+            opening: opening.abort_handle(),
+            groups,
+            current: Mutex::new(first),
+            changes: AtomicU64::new(0),
+            unreachable: AtomicU64::new(0),
+            refusals: Mutex::default(),
+            global_progress: Mutex::new((None, Instant::now())),
+        });
         tokio::spawn(run(Arc::downgrade(&wallets)));
         Ok(wallets)
     }
@@ -116,6 +125,11 @@ impl Wallets {
         let global =
             if self.is_regional() { lock(&self.global_progress).1.elapsed() } else { Duration::ZERO };
         self.current().pending_for().max(global)
+    }
+
+    /// Records that a request was refused because no ledger could be reached.
+    pub fn record_unreachable(&self) {
+        self.unreachable.fetch_add(1, Ordering::Relaxed);
     }
 
     /// Whether a considerable part of the recent requests was refused because no ledger could be reached.
@@ -209,7 +223,9 @@ async fn run(wallets: Weak<Wallets>) {
         wallets.select_current();
         wallets.update_sharing();
         wallets.record_global_progress();
-        lock(&wallets.refusals).record(wallets.current().outcomes(), wallets.changes(), clock::now());
+        let (admitted, _) = wallets.current().leases().reservations();
+        let outcomes = (admitted, wallets.unreachable.load(Ordering::Relaxed));
+        lock(&wallets.refusals).record(outcomes, wallets.changes(), clock::now());
         let local_groups = wallets.groups.local_groups().into_iter();
         let unwanted: Vec<_> = local_groups
             .filter_map(|local_group| local_group.wallet.get().filter(|_| !local_group.is_wanted()).cloned())

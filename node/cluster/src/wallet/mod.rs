@@ -93,8 +93,6 @@ pub(super) struct WalletCounters {
     pub(super) items: AtomicU64,
     pub(super) waits: AtomicU64,
     pub(super) refused: AtomicU64,
-    /// The part of `refused` for which no ledger could be reached.
-    pub(super) unreachable: AtomicU64,
     pub(super) reconnects: AtomicU64,
     /// When the batch that awaits a response was first sent, in `NodeTime` milliseconds. 0 if there is none.
     pub(super) pending_since: AtomicU64,
@@ -180,8 +178,6 @@ impl NodeWallet {
             Ok(granted) => Reservation::new(shared, allotments, granted, intent),
             Err(refused) => {
                 shared.counters.refused.fetch_add(1, Ordering::Relaxed);
-                let is_unreachable = refused.reason == RefusalReason::Unreachable;
-                shared.counters.unreachable.fetch_add(u64::from(is_unreachable), Ordering::Relaxed);
                 Err(refused)
             }
         }
@@ -230,11 +226,6 @@ impl NodeWallet {
     /// Whether both handles refer to the same wallet.
     pub fn ptr_eq(&self, other: &Self) -> bool {
         Arc::ptr_eq(&self.shared, &other.shared)
-    }
-
-    /// The number of reservations, and of refusals for which no ledger could be reached.
-    pub(crate) fn outcomes(&self) -> (u64, u64) {
-        (self.shared.wallet.reservations().0, self.shared.counters.unreachable.load(Ordering::Relaxed))
     }
 
     /// The leases that this wallet holds.

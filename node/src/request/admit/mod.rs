@@ -151,10 +151,7 @@ async fn reserve_any(
         } else {
             OtherCandidates::Available
         };
-        match reserve_for(routed, candidate, others)
-            .await
-            .inspect_err(|denial| denial.record_exhaustion(gateway))
-        {
+        match reserve_for(routed, candidate, others).await.inspect_err(|denial| denial.record(gateway)) {
             Ok(active) => return Ok((candidate, active)),
             Err(denial) if denial.on_exhausted == OnExhausted::Refuse => return Err(denial.refusal),
             Err(denial) => {

@@ -59,10 +59,12 @@ impl From<Refusal> for Denial {
 }
 
 impl Denial {
-    /// Records an exhausted budget for the budget warnings.
-    pub(super) fn record_exhaustion(&self, gateway: &Gateway) {
+    /// Records the denial for the budget warnings and the readiness probe.
+    pub(super) fn record(&self, gateway: &Gateway) {
         if let (Refusal::Budget(BudgetRefusal::Exhausted(_)), Some(share)) = (&self.refusal, &self.share) {
             gateway.history.exhausted.record_refusal(share.allotment.name());
+        } else if self.is_inconclusive() {
+            gateway.member.wallet.record_unreachable();
         }
     }
 
@@ -243,7 +245,7 @@ impl PendingReservation<'_> {
         is_final && is_unknown && denial.share.as_ref().is_some_and(|share| share.allotment.is_held())
     }
 
-    /// Retries until other requests release enough quota or the wait times out.
+    /// Retries until other requests release enough quota, a leader is elected, or the wait times out.
     async fn wait(
         &mut self,
         mut last_denial: Denial,
@@ -256,12 +258,19 @@ impl PendingReservation<'_> {
         let started = Instant::now();
         // The last attempt needs its whole timeout. Otherwise it would settle for a smaller reservation.
         let time_left = self.final_deadline.saturating_duration_since(started);
-        let max_wait = max_wait.min(time_left.saturating_sub(self.routed.gateway.admission_wait()));
+        let contention_wait = max_wait.min(time_left.saturating_sub(self.routed.gateway.admission_wait()));
         loop {
             let waited = started.elapsed();
+            let max_wait = if last_denial.is_temporary() {
+                contention_wait
+            } else if last_denial.is_inconclusive() && self.routed.gateway.waits_for_election() {
+                max_wait.min(time_left)
+            } else {
+                return Err(last_denial);
+            };
             let should_fail_over =
                 last_denial.on_exhausted == OnExhausted::NextPriority && others == OtherCandidates::Available;
-            if waited >= max_wait || should_fail_over || !last_denial.is_temporary() {
+            if waited >= max_wait || should_fail_over {
                 return Err(last_denial);
             }
             // The ledger has just reported contention, so waiting requests do not each query it again. They retry
