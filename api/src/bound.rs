@@ -142,10 +142,16 @@ pub fn may_have_media(body: &[u8]) -> bool {
 }
 
 /// Whether a body may contain base64 files, which make its size useless as an estimate. False positives are possible.
+/// In a long body, files below 1 KiB can be missed.
 pub fn may_have_attachments(body: &[u8]) -> bool {
+    const MIN_SAMPLED_BYTES: usize = 8 * 1024;
+    const SAMPLE_BYTES: usize = 256;
     static WORDS: LazyLock<[Finder<'_>; 4]> =
         LazyLock::new(|| [";base64,", "\"data\"", "file_data", "image_generation_call"].map(Finder::new));
-    WORDS.iter().any(|word| word.find(body).is_some())
+    // Base64 has no spaces, so a few samples show that a long body is prose.
+    let is_prose = body.len() > MIN_SAMPLED_BYTES
+        && body.chunks_exact(SAMPLE_BYTES).step_by(2).all(|sample| memchr::memchr(b' ', sample).is_some());
+    !is_prose && WORDS.iter().any(|word| word.find(body).is_some())
 }
 
 /// Whether the built-in tokenizer matches the provider's tokenizer for this model.

@@ -40,9 +40,11 @@ pub fn parse_usd(written: &str) -> Result<Amount, ParseMoneyError> {
 
 /// Formats nano-dollars with two decimal places, or more if needed.
 pub fn format_usd(nano_usd: Amount) -> String {
-    let fraction = format!("{:0DIGITS$}", nano_usd % NANO_USD);
-    let (cents, finer) = fraction.split_at(2);
-    format!("{}.{cents}{} USD", nano_usd / NANO_USD, finer.trim_end_matches('0'))
+    let (mut fraction, mut digits) = (nano_usd % NANO_USD, DIGITS);
+    while digits > 2 && fraction % 10 == 0 {
+        (fraction, digits) = (fraction / 10, digits - 1);
+    }
+    format!("{}.{fraction:0digits$} USD", nano_usd / NANO_USD)
 }
 
 fn parse(written: &str) -> Result<Amount, MoneyErrorKind> {

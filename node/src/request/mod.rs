@@ -8,6 +8,8 @@
 //! Model calls, HTTPRoute requests and MCP messages are the three kinds of request ([`accept::Kind`]). They share
 //! authentication, routing, admission, the upstream call and settlement. Only model calls are translated and metered.
 //! The response body owns every permit, and the reservation if it is still open, until its last byte.
+//!
+//! A future is as large as its largest branch, and is copied when it is created. Rare branches are therefore boxed.
 
 pub(crate) mod accept;
 pub(crate) mod admit;
@@ -83,7 +85,6 @@ async fn serve(
             let admitted = Admitted { plan, accepted, endpoint, admission };
             return forward::model_call::run(Arc::clone(gateway), admitted, context).await;
         }
-        // Boxed, so that model calls do not pay for the size of these futures.
         Destination::Http(route) => {
             let proxy = forward::proxy::Proxy { routed, route: &route };
             Box::pin(proxy.forward(unread_body, &mut admission, context)).await

@@ -28,7 +28,7 @@ mod tls;
 pub mod tokens;
 
 use std::borrow::Cow;
-use std::sync::atomic::{AtomicU64, AtomicUsize, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicU64, AtomicUsize, Ordering};
 use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
 
@@ -125,6 +125,8 @@ pub struct Endpoint {
     distance: Distance,
     /// The endpoint's circuit breaker.
     pub breaker: Arc<Breaker>,
+    /// Whether the last response came from a server that keeps its connections open after a stream.
+    pub keeps_connections: Arc<AtomicBool>,
 }
 
 /// A configured backend that cannot be used.
@@ -237,8 +239,7 @@ fn resolve(
         let breaker =
             retained.breakers.get(&name).or_else(|| breakers.get(&name)).cloned().unwrap_or_default();
         retained.breakers.insert(name, Arc::clone(&breaker));
-        let scheme = scheme.clone();
-        endpoints.push(Endpoint { scheme, authority, clients, distance: Distance::Far, breaker });
+        endpoints.push(Endpoint::new((scheme.clone(), authority), clients, breaker));
     }
     Ok(Upstream {
         endpoints,
@@ -314,8 +315,7 @@ impl Upstream {
         }
         let (scheme, clients) = self.picker_transport.clone()?;
         let authority = Authority::try_from(address).ok().filter(|address| address.port().is_some())?;
-        let breaker = Arc::default();
-        Some(Cow::Owned(Endpoint { scheme, authority, clients, distance: Distance::Far, breaker }))
+        Some(Cow::Owned(Endpoint::new((scheme, authority), clients, Arc::default())))
     }
 
     /// The distance to the nearest endpoint.
@@ -370,6 +370,17 @@ impl Upstream {
 }
 
 impl Endpoint {
+    fn new((scheme, authority): (Scheme, Authority), clients: PerWorker, breaker: Arc<Breaker>) -> Self {
+        Self {
+            scheme,
+            authority,
+            clients,
+            distance: Distance::Far,
+            breaker,
+            keeps_connections: Arc::default(),
+        }
+    }
+
     /// The host and port, as sent in requests.
     pub fn address(&self) -> &str {
         self.authority.as_str()

@@ -114,7 +114,10 @@ fn other_vendors_efforts(model: &str) -> Option<&'static [Effort]> {
 pub(super) fn base_name(model: &str) -> &str {
     match model.strip_prefix("ft:") {
         Some(tuned) => tuned.split_once(':').map_or(tuned, |(base, _)| base),
-        None => model.split_once("openai.").map_or(model, |(_, base)| base),
+        None if model.as_bytes().contains(&b'.') => {
+            model.split_once("openai.").map_or(model, |(_, base)| base)
+        }
+        None => model,
     }
 }
 

@@ -176,14 +176,16 @@ async fn read_model_body(
     let (limits, max_bytes) = (&gateway.limits, max_body_bytes(gateway, config, listener));
     let request = (&parts.headers, &parts.uri);
     let authenticate = async || {
-        identify::authenticate_for_listener(&gateway.key_sets, config, listener, request).await.map(drop)
+        Box::pin(identify::authenticate_for_listener(&gateway.key_sets, config, listener, request))
+            .await
+            .map(drop)
     };
     let (body, permit) = body::read(body, limits, max_bytes, authenticate).await?;
     match encoding {
         Encoding::Identity => Ok((body, permit)),
         Encoding::Gzip => {
             // A small body can expand up to the limit, so authenticate the client before decompressing.
-            identify::authenticate_for_listener(&gateway.key_sets, config, listener, request).await?;
+            authenticate().await?;
             encoding::gunzip(body, max_bytes, limits.body_memory.empty_permit()).await
         }
     }

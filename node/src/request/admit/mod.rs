@@ -205,9 +205,8 @@ impl Admission {
         }
         self.end_attempt(FinalAttempt::No); // Release first: the next attempt may need the same quota.
         self.candidate = candidate;
-        self.active = Some(
-            reserve_for(routed, candidate, OtherCandidates::None).await.map_err(|denial| denial.refusal)?,
-        );
+        let active = Box::pin(reserve_for(routed, candidate, OtherCandidates::None)).await;
+        self.active = Some(active.map_err(|denial| denial.refusal)?);
         Ok(())
     }
 

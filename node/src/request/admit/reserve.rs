@@ -129,7 +129,7 @@ pub(super) async fn reserve_for(
             Err(denial) => denial,
         };
         if !pending.estimate.can_refine() {
-            return pending.wait(last_denial, others).await;
+            return Box::pin(pending.wait(last_denial, others)).await;
         }
         contention = Some(last_denial).filter(Denial::is_temporary);
     }
@@ -138,11 +138,12 @@ pub(super) async fn reserve_for(
     let counting = count_started.elapsed(); // Not part of the wait.
     deadline += counting;
     pending.final_deadline += counting;
-    match pending.try_all(others, deadline).await? {
+    match Box::pin(pending.try_all(others, deadline)).await? {
         Ok(active) => Ok(active),
         // If the second attempt only timed out, the first refusal is more informative.
         Err(denial) => {
-            pending.wait(contention.filter(|_| denial.is_inconclusive()).unwrap_or(denial), others).await
+            let last_denial = contention.filter(|_| denial.is_inconclusive()).unwrap_or(denial);
+            Box::pin(pending.wait(last_denial, others)).await
         }
     }
 }

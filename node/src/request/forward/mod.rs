@@ -148,7 +148,7 @@ async fn run_attempt(
     failover.client.needs_final_usage.store(admission.needs_final_usage(), Ordering::Relaxed);
     let result = match attempt.run(admission.request_options()).await {
         Ok(response) if response.processor.mode() == Mode::Gather => {
-            attempt.gather(response, admission).await
+            Box::pin(attempt.gather(response, admission)).await
         }
         Ok(response) if response.processor.mode() == Mode::Stream => {
             attempt.await_output(response, admission).await
@@ -208,7 +208,7 @@ impl<'a> Attempt<'a> {
     async fn run(&self, options: RequestOptions) -> Result<ModelResponse, AttemptError> {
         let (endpoint, body) = (self.endpoint, &self.accepted.body);
         if endpoint.only_counts() {
-            return self.count_tokens().await;
+            return Box::pin(self.count_tokens()).await;
         }
         let target = translate::target(self.candidate(), &self.model, options);
         match exchange::parts(endpoint, body, &target) {
@@ -295,7 +295,7 @@ impl<'a> Attempt<'a> {
         let Ok(chat_request) = prepare(ApiSupport::ChatOnly) else {
             return result;
         };
-        match self.call(upstream, chat_request).await {
+        match Box::pin(self.call(upstream, chat_request)).await {
             Ok(response) => {
                 upstream.mark_chat_only(self.gateway.elapsed_ms());
                 Ok(response)
@@ -344,7 +344,7 @@ impl<'a> Attempt<'a> {
             };
             Ok(ModelResponse { guards: Some(guards), ..reply })
         } else if status.is_client_error() || status.is_server_error() {
-            Err(self.read_error(response, &call, &prepared).await)
+            Err(Box::pin(self.read_error(response, &call, &prepared)).await)
         } else {
             // A client that followed the redirect would bypass the gateway.
             Err(self

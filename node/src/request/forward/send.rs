@@ -2,11 +2,13 @@
 //! connection never gets more streams than its server allows.
 
 use std::pin::Pin;
+use std::sync::Arc;
+use std::sync::atomic::Ordering;
 use std::task::{Context, Poll};
 use std::time::Duration;
 
 use bytes::Bytes;
-use http::{HeaderMap, Request, Response, header};
+use http::{Request, Response, header};
 use hyper::body::{Body, Frame, Incoming as IncomingBody, SizeHint};
 use hyper_util::client::legacy::Error as ClientError;
 use hyper_util::client::legacy::connect::capture_connection;
@@ -55,24 +57,27 @@ pub(crate) fn start(
     mut request: Request<UpstreamBody>,
 ) -> impl Future<Output = Result<Response<PermitBody>, ClientError>> + use<> {
     let (client, permit) = endpoint.client();
-    let connection = capture_connection(&mut request);
+    // Capturing allocates, so it is skipped for servers that are known not to need it.
+    let keeps_connections = Arc::clone(&endpoint.keeps_connections);
+    let connection = (!keeps_connections.load(Ordering::Relaxed)).then(|| capture_connection(&mut request));
     let response = client.request(request);
     async move {
         let response = response.await?;
-        if closes_unannounced(response.headers())
+        // llama.cpp closes the connection after every stream, without saying so. It discards a request that arrives
+        // meanwhile without a reset, so the failure would be charged.
+        let is_llama_cpp = response.headers().get(header::SERVER).is_some_and(|server| server == "llama.cpp");
+        if is_llama_cpp == connection.is_none() {
+            keeps_connections.store(!is_llama_cpp, Ordering::Relaxed);
+        }
+        if is_llama_cpp
+            && response.headers().contains_key(header::TRANSFER_ENCODING)
+            && let Some(connection) = connection
             && let Some(connection) = &*connection.connection_metadata()
         {
             connection.poison();
         }
         Ok(response.map(|body| PermitBody { body, permit }))
     }
-}
-
-/// Whether the server closes the connection after this response, although it does not say so. llama.cpp's server does
-/// after every stream. It discards a request that arrives meanwhile without a reset, so the failure would be charged.
-fn closes_unannounced(headers: &HeaderMap) -> bool {
-    headers.get(header::SERVER).is_some_and(|server| server == "llama.cpp")
-        && headers.contains_key(header::TRANSFER_ENCODING)
 }
 
 impl SendError {

@@ -182,7 +182,7 @@ async fn authenticate(
             authenticate_policy_key(config, keys, &finder, &mut auth)?;
         }
         if let Some(tokens) = jwt {
-            authenticate_jwt(key_sets, config, tokens, &finder, &mut auth).await?;
+            Box::pin(authenticate_jwt(key_sets, config, tokens, &finder, &mut auth)).await?;
         }
     }
     if auth.identity.is_none() && !config.snapshot.quota.consumers.allows_anonymous() {

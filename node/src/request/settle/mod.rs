@@ -188,8 +188,8 @@ fn costs(costs: &[Cost], metered: &Metered, context: &RequestContext) -> Vec<(St
 /// Adds the cost, and the budget that truncated the response, if any. These are known before the headers are sent only
 /// if the response is buffered.
 fn write_cost_headers(context: &RequestContext, headers: &mut HeaderMap) {
-    let cost =
-        context.cost_nano_usd.map(|cost| HeaderValue::try_from(format_usd(cost).trim_end_matches(" USD")));
+    let cost = context.cost_nano_usd.map(format_usd);
+    let cost = cost.map(|text| HeaderValue::try_from(text.strip_suffix(" USD").unwrap_or(&text)));
     let ended_by = context.budget.as_deref().map(HeaderValue::try_from);
     for (name, value) in [(COST_HEADER, cost), (ENDED_BY_HEADER, ended_by)] {
         if let Some(Ok(value)) = value {

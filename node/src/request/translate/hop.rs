@@ -32,9 +32,10 @@ const HIDDEN_FROM_CLIENT: [HeaderName; 9] = [
 
 /// Returns all headers except the hop-by-hop ones.
 pub(crate) fn end_to_end(headers: &HeaderMap) -> impl Iterator<Item = (&HeaderName, &HeaderValue)> {
-    let has_connection = headers.contains_key(header::CONNECTION);
+    // `keep-alive` is by far the most common value, and is already in `HOP_BY_HOP`.
+    let lists_others = headers.get_all(header::CONNECTION).iter().any(|listed| listed != "keep-alive");
     let is_hop_by_hop = move |name: &HeaderName| {
-        HOP_BY_HOP.contains(name) || (has_connection && is_listed_in_connection(headers, name))
+        HOP_BY_HOP.contains(name) || (lists_others && is_listed_in_connection(headers, name))
     };
     headers.iter().filter(move |(name, _)| !is_hop_by_hop(name))
 }
