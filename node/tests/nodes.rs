@@ -407,3 +407,26 @@ fn copy_dir(from: &std::path::Path, to: &std::path::Path) {
         }
     }
 }
+
+#[tokio::test]
+async fn a_request_waits_through_an_election_but_not_for_a_lost_quorum() {
+    let simulator = Simulator::start(&[]).await;
+    let budget = "---\napiVersion: tollgate.dev/v1alpha1\nkind: Budget\nmetadata: {name: each}\n\
+                  spec: {unit: requests, limit: 100, window: {lifetime: true}, per: ['header:x-user']}\n";
+    let manifest = GATEWAY.to_owned()
+        + &openai("provider", &simulator.address())
+        + &route("all", "", &rule("sim", "{name: provider}", ""))
+        + budget;
+    let mut cluster = Cluster::with(&manifest, &[tollgate_harness::gateway::DEFAULT_WAITS]).await;
+    // Each user's first request needs a lease.
+    let first_of = |user| TestRequest::chat("sim").header("x-user", user);
+    let leader = cluster.leader().await;
+    let client = cluster.nodes[(leader + 1) % 3].as_ref().unwrap().client;
+    until("the budget", async || (client.send(&first_of("a")).await.status == 200).then_some(())).await;
+    cluster.kill(leader);
+    let (sent, response) = (std::time::Instant::now(), client.send(&first_of("b")).await);
+    // On a busy machine, an election can take so long that the node reports a partition.
+    assert!(response.status == 200 || sent.elapsed() > Duration::from_secs(3), "{}", response.text());
+    cluster.kill((leader + 2) % 3);
+    client.send(&first_of("c")).await.expect(503);
+}
