@@ -58,6 +58,36 @@ async fn header_rate_limits_are_charged_after_the_response() {
 }
 
 #[tokio::test]
+async fn a_response_that_exceeds_a_limit_also_uses_up_the_leases_of_other_nodes() {
+    let simulator = Simulator::start(&[]).await;
+    let cost = "{request: {from: Number, number: 0}, response: {from: Metadata, metadata: {namespace: io.envoy.ai_gateway, key: out}}}";
+    let limits = format!(
+        "  rateLimit: {{type: Global, global: {{rules: [{{limit: {{requests: 1000, unit: Year}}, cost: {cost}}}]}}}}\n"
+    );
+    let manifest = GATEWAY.to_owned()
+        + &openai("openai", &simulator.address())
+        + &route(
+            "all",
+            "  llmRequestCosts: [{metadataKey: out, type: OutputToken}]\n",
+            &rule("gpt", "{name: openai}", ""),
+        )
+        + &policy("BackendTrafficPolicy", "tokens", "Gateway tollgate", &limits);
+    let cluster = tollgate_harness::cluster::Cluster::start(3, &manifest).await;
+    let (first, short) = (cluster.running().next().unwrap(), TestRequest::chat("gpt").simulate("tokens=1"));
+    for node in cluster.running() {
+        until("a lease", async || (node.send(&short).await.status == 200).then_some(())).await;
+    }
+    first.send(&TestRequest::chat("gpt").simulate("tokens=2000")).await.expect(200);
+    until("the charge", async || {
+        (first.admin_json("/v1/status").await["running_requests"] == 0).then_some(())
+    })
+    .await;
+    for node in cluster.running() {
+        node.send(&short).await.expect(429);
+    }
+}
+
+#[tokio::test]
 async fn policies_control_retries_timeouts_and_circuit_breaking() {
     let (first, second) = (Simulator::start(&[]).await, Simulator::start(&[]).await);
     let backends = "{name: first}, {name: second, priority: 1}";

@@ -58,7 +58,11 @@ async fn reserve_available(
     mut shortfall: Amount,
 ) {
     for _ in 0..MAX_ATTEMPTS {
-        let step = shortfall.min(quota::remaining_uncached(member, &account.shares[index]).amount);
+        let share = &account.shares[index];
+        // Asking for what other nodes have leased recalls it. Each of them would otherwise admit another request.
+        let leased_elsewhere = || quota::unspent(member, share).saturating_sub(reservation.amount(index));
+        let remaining = Some(quota::remaining_uncached(member, share).amount).filter(|amount| *amount > 0);
+        let step = shortfall.min(remaining.unwrap_or_else(leased_elsewhere));
         if step == 0 {
             return;
         }
