@@ -22,7 +22,7 @@ mod resources;
 mod schema;
 mod snapshot;
 
-pub use compile::{aws_keys, compile, google_account, read_amount};
+pub use compile::{CompileSettings, aws_keys, compile, compile_with, google_account, read_amount};
 pub use load::{API_SERVER, Loaded, ResourceSource, parse, parse_as_is};
 pub use problem::{Problem, Severity, SourceLocation};
 pub use resources::{
@@ -38,12 +38,13 @@ pub use snapshot::{
     Access, Actor, Allowlist, ApiKey, ApiKeyAccess, Aws, AwsFederation, AwsKeys, AwsSource, AzureApp,
     AzureAppCredential, Backend, BetaFilter, BudgetRequest, BudgetTable, Candidate, ClaimHeader,
     CompiledBudget, Consumer, ConsumerTable, Cors, Cost, CostInputs, Credential, CredentialKind,
-    CredentialOverride, Distance, Egress, Endpoint, Forbidden, Google, GoogleAccount, GoogleFederation,
-    HeaderChanges, HeaderEdits, HostPattern, HttpChanges, HttpMatchInput, HttpRule, HttpTable, InboundPort,
-    Issuer, IssuerTable, Jwks, JwtAccess, KeyRecord, KeyRejection, KeySource, Listener, ListenerId,
-    ListenerTable, LoadBalancing, Locality, MODEL_HEADER, MatchedHttpRule, McpCaller, McpEndpoint, McpKey,
-    McpKeyLocation, McpOperation, McpRoute, McpServer, ModelFacts, ModelOverride, NameFilter, OidcClient,
-    PathChange, Permissions, Picker, PickerFailureMode, Price, PriceTable, Protocol, Proxy, ProxyCredentials,
-    Quota, Redirect, ReferenceSet, ReservationMode, ResourceName, RetryPolicy, Roots, RouteTable, Rule,
-    Sensitive, ServiceAccount, Snapshot, Tags, TokenExchange, UpstreamTls, Verdict,
+    CredentialOverride, Distance, Egress, Endpoint, ExtAuth, ExtAuthProtocol, Forbidden, Google,
+    GoogleAccount, GoogleFederation, HeaderChanges, HeaderEdits, HostPattern, HttpChanges, HttpMatchInput,
+    HttpRule, HttpTable, InboundPort, Issuer, IssuerTable, Jwks, JwtAccess, KeyRecord, KeyRejection,
+    KeySource, Listener, ListenerId, ListenerTable, LoadBalancing, Locality, MODEL_HEADER, MatchedHttpRule,
+    McpCaller, McpEndpoint, McpKey, McpKeyLocation, McpOperation, McpRoute, McpServer, ModelFacts,
+    ModelOverride, NameFilter, OidcClient, OpenAiFederation, PathChange, Permissions, Picker,
+    PickerFailureMode, Price, PriceTable, Protocol, Proxy, ProxyCredentials, Quota, Redirect, ReferenceSet,
+    RequestScope, ReservationMode, ResourceName, RetryPolicy, Roots, RouteTable, Rule, Sensitive,
+    ServiceAccount, Snapshot, Tags, TenantTable, TokenExchange, UpstreamTls, Verdict,
 };

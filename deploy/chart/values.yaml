@@ -17,6 +17,16 @@ image:
 nameOverride: ""
 fullnameOverride: ""
 
+# The namespaces whose resources affect everybody. If set, every other namespace is a tenant and affects only itself.
+# If empty, a Budget, Consumer or PriceList in any namespace affects all namespaces.
+platformNamespaces: []
+
+crds:
+  # Whether to install the CRDs of the group aigateway.envoyproxy.io: auto, always or never. `auto` skips each CRD that
+  # exists and does not belong to this release. `helm template` and Argo CD cannot check that, so use `never` there if
+  # Envoy AI Gateway is installed.
+  aiGateway: auto
+
 # Tollgate serves only GatewayClasses with this controller name.
 controllerName: tollgate.dev/gateway
 gatewayClass:
@@ -39,7 +49,7 @@ service:
 
 admin:
   # An existing Secret in the release namespace. Its key `token` holds the token for the admin API and metrics.
-  # If empty, the chart generates a random token and keeps it across upgrades.
+  # If empty, the chart creates the Secret and the first node generates the token.
   existingSecret: ""
 
 # The Secret for the cluster's join token. The first pod of a new cluster writes the token. While the Secret holds a token, no pod
@@ -47,6 +57,13 @@ admin:
 join:
   # An existing Secret in the release namespace. If empty, the chart creates one.
   existingSecret: ""
+  # Whether pod 0 may create a new cluster. Set this to false in every Kubernetes cluster but the first.
+  bootstrap: true
+  # The HOST:PORT addresses of nodes in other Kubernetes clusters. Use names that stay valid when pods restart.
+  peers: []
+  # The HOST:PORT at which all other nodes reach a pod over TCP and UDP, such as "$(POD_NAME).eu.example.com:1976".
+  # It can use $(POD_NAME) and the variables of extraEnv. Defaults to the pod's IP address and port 1976.
+  advertise: ""
 
 # The persistent volume for each node's data directory, which includes its identity, Raft log and journal.
 storage:
@@ -57,6 +74,8 @@ storage:
   whenScaled: Retain
   whenDeleted: Retain
 
+# The name of this Kubernetes cluster. Set it if Tollgate spans several. It is appended to the node names, to make them unique.
+clusterName: ""
 # The region and zone of these nodes. Tollgate spreads voters across regions, and across the zones of each region.
 region: ""
 zone: ""
@@ -142,6 +161,8 @@ networkPolicy:
   clients: []
   # Sources allowed to reach metrics and the admin API. The admin token is still required. An empty list allows all sources.
   admin: []
+  # The CIDR ranges from which nodes in other Kubernetes clusters connect.
+  peerRanges: []
 
 serviceMonitor:
   # Create a ServiceMonitor. Requires the Prometheus Operator CRDs.

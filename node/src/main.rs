@@ -30,7 +30,7 @@ use settings::{Cli, Command};
 
 fn main() -> ExitCode {
     match Cli::parse().command {
-        Command::Run(settings) => commands::run::run(&settings),
+        Command::Run(settings) => commands::run::run(settings),
         Command::Init { file } => commands::init::run(&file),
         Command::Validate(settings) => commands::validate::run(&settings),
         Command::Apply(settings) => commands::resources::apply(&settings),
@@ -46,6 +46,7 @@ fn main() -> ExitCode {
         Command::Explain(args) => commands::explain::run(&args),
         Command::Audit(args) => commands::audit::run(&args),
         Command::Refusals(args) => commands::refusals::run(&args),
+        Command::Kubernetes(command) => commands::kubernetes::run(&command),
         Command::Region(command) => commands::regions::run(&command),
         Command::Node(command) => commands::inspect::nodes(&command),
         Command::Rotate(command) => commands::inspect::rotate(&command),

@@ -141,7 +141,10 @@ impl Member {
         }
         let removal = NodeRemoval { node: self.node.id(), at: clock::stamp() };
         match self.node.forward().write_idempotent(Proposal::Forget(removal), LEAVE_TIMEOUT).await {
-            Ok(_) => tracing::info!("left the cluster permanently; the data folder is no longer needed"),
+            Ok(_) => {
+                tracing::info!("left the cluster permanently; the data folder is no longer needed");
+                let _also_detected_at_start = std::fs::write(self.data.join(REMOVED_MARKER), "");
+            }
             Err(error) => tracing::error!("cannot remove this node from the cluster: {error}"),
         }
     }
@@ -156,6 +159,8 @@ fn has_disk_space(folder: &Path) -> bool {
     std::fs::remove_file(&file).is_ok() && is_written
 }
 
+/// A file with this name marks the data folder of a node that is no longer a member.
+pub(crate) const REMOVED_MARKER: &str = "removed";
 /// The size of the test file. It is more disk space than a node needs to start.
 const DISK_PROBE_BYTES: usize = 8 * 1024 * 1024;
 /// How long the leader may be silent before this node reports a partition: a fixed time plus a number of round trips.

@@ -26,6 +26,9 @@ pub(crate) enum PeerRequest {
     /// Spreads or confirms the revocation of an API key.
     #[serde(rename = "revocation")]
     Revocation(RevocationRequest),
+    /// Asks a watcher what promoting its Kubernetes cluster would change.
+    #[serde(rename = "kubernetes_difference")]
+    KubernetesDifference,
 }
 
 impl PeerRequest {
@@ -40,7 +43,7 @@ impl PeerRequest {
     pub(crate) fn encode(&self) -> Bytes {
         match self {
             Self::Ledger(query) => query.encode(),
-            Self::McpResponse(_) | Self::Refusals(_) | Self::Revocation(_) => {
+            Self::McpResponse(_) | Self::Refusals(_) | Self::Revocation(_) | Self::KubernetesDifference => {
                 serde_json::to_vec(self).expect("these variants are plain JSON").into()
             }
         }

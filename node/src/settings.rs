@@ -2,7 +2,9 @@
 
 mod backup;
 mod keys;
+mod kubernetes;
 mod ledger;
+mod nodes;
 mod prices;
 mod run;
 mod values;
@@ -17,7 +19,9 @@ use tollgate_runtime::clock;
 
 pub(crate) use backup::{BackupArgs, RestoreArgs};
 pub(crate) use keys::{CreateKeyArgs, KeyCommand};
+pub(crate) use kubernetes::{KubernetesArgs, KubernetesCommand};
 pub(crate) use ledger::{AuditArgs, Explain, HistoryArgs, LedgerArgs, TimeRange, VolumeCommand};
+pub(crate) use nodes::{NodeCommand, RegionCommand};
 pub(crate) use prices::{FallbackArgs, ImportArgs, PricesCommand};
 use values::{nonzero_seconds, secret};
 
@@ -97,6 +101,9 @@ pub(crate) enum Command {
     /// Manage regions and their quota.
     #[command(subcommand)]
     Region(RegionCommand),
+    /// Manage the Kubernetes clusters that supply resources and endpoints.
+    #[command(subcommand)]
+    Kubernetes(KubernetesCommand),
     /// Rotate a cluster secret without downtime.
     #[command(subcommand)]
     Rotate(RotateCommand),
@@ -234,6 +241,9 @@ pub(crate) struct Run {
     #[arg(long, value_name = "NAME", default_value = DEFAULT_CONTROLLER)]
     pub(crate) controller_name: String,
 
+    #[command(flatten)]
+    pub(crate) in_kubernetes: KubernetesArgs,
+
     /// Maximum size of a request body in bytes, unless a ClientTrafficPolicy overrides it.
     #[arg(long, value_name = "BYTES", default_value_t = 32 * 1024 * 1024)]
     pub(crate) max_body: usize,
@@ -291,6 +301,10 @@ pub(crate) struct AdminArgs {
     /// Admin API token, if the node requires one.
     #[arg(long, env = "TOLLGATE_ADMIN_TOKEN", hide_env_values = true, value_name = "TOKEN", value_parser = secret)]
     pub(crate) admin_token: Option<String>,
+
+    /// File that contains the admin API token. Used if --admin-token is not set.
+    #[arg(long, env = "TOLLGATE_ADMIN_TOKEN_FILE", value_name = "FILE")]
+    pub(crate) admin_token_file: Option<PathBuf>,
 }
 
 /// Arguments of `tollgate apply`.
@@ -418,51 +432,6 @@ pub(crate) struct AdjustmentArgs {
     pub(crate) id: Option<String>,
     #[command(flatten)]
     pub(crate) query_args: QueryArgs,
-}
-
-#[derive(Debug, Subcommand)]
-pub(crate) enum NodeCommand {
-    /// List all nodes.
-    List(QueryArgs),
-    /// Permanently remove the node at --admin. It finishes its requests, returns its leases, gives up its vote and
-    /// exits.
-    Leave(AdminArgs),
-    /// Make a node a permanent voter. If there are already enough voters, it replaces a voter that was not promoted.
-    Promote {
-        /// Node name or ID.
-        node: String,
-        #[command(flatten)]
-        target: AdminArgs,
-    },
-    /// Remove a node that is permanently lost. Its leases count as spent.
-    Forget {
-        /// Node name or ID.
-        node: String,
-        #[command(flatten)]
-        target: AdminArgs,
-    },
-    /// Recover from permanent quorum loss: report what is lost, and form a new quorum from the surviving nodes.
-    Recover {
-        /// Confirm that the unreachable nodes are stopped and will never return. Without this flag, nothing changes.
-        #[arg(long)]
-        confirm: bool,
-        #[command(flatten)]
-        query_args: QueryArgs,
-    },
-}
-
-#[derive(Debug, Subcommand)]
-pub(crate) enum RegionCommand {
-    /// List regions with their nodes, round-trip time, leases, and how long each could serve alone.
-    List(QueryArgs),
-    /// Release the budget withheld for a region that lost its regional group. Any amount that the region spent but did
-    /// not report can then be spent a second time.
-    Release {
-        /// Region name.
-        region: String,
-        #[command(flatten)]
-        target: AdminArgs,
-    },
 }
 
 #[derive(Debug, Subcommand)]

@@ -16,7 +16,7 @@ use tollgate_runtime::files;
 use tollgate_runtime::stop::shutdown_signal;
 
 use crate::admin::starting::{StartupServer, WaitingFor};
-use crate::kubernetes::{JoinSecret, StartAction};
+use crate::kubernetes::{JoinSecret, StartAction, pod};
 use crate::member::Member;
 use crate::settings::{DEFAULT_CLUSTER, Run};
 
@@ -33,6 +33,10 @@ pub(crate) fn start(run: &Run, starting: &StartupServer) -> Result<(Member, Opti
     let runtime = runtime.worker_threads(THREADS).thread_name("cluster").enable_all().build();
     let runtime = runtime.map_err(|error| format!("cannot start the cluster runtime: {error}"))?;
     let data = run.data()?;
+    let is_pod = run.in_kubernetes.pod.is_some();
+    if is_pod {
+        pod::archive_removed_node(&data)?;
+    }
     let mut token = JoinToken::load(run.join_token.as_deref(), run.join_token_file.as_deref())?;
     let mut join = run.join.clone();
     let secret =
@@ -68,10 +72,12 @@ pub(crate) fn start(run: &Run, starting: &StartupServer) -> Result<(Member, Opti
             .map_err(|error| error.to_string())?;
         tracing::info!("cluster on {}, as node {}", node.member().address, node.id());
         run.partition_timeout.inspect(|rules| node.set_region_rules(*rules));
-        let wallet = starting
-            .during(WaitingFor::Leader(&node), Wallets::start(&node, &data))
-            .await
-            .map_err(|error| error.to_string())?;
+        let wallet = tokio::select! {
+            wallet = starting.during(WaitingFor::Leader(&node), Wallets::start(&node, &data)) => {
+                wallet.map_err(|error| error.to_string())?
+            }
+            error = pod::wait_for_removal(&node, &data), if is_pod => return Err(error),
+        };
         Ok::<_, String>((node, wallet))
     }))?;
     let bootstrap_token = node.identity().token().map_err(|error| error.to_string())?;

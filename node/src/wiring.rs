@@ -28,7 +28,7 @@ use crate::admin::{self, Admin};
 use crate::config::{self, Config, ConfigSources, Reloader, Store, environment};
 use crate::history::History;
 use crate::identity::key_sets::KeySetCache;
-use crate::kubernetes::{self, JoinSecret};
+use crate::kubernetes::{self, DifferenceRequests, JoinSecret};
 use crate::listen::{self, Address, ListenerContext};
 use crate::member::Member;
 use crate::peer::PeerRequest;
@@ -76,7 +76,10 @@ pub(crate) fn run(settings: &Run) -> Result<ExitReason, String> {
         };
         tracing::info!(ready_ms = started.elapsed().as_millis(), "ready");
         let exit_reason = tokio::select! {
-            () = stop => ExitReason::Stopped,
+            () = stop => {
+                leave_if_scaled_down(settings, &member).await;
+                ExitReason::Stopped
+            }
             () = member.wait_for_leave() => ExitReason::Stopped,
             failure = member.wait_for_restart() => {
                 tracing::error!("restarting to recover from a failure: {failure}");
@@ -165,16 +168,18 @@ impl Node {
         let workers =
             Workers::start(count).map_err(|error| format!("cannot start the worker threads: {error}"))?;
         let config = Config::open(&settings.data()?)?;
-        let store = Arc::new(Store::new(Arc::clone(&member), config::default_resources()));
+        let store = Store::new(Arc::clone(&member), config::default_resources(), settings.compile_settings());
+        let store = Arc::new(store);
+        let differences = DifferenceRequests::default();
         let upstreams = upstreams(settings, count, &member);
         let breakers = upstreams.breakers();
         let kubernetes = kubernetes::Setup {
             store: Arc::clone(&store),
             config: config.clone(),
             member: Arc::clone(&member),
+            differences: differences.clone(),
         };
-        let follows_kubernetes = kubernetes::start(settings, kubernetes, &metrics)?;
-        let sources = if follows_kubernetes {
+        let sources = if kubernetes::start(settings, kubernetes, &metrics)? {
             // No default routes are generated: nothing is served until it is configured.
             ConfigSources { files: settings.files(), generated: String::new() }
         } else {
@@ -187,9 +192,6 @@ impl Node {
             gauges: gauges.clone(),
             upstreams,
         };
-        member.runtime().spawn(config::budgets::reconcile(config.clone(), Arc::clone(&member)));
-        member.runtime().spawn(config::expiry::log_warnings(config.clone()));
-        member.runtime().spawn(stdio::run(settings.files()));
         let history = Arc::new(History::start(settings, &member, config.clone())?);
         let telemetry =
             Telemetry::new(metrics, access_log(settings, &gauges)?, Arc::clone(&history.incidents))?;
@@ -206,8 +208,8 @@ impl Node {
             mcp,
             started,
         });
-        gateway.member.runtime().spawn(shared_health::run(Arc::clone(&gateway), breakers));
-        gateway.member.node.inquiry().set_handler(peer_handler(&gateway));
+        spawn_background_tasks(settings, &gateway, breakers);
+        gateway.member.node.inquiry().set_handler(peer_handler(&gateway, differences.clone()));
         let (drain, draining) = watch::channel(false);
         let admin_state = Admin {
             gateway: Arc::clone(&gateway),
@@ -217,6 +219,7 @@ impl Node {
             store,
             token: settings.admin_token.clone().filter(|token| !token.is_empty()),
             join_secret,
+            differences,
             limits: admin::ConcurrencyLimits::default(),
         };
         // The admin API reports "not ready" until startup finishes.
@@ -249,6 +252,28 @@ impl Node {
         }
         self.workers.stop();
         self.telemetry.flush();
+    }
+}
+
+fn spawn_background_tasks(settings: &Run, gateway: &Arc<Gateway>, breakers: tollgate_upstream::Breakers) {
+    let Gateway { config, member, .. } = &**gateway;
+    member.runtime().spawn(config::budgets::reconcile(config.clone(), Arc::clone(member)));
+    member.runtime().spawn(config::expiry::log_warnings(config.clone()));
+    member.runtime().spawn(stdio::run(settings.files()));
+    member.runtime().spawn(shared_health::run(Arc::clone(gateway), breakers));
+}
+
+/// Makes the node leave the cluster if its pod will not be restarted.
+async fn leave_if_scaled_down(settings: &Run, member: &Member) {
+    if let Some(pod) = &settings.in_kubernetes.pod
+        && kubernetes::pod::is_scaled_down(pod).await
+    {
+        match member.request_leave() {
+            Ok(()) => tracing::info!("this pod was scaled down: leaving the cluster"),
+            Err(reason) => {
+                tracing::error!("this pod was scaled down, but cannot leave the cluster: {reason}");
+            }
+        }
     }
 }
 
@@ -301,7 +326,7 @@ fn require_usable_config(settings: &Run, config: &Config) -> Result<(), String> 
 }
 
 /// Handles the requests of other nodes.
-fn peer_handler(gateway: &Gateway) -> InquiryHandler {
+fn peer_handler(gateway: &Gateway, differences: DifferenceRequests) -> InquiryHandler {
     let (pending_calls, history) = (gateway.mcp.pending_calls.clone(), Arc::clone(&gateway.history));
     let config = gateway.config.clone();
     Arc::new(move |request: &[u8]| match PeerRequest::decode(request) {
@@ -311,6 +336,9 @@ fn peer_handler(gateway: &Gateway) -> InquiryHandler {
             admin::refusals::for_older_peer(&history.incidents, consumer.as_deref())
         }
         Ok(PeerRequest::Revocation(request)) => admin::revocation::peers::respond(&config, request),
+        Ok(PeerRequest::KubernetesDifference) => {
+            serde_json::to_vec(&differences.request()).unwrap_or_default()
+        }
         // The sender cannot parse an empty reply, and reports that this node runs another version.
         Err(_unknown) => Vec::new(),
     })

@@ -42,11 +42,9 @@ fn rendered(values: &str) -> Result<Vec<Value>, String> {
 async fn chart_crds_match_the_crds_command() {
     let (code, printed) = Process::run(&["crds"], &[]).await;
     assert_eq!(code, 0, "{printed}");
-    let kept = std::fs::read_to_string(chart().join("crds/tollgate.yaml")).unwrap();
-    assert!(
-        kept.trim_end() == printed.trim_end(),
-        "regenerate: tollgate crds > deploy/chart/crds/tollgate.yaml"
-    );
+    let files = ["ai-gateway-crds/crds.yaml", "crds/tollgate.yaml"];
+    let kept = files.map(|file| std::fs::read_to_string(chart().join(file)).unwrap()).concat();
+    assert!(kept.trim_end() == printed.trim_end(), "regenerate with deploy/update-chart-crds");
 }
 
 #[tokio::test]
@@ -62,7 +60,8 @@ async fn what_it_renders_is_taken_by_an_api_server() {
             Err(reason) => return skip(TEST, &reason, PYTHON),
         };
         let mut accepted = BTreeSet::new();
-        for one in all {
+        // The API server already has the CRDs.
+        for one in all.into_iter().filter(|one| one["kind"] != "CustomResourceDefinition") {
             let kind = one["kind"].as_str().unwrap().to_owned();
             match kubernetes.try_kubectl(&["apply", "--dry-run=server", "-f", "-"], &one.to_string()) {
                 Ok(output) => {
@@ -102,13 +101,27 @@ fn it_has_no_fields_that_kubernetes_does_not_know() {
                 "RoleBinding" => read::<RoleBinding>(&one),
                 "ClusterRole" => read::<ClusterRole>(&one),
                 "ClusterRoleBinding" => read::<ClusterRoleBinding>(&one),
-                "GatewayClass" | "ServiceMonitor" => one.clone(), // Not of Kubernetes itself.
+                // Not of Kubernetes itself, or checked by an API server in other tests.
+                "GatewayClass" | "ServiceMonitor" | "CustomResourceDefinition" => one.clone(),
                 other => panic!("unexpected kind: {other}"),
             };
             assert_eq!(known, one, "{values}");
             kinds.insert(kind);
         }
-        assert_eq!(kinds.len(), if values == "full" { 13 } else { 11 }, "{kinds:?}");
+        assert_eq!(kinds.len(), if values == "full" { 14 } else { 12 }, "{kinds:?}");
+    }
+}
+
+#[test]
+fn rendering_twice_gives_the_same_objects_in_the_release_namespace() {
+    let (first, second) = match (rendered("full"), rendered("full")) {
+        (Ok(first), Ok(second)) => (first, second),
+        (Err(reason), _) | (_, Err(reason)) => return skip("chart::rendering_twice", &reason, PYTHON),
+    };
+    assert!(first.len() == second.len() && first.iter().all(|one| second.contains(one)));
+    let cluster_scoped = ["ClusterRole", "ClusterRoleBinding", "GatewayClass", "CustomResourceDefinition"];
+    for one in first.iter().filter(|one| !cluster_scoped.iter().any(|kind| one["kind"] == *kind)) {
+        assert_eq!(one["metadata"]["namespace"], "default", "{}", one["kind"]);
     }
 }
 

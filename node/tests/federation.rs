@@ -87,6 +87,27 @@ async fn every_cloud_accepts_an_oidc_token() {
     assert!(!gateway.process.output().contains("cret"), "{}", gateway.process.output());
 }
 
+#[tokio::test]
+async fn openai_accepts_an_oidc_token() {
+    let (simulator, clouds) = (Simulator::start(&[]).await, CloudMocks::start(HOUR).await);
+    let credentials = format!(
+        "organization: org-1, project: proj-1, workloadIdentityFederationConfig: {{identityProviderID: idp, \
+         serviceAccountID: robot, tokenURL: '{}/oauth/token', subjectToken: {{oidcExchangeToken: {{{}}}}}}}",
+        clouds.server.url(),
+        clouds.exchange()
+    );
+    let manifest = manifest(&clouds, &simulator.address())
+        + &backend("openai", "{name: OpenAI}", &simulator.address())
+        + &policy("openai", "OpenAICredentials", &credentials)
+            .replace("openaiCredentials", "openAICredentials")
+        + &route("openai", "", &rule("gpt", "{name: openai}", ""));
+    let gateway = gateway(&manifest, &clouds, &[]).await;
+    gateway.send(&TestRequest::chat("gpt").header("openai-project", "other")).await.expect(200);
+    let headers = simulator.last_request().await["headers"].take();
+    assert!(headers["authorization"].as_str().unwrap().starts_with("Bearer openai-"), "{headers}");
+    assert_eq!([&headers["openai-organization"], &headers["openai-project"]], ["org-1", "proj-1"]);
+}
+
 /// During renewal under load, no request waits and the upstream never sees an expired credential.
 #[tokio::test]
 async fn credentials_change_under_load_and_no_request_fails() {

@@ -1,8 +1,12 @@
 //! Manifests applied with kubectl to a real API server take effect on every node. An invalid object keeps its last good
 //! version and reports the error in its status. A deleted object is removed, even if the event was missed.
 
+mod clusters;
 mod endpoints;
 mod gateway_api;
+mod pods;
+mod tenants;
+mod three_regions;
 use tollgate_harness::skip;
 
 use std::sync::Arc;
@@ -253,7 +257,7 @@ async fn the_next_leader_follows_on_and_takes_nothing_away_that_is_there() {
     let Some(kubernetes) = started("the_next_leader_follows_on").await else { return };
     let simulator = Simulator::start(&[]).await;
     kubernetes.apply(&(base_manifest(&simulator) + &route("second", ("tollgate", "second", "provider"))));
-    let mut cluster = Cluster::with_kubernetes(&kubernetes.kubeconfig()).await;
+    let mut cluster = Cluster::with_kubernetes([(); 3].map(|()| ("", kubernetes.kubeconfig()))).await;
     for node in cluster.running() {
         wait_for_status(&node.client, "sim", 200).await;
         wait_for_status(&node.client, "second", 200).await;
@@ -284,7 +288,7 @@ async fn two_thousand_routes_are_served() {
     let Some(kubernetes) = started("two_thousand_routes_are_served").await else { return };
     let simulator = Simulator::start(&[]).await;
     kubernetes.apply(&base_manifest(&simulator));
-    let cluster = Cluster::with_kubernetes(&kubernetes.kubeconfig()).await;
+    let cluster = Cluster::with_kubernetes([(); 3].map(|()| ("", kubernetes.kubeconfig()))).await;
     for node in cluster.running() {
         wait_for_status(&node.client, "sim", 200).await;
     }

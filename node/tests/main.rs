@@ -21,6 +21,7 @@ mod counting;
 mod embeddings;
 mod errors;
 mod everyday;
+mod ext_auth;
 mod failover;
 mod fast_providers;
 mod federation;

@@ -272,7 +272,7 @@ async fn users_prove_themselves_and_their_tokens_stay_here() {
            actorToken: {{clientAssertionJWT: {{issuer: us, subject: gateway, signingAlgorithm: HS256, privateKeyRef: {{name: client}}}}}}}}}}"
     );
     let policy = format!(
-        ", securityPolicy: {{oauth: {{issuer: \"{url}\", audiences: [tools], protectedResourceMetadata: {{resource: \"http://tools.test/mcp\", scopesSupported: [read, write]}}}},
+        ", securityPolicy: {{oauth: {{issuer: \"{url}\", audiences: [tools], protectedResourceMetadata: {{scopesSupported: [read, write]}}}},
            authorization: {{rules: [
              {{source: {{jwt: {{scopes: [read]}}}}, target: {{tools: [{{backend: first, tool: headers}}]}}}},
              {{source: {{jwt: {{scopes: [write]}}}}, target: {{tools: [{{backend: first, tool: echo}}]}}}}]}}}}"
@@ -286,7 +286,9 @@ async fn users_prove_themselves_and_their_tokens_stay_here() {
     let metadata = "/.well-known/oauth-protected-resource/mcp";
     let challenge = anonymous.header("www-authenticate").unwrap();
     assert!(challenge.contains(&format!("resource_metadata=\"http://tools.test{metadata}\"")), "{challenge}");
-    let resource = gateway.send(&TestRequest::get(metadata)).await.expect(200).json();
+    let resource =
+        gateway.send(&TestRequest::get(metadata).header("host", "tools.test")).await.expect(200).json();
+    assert_eq!(resource["resource"], "http://tools.test/mcp");
     assert_eq!(resource["authorization_servers"], json!([url]));
     let issuer_metadata = gateway
         .send(&TestRequest::get("/.well-known/oauth-authorization-server/mcp"))

@@ -386,6 +386,7 @@ fn backend(schema: Schema) -> Backend {
         google: None,
         aws: None,
         azure: None,
+        openai: None,
         load_balancing: LoadBalancing::RoundRobin,
         credential_override: None,
         egress: Egress::Direct,

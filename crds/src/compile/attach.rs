@@ -131,9 +131,10 @@ fn attach<'a, Spec: Attachable>(
         }
     }
     problems.extend(refused);
-    for gateway in
-        listeners.gateways.iter().filter(|gateway| spec.uses_default_gateways() && gateway.is_default)
-    {
+    let is_default = |gateway: &&CompiledGateway| {
+        gateway.is_default && (!gateway.is_tenant || gateway.name.namespace == loaded.name.namespace)
+    };
+    for gateway in listeners.gateways.iter().filter(|_| spec.uses_default_gateways()).filter(is_default) {
         // A default Gateway that does not allow this route is skipped silently.
         if let Ok(attachments) =
             gateway_attachments((index, listeners), (loaded, &hosts, Spec::KIND), gateway, |_| true)

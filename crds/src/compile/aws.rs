@@ -21,6 +21,10 @@ pub(super) fn read(
 ) -> Option<Aws> {
     let AwsCredentials { region, credentials_file, oidc_exchange_token } = credentials?;
     let source = match (credentials_file, oidc_exchange_token) {
+        (None, None) if index.is_tenant(loaded) => {
+            problems.push(loaded.problem("spec.awsCredentials", "", super::tenants::OWN_CREDENTIALS));
+            return None;
+        }
         (None, None) => AwsSource::DefaultChain,
         (Some(AwsCredentialsFile { secret_ref, profile }), None) => {
             let field = "spec.awsCredentials.credentialsFile.secretRef";

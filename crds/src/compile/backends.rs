@@ -197,6 +197,7 @@ impl<'a> PreparedBackend<'a> {
                 ConfiguredCredential::Google(google) => backend.google = Some(google),
                 ConfiguredCredential::Aws(aws) => backend.aws = Some(aws),
                 ConfiguredCredential::Azure(azure) => backend.azure = Some(azure),
+                ConfiguredCredential::OpenAi(openai) => backend.openai = Some(openai),
             }
         }
         Self { loaded, backend, edits: Edits::default(), fallback }

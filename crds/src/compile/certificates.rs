@@ -152,8 +152,15 @@ pub(super) fn report_invalid(
     expected: impl Into<String>,
     problems: &mut Vec<Problem>,
 ) -> String {
+    let (Loaded { kind, name, .. }, expected) = (loaded, expected.into());
+    // In Kubernetes, a Secret or ConfigMap has no status that could show its problem.
+    let cause = if loaded.is_from_api_server() && matches!(*kind, "Secret" | "ConfigMap") {
+        format!("{name}, {field}: expected {expected}")
+    } else {
+        format!("see the problems reported for {name}")
+    };
     report_once(problems, loaded.problem(field, "", expected));
-    format!("a valid {} (see the problems reported for {})", loaded.kind, loaded.name)
+    format!("a valid {kind} ({cause})")
 }
 
 /// Resolves a Secret reference. `from` is the group, kind and namespace of the referring object. A reference to another

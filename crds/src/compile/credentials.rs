@@ -9,14 +9,16 @@ use http::HeaderName;
 
 use super::certificates::secret;
 use super::index::{self, Index, pool_name};
-use super::{aws, azure, google, keys};
+use super::{aws, azure, google, keys, openai};
 use crate::load::Loaded;
 use crate::problem::{Problem, excerpt};
 use crate::resources::{
     AI_GROUP, BackendSecurityPolicySpec, CredentialSource, DynamicMetadata, PolicyType, RequestHeaders,
     SecretContent, SecretKey, SecretReference,
 };
-use crate::snapshot::{Aws, AzureApp, Credential, CredentialKind, CredentialOverride, Google, ResourceName};
+use crate::snapshot::{
+    Aws, AzureApp, Credential, CredentialKind, CredentialOverride, Google, OpenAiFederation, ResourceName,
+};
 
 /// A compiled BackendSecurityPolicy.
 #[derive(Clone, Debug)]
@@ -36,6 +38,7 @@ pub(super) enum ConfiguredCredential {
     Google(Google),
     Aws(Aws),
     Azure(AzureApp),
+    OpenAi(OpenAiFederation),
 }
 
 /// Compiles every policy and keys the result by target backend.
@@ -81,6 +84,7 @@ fn compile_policy(
         aws_credentials,
         gcp_credentials,
         azure_credentials,
+        openai_credentials,
         credential_override,
     } = policy.spec;
     let loaded = policy.loaded;
@@ -89,23 +93,26 @@ fn compile_policy(
         let keys = read_secret(index, loaded, (&field, &key?.secret_ref), problems, keys::read)?;
         Some(ConfiguredCredential::Key(Credential { kind, keys }))
     };
-    let configured =
-        match policy_type {
-            PolicyType::ApiKey => read_key(CredentialKind::ApiKey, "apiKey", api_key.as_ref()),
-            PolicyType::AzureApiKey => {
-                read_key(CredentialKind::AzureApiKey, "azureAPIKey", azure_api_key.as_ref())
-            }
-            PolicyType::AnthropicApiKey => {
-                read_key(CredentialKind::AnthropicApiKey, "anthropicAPIKey", anthropic_api_key.as_ref())
-            }
-            PolicyType::GcpCredentials => google::read(index, loaded, gcp_credentials.as_ref(), problems)
-                .map(ConfiguredCredential::Google),
-            PolicyType::AwsCredentials => {
-                aws::read(index, loaded, aws_credentials.as_ref(), problems).map(ConfiguredCredential::Aws)
-            }
-            PolicyType::AzureCredentials => azure::read(index, loaded, azure_credentials.as_ref(), problems)
-                .map(ConfiguredCredential::Azure),
-        };
+    let configured = match policy_type {
+        PolicyType::ApiKey => read_key(CredentialKind::ApiKey, "apiKey", api_key.as_ref()),
+        PolicyType::AzureApiKey => {
+            read_key(CredentialKind::AzureApiKey, "azureAPIKey", azure_api_key.as_ref())
+        }
+        PolicyType::AnthropicApiKey => {
+            read_key(CredentialKind::AnthropicApiKey, "anthropicAPIKey", anthropic_api_key.as_ref())
+        }
+        PolicyType::GcpCredentials => {
+            google::read(index, loaded, gcp_credentials.as_ref(), problems).map(ConfiguredCredential::Google)
+        }
+        PolicyType::AwsCredentials => {
+            aws::read(index, loaded, aws_credentials.as_ref(), problems).map(ConfiguredCredential::Aws)
+        }
+        PolicyType::AzureCredentials => {
+            azure::read(index, loaded, azure_credentials.as_ref(), problems).map(ConfiguredCredential::Azure)
+        }
+        PolicyType::OpenAiCredentials => openai::read(index, loaded, openai_credentials.as_ref(), problems)
+            .map(ConfiguredCredential::OpenAi),
+    };
     let header = default_override_header(*policy_type);
     match (configured, read_override(loaded, credential_override.as_ref(), header, problems)) {
         (Some(configured), Ok(credential_override)) => {
@@ -136,6 +143,7 @@ fn default_override_header(policy_type: PolicyType) -> &'static str {
         PolicyType::AnthropicApiKey => "x-aigw-anthropic-api-key",
         PolicyType::GcpCredentials => "x-aigw-gcp-access-token",
         PolicyType::AzureCredentials => "x-aigw-azure-access-token",
+        PolicyType::OpenAiCredentials => "x-aigw-openai-access-token",
         // A prefix. It is followed by `access-key-id`, `secret-access-key` or `session-token`.
         PolicyType::AwsCredentials => "x-aigw-aws-",
     }

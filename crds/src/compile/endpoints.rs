@@ -46,6 +46,7 @@ impl Upstream {
             google: None,
             aws: None,
             azure: None,
+            openai: None,
             load_balancing,
             credential_override: None,
             egress: Egress::Direct,
@@ -154,7 +155,7 @@ impl<'a, 'i> UpstreamResolver<'a, 'i> {
 
     /// Resolves a Backend and applies its BackendTLSPolicy. For a Backend, a policy's `sectionName` is a port number.
     /// If some endpoints use another port, the policy cannot be applied, and the Backend is not used.
-    fn resolve_backend(&self, name: &ResourceName) -> Result<Upstream, String> {
+    pub(super) fn resolve_backend(&self, name: &ResourceName) -> Result<Upstream, String> {
         let upstream = match self.backends.get(name) {
             None => return Err(self.index.missing("Backend", name)),
             Some(Err(())) => return Err(format!("a valid Backend (see the problems reported for {name})")),

@@ -7,6 +7,7 @@ use super::client_traffic::BodyLimits;
 use super::costs;
 use super::egress;
 use super::index::{Entry, Index};
+use super::listener_conflicts::PortClaims;
 use crate::load::Loaded;
 use crate::problem::{Problem, excerpt};
 use crate::resources::{
@@ -28,6 +29,7 @@ pub(super) struct CompiledGateway {
     pub(super) name: ResourceName,
     /// Whether routes that ask for a default Gateway attach to it.
     pub(super) is_default: bool,
+    pub(super) is_tenant: bool,
     pub(super) entries: Vec<CompiledListener>,
     pub(super) costs: Vec<Cost>,
     pub(super) forward_proxy: Option<Proxy>,
@@ -82,7 +84,7 @@ impl AllowedNamespaces {
     }
 }
 
-/// Compiles every Gateway, oldest first. The older Gateway wins a port or hostname conflict.
+/// Compiles every Gateway in precedence order. The earlier Gateway wins a port or hostname conflict.
 pub(super) fn compile(
     index: &Index<'_>,
     limits: &BodyLimits,
@@ -96,9 +98,11 @@ pub(super) fn compile(
     let mut gateways = Vec::new();
     let mut claims = PortClaims::default();
     let mut next_id = 0;
-    for gateway in index.gateways.oldest_first() {
+    let mut ordered: Vec<_> = index.gateways.iter().collect();
+    ordered.sort_by_cached_key(|gateway| index.precedence(gateway.loaded));
+    for gateway in ordered {
         if let Some(mut compiled) = compile_gateway(index, gateway, &configs, problems) {
-            compiled.entries.retain(|entry| claims.claim(gateway.loaded, &entry.listener, problems));
+            compiled.entries.retain(|entry| claims.claim((index, gateway.loaded), &entry.listener, problems));
             for CompiledListener { listener, id, .. } in &mut compiled.entries {
                 listener.max_body_bytes = limits.for_listener(&listener.gateway, &listener.name);
                 *id = next_id;
@@ -184,7 +188,14 @@ fn compile_gateway(
         entry.listener.forward_proxy.clone_from(&forward_proxy);
     }
     let is_default = default_scope.as_deref() == Some(ALL);
-    Some(CompiledGateway { name: loaded.name.clone(), is_default, entries, costs, forward_proxy })
+    Some(CompiledGateway {
+        name: loaded.name.clone(),
+        is_default,
+        is_tenant: index.is_tenant(loaded),
+        entries,
+        costs,
+        forward_proxy,
+    })
 }
 
 /// Returns the name in `parametersRef` if the API server has no such object. Gateways from files are not checked,
@@ -269,10 +280,13 @@ fn compile_listener(
     let kinds = allowed_routes.kinds.iter();
     let kinds: Vec<_> = kinds.map(|kind| (kind.group.to_string(), kind.kind.to_string())).collect();
     for (number, (group, kind)) in kinds.iter().enumerate() {
-        if ![(GATEWAY_GROUP, "HTTPRoute"), (AI_GROUP, "AIGatewayRoute")].contains(&(group, kind)) {
+        if ![(GATEWAY_GROUP, "HTTPRoute"), (AI_GROUP, "AIGatewayRoute"), (AI_GROUP, "MCPRoute")]
+            .contains(&(group, kind))
+        {
             let field = format!("{path}.allowedRoutes.kinds[{number}]");
-            let expected =
-                format!("HTTPRoute of group {GATEWAY_GROUP}, or AIGatewayRoute of group {AI_GROUP}");
+            let expected = format!(
+                "HTTPRoute of group {GATEWAY_GROUP}, or AIGatewayRoute or MCPRoute of group {AI_GROUP}"
+            );
             problems.push(loaded.problem(&field, format!("{kind} of {group}"), expected));
         }
     }
@@ -310,36 +324,5 @@ fn parse_selector(
             problems.push(loaded.problem(&field, "", format!("a valid label selector ({error})")));
             AllowedNamespaces::None
         }
-    }
-}
-
-/// Detects listener conflicts across all Gateways. Listeners on the same port must have the same protocol and different
-/// hostnames. The node derives Gateway status conditions from the first and last words of these problem texts.
-#[derive(Default)]
-struct PortClaims {
-    protocols: BTreeMap<u16, Protocol>,
-    hosts: BTreeMap<(u16, Option<HostPattern>), ResourceName>,
-}
-
-impl PortClaims {
-    fn claim(&mut self, loaded: &Loaded, listener: &Listener, problems: &mut Vec<Problem>) -> bool {
-        let Listener { port, protocol, hostname, name, .. } = listener;
-        let claimed = self.protocols.entry(*port).or_insert(*protocol);
-        if claimed != protocol {
-            let expected = format!("the protocol {claimed}, which an earlier listener uses on port {port}");
-            let value = format!("{protocol} of listener {name}");
-            problems.push(loaded.problem("spec.listeners", value, expected));
-            return false;
-        }
-        if let Some(other) = self.hosts.get(&(*port, hostname.clone())) {
-            let owner = if *other == loaded.name { String::new() } else { format!(" of Gateway {other}") };
-            let expected = format!(
-                "another port or hostname because an earlier listener{owner} uses the same port and hostname as listener {name}"
-            );
-            problems.push(loaded.problem("spec.listeners", format!("port {port}"), expected));
-            return false;
-        }
-        self.hosts.insert((*port, hostname.clone()), loaded.name.clone());
-        true
     }
 }

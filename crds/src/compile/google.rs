@@ -53,6 +53,10 @@ pub(super) fn read(
             let federation = federation(index, loaded, (project_name, config), problems)?;
             GoogleAccount::Federated(Box::new(federation))
         }
+        (None, None) if index.is_tenant(loaded) => {
+            problems.push(loaded.problem("spec.gcpCredentials", "", super::tenants::OWN_CREDENTIALS));
+            return None;
+        }
         (None, None) => GoogleAccount::ApplicationDefault,
     };
     Some(Google { project: project_name.clone(), region: region.clone(), account })

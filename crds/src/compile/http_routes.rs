@@ -36,7 +36,7 @@ pub(super) struct Context<'a, 'i> {
 /// Collects the HTTP table entries and backends of HTTPRoutes and MCPRoutes.
 #[derive(Default)]
 pub(super) struct HttpTableBuilder {
-    entries: Vec<NewHttpEntry>,
+    pub(super) entries: Vec<NewHttpEntry>,
     backends: BTreeMap<ResourceName, Arc<Backend>>,
 }
 

@@ -4,6 +4,7 @@ use std::borrow::Borrow;
 use std::cell::RefCell;
 use std::collections::{BTreeMap, BTreeSet};
 
+use super::settings::CompileSettings;
 use crate::load::Loaded;
 use crate::problem::Problem;
 use crate::resources::{
@@ -41,6 +42,8 @@ pub(super) struct Entries<'a, T> {
 /// All resources.
 #[derive(Debug, Default)]
 pub(super) struct Index<'a> {
+    pub(super) settings: CompileSettings,
+    all: Vec<&'a Loaded>,
     pub(super) classes: Entries<'a, GatewayClassSpec>,
     pub(super) gateways: Entries<'a, GatewaySpec>,
     pub(super) configs: Entries<'a, GatewayConfigSpec>,
@@ -85,8 +88,13 @@ pub(super) struct Index<'a> {
 }
 
 impl<'a> Index<'a> {
-    pub(super) fn new<L: Borrow<Loaded>>(resources: &'a [L], problems: &mut Vec<Problem>) -> Self {
-        let mut index = Self::default();
+    pub(super) fn new<L: Borrow<Loaded>>(
+        resources: &'a [L],
+        settings: &CompileSettings,
+        problems: &mut Vec<Problem>,
+    ) -> Self {
+        let all = resources.iter().map(Borrow::borrow).collect();
+        let mut index = Self { settings: settings.clone(), all, ..Self::default() };
         for loaded in resources {
             let loaded: &Loaded = loaded.borrow();
             let is_new = match &loaded.resource {
@@ -144,6 +152,20 @@ impl<'a> Index<'a> {
             }
         }
         index
+    }
+
+    /// All resources in input order, including rejected ones.
+    pub(super) fn all(&self) -> impl Iterator<Item = &'a Loaded> {
+        self.all.iter().copied()
+    }
+
+    pub(super) fn is_tenant(&self, loaded: &Loaded) -> bool {
+        self.settings.is_tenant(loaded)
+    }
+
+    /// The sort key that decides conflicts between namespaces: the platform first, then the oldest, then by name.
+    pub(super) fn precedence<'l>(&self, loaded: &'l Loaded) -> (bool, (u64, &'l ResourceName)) {
+        (self.is_tenant(loaded), loaded.precedence())
     }
 
     /// Finds a Secret. An error is the `expected` text for the reference.
@@ -244,11 +266,6 @@ impl<'a> Index<'a> {
     /// Whether this resource is defined but failed validation.
     pub(super) fn is_rejected(&self, kind: &str, name: &ResourceName) -> bool {
         self.rejected.iter().any(|(rejected, found)| *rejected == kind && *found == name)
-    }
-
-    /// Whether any resource of this kind failed validation.
-    pub(super) fn has_rejected(&self, kind: &str) -> bool {
-        self.rejected.iter().any(|(rejected, _)| *rejected == kind)
     }
 
     /// Whether the resource has an access policy that cannot be enforced.

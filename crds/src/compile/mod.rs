@@ -25,15 +25,19 @@ mod grants;
 mod http_routes;
 mod index;
 mod keys;
+mod listener_conflicts;
 mod mcp_routes;
 mod oidc;
+mod openai;
 mod pools;
 mod quota;
 mod rules;
 mod security;
 mod services;
+mod settings;
 mod tags;
 mod targets;
+mod tenants;
 mod timeouts;
 mod tls;
 mod traffic_policies;
@@ -41,6 +45,7 @@ mod traffic_policies;
 pub use aws::keys as aws_keys;
 pub use google::account as google_account;
 pub use quota::read_amount;
+pub use settings::CompileSettings;
 
 use std::borrow::Borrow;
 use std::collections::BTreeMap;
@@ -61,8 +66,17 @@ use traffic_policies::TrafficPolicies;
 /// Every GatewayClass is accepted, whatever its `controllerName`. The Kubernetes watcher must first filter out the
 /// classes of other controllers.
 pub fn compile<L: Borrow<Loaded>>(resources: &[L]) -> (Snapshot, Vec<Problem>) {
+    compile_with(resources, &CompileSettings::NONE)
+}
+
+/// Like [`compile`], for a node with these settings.
+pub fn compile_with<L: Borrow<Loaded>>(
+    resources: &[L],
+    settings: &CompileSettings,
+) -> (Snapshot, Vec<Problem>) {
     let mut problems = Vec::new();
-    let mut index = Index::new(resources, &mut problems);
+    let mut index = Index::new(resources, settings, &mut problems);
+    tenants::warn_if_shared(&index, &mut problems);
     let access_policies = security::compile(&mut index, &mut problems);
     let body_limits = client_traffic::compile(&mut index, &mut problems);
     let gateways = gateways::compile(&index, &body_limits, &mut problems);
@@ -90,10 +104,8 @@ pub fn compile<L: Borrow<Loaded>>(resources: &[L]) -> (Snapshot, Vec<Problem>) {
     for route in &routes {
         rules::compile(&context, route, &mut table, &mut problems);
     }
-    let rejected = resources.iter().map(Borrow::borrow).filter(|item| item.is_rejected());
     let unattached = routes.iter().filter(|route| route.parents.is_empty()).map(|route| route.loaded);
-    let unserved = rejected.chain(unattached).flat_map(Loaded::model_matches);
-    table.block_models(unserved.filter_map(|item| rules::read_header(&item).ok()));
+    block_unserved_models(&index, unattached, &mut table);
     let context =
         http_routes::Context { index: &index, upstreams: &upstreams, access_policies: &access_policies };
     let mut http = HttpTableBuilder::default();
@@ -103,24 +115,44 @@ pub fn compile<L: Borrow<Loaded>>(resources: &[L]) -> (Snapshot, Vec<Problem>) {
     for route in &mcp_routes {
         mcp_routes::compile(&context, route, (&mut table, &mut http), &mut problems);
     }
+    tenants::routes::remove_conflicts(&index, (&mut table.entries, &mut http.entries), &mut problems);
     let table = table.build();
     let (http, http_backends) = http.finish();
     let backends = usable.values().map(|usable| Arc::clone(&usable.backend));
-    let backends: Vec<_> = backends.chain(http_backends).collect();
-    let routing = quota::Routing { rules: table.rules(), backends: &backends };
-    let quota = quota::compile(&index, routing, access_policies.issuers, &mut problems);
+    let backends: Vec<_> =
+        backends.chain(http_backends).chain(security::ext_auth::backends(table.rules())).collect();
+    let tenants = tenants::table(&index, &gateways, &access_policies.issuers);
+    let first_tenant = gateways.iter().filter(|one| !one.is_tenant).map(|one| one.entries.len()).sum();
     let listeners: Vec<_> =
         gateways.into_iter().flat_map(|gateway| gateway.entries).map(|entry| entry.listener).collect();
+    let routing = quota::Routing {
+        rules: table.rules(),
+        backends: &backends,
+        listeners: &listeners,
+        tenants: &tenants,
+    };
+    let quota = quota::compile(&index, routing, access_policies.issuers, &mut problems);
     let snapshot = Snapshot {
-        listener_table: ListenerTable::new(&listeners),
+        listener_table: ListenerTable::new(&listeners, first_tenant),
         listeners,
         backends,
         routes: table,
         http,
         quota,
+        tenants,
         references: index.into_references(),
     };
     (snapshot, problems)
+}
+
+fn block_unserved_models<'a>(
+    index: &Index<'a>,
+    unattached: impl Iterator<Item = &'a Loaded>,
+    table: &mut TableBuilder,
+) {
+    let unserved =
+        index.all().filter(|item| item.is_rejected()).chain(unattached).flat_map(Loaded::model_matches);
+    table.block_models(unserved.filter_map(|item| rules::read_header(&item).ok()));
 }
 
 #[cfg(test)]

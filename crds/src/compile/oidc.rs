@@ -24,6 +24,7 @@ pub(super) fn read(
 ) -> Option<OidcClient> {
     let OidcExchangeToken { oidc, grant_type, aud } = exchange;
     let Oidc { provider: OidcProvider { issuer, token_endpoint }, client_id, client_secret, scopes } = oidc;
+    report_ignored_fields(loaded, path, problems);
     let before = problems.len();
     if let Some(grant) = grant_type.as_ref().filter(|grant| *grant != GRANT_TYPE) {
         problems.push(loaded.problem(&format!("{path}.grantType"), excerpt(grant), GRANT_TYPE));
@@ -52,6 +53,24 @@ pub(super) fn read(
         scopes: scopes.clone(),
         audience: aud.clone(),
     })
+}
+
+/// The schema accepts all of Envoy Gateway's OIDC fields, most of which concern user login.
+fn report_ignored_fields(loaded: &Loaded, path: &str, problems: &mut Vec<Problem>) {
+    let supported: [(&str, &[&str]); 2] = [
+        ("oidc", &["provider", "clientID", "clientIDRef", "clientSecret", "scopes"]),
+        ("oidc.provider", &["issuer", "tokenEndpoint"]),
+    ];
+    for (parent, names) in supported {
+        let parent = format!("{path}.{parent}");
+        let fields = parent.split('.').fold(&loaded.json, |object, name| &object[name]).as_object();
+        for name in
+            fields.into_iter().flat_map(serde_json::Map::keys).filter(|name| !names.contains(&name.as_str()))
+        {
+            let expected = "only the settings of the client credentials grant";
+            problems.push(loaded.not_honoured(&format!("{parent}.{name}"), expected));
+        }
+    }
 }
 
 /// Whether `url` is an HTTP or HTTPS URL with a host.

@@ -92,6 +92,34 @@ fn buckets_of_a_model_are_alternatives() {
 }
 
 #[test]
+fn a_quota_policy_needs_a_grant_to_target_another_namespace() {
+    let policy = "
+---
+apiVersion: aigateway.envoyproxy.io/v1alpha1
+kind: QuotaPolicy
+metadata: {name: central, namespace: ops}
+spec:
+  targetRefs: [{group: aigateway.envoyproxy.io, kind: AIServiceBackend, name: b, namespace: default}]
+  serviceQuota: {quota: {limit: 5, duration: 1mo, fromMetadata: {namespace: auth, key: limit}}}";
+    let grant = "
+---
+apiVersion: gateway.networking.k8s.io/v1beta1
+kind: ReferenceGrant
+metadata: {name: quotas}
+spec:
+  from: [{group: aigateway.envoyproxy.io, kind: QuotaPolicy, namespace: ops}]
+  to: [{group: aigateway.envoyproxy.io, kind: AIServiceBackend}]";
+    let base = read(&folder("testdata").join("quota_policies/in.yaml")) + policy;
+    for (grant, is_enforced, problem) in [("", false, "ReferenceGrant"), (grant, true, "no fromMetadata")] {
+        let (loaded, _) = crate::load::parse("in.yaml", &(base.clone() + grant), &variables);
+        let (snapshot, problems) = compile(&loaded);
+        let name = "QuotaPolicy/ops/central/default/b/service=".to_owned();
+        assert_eq!(covering(&snapshot, (0, 1), &[]).contains(&name), is_enforced, "{problems:?}");
+        assert!(problems.iter().any(|one| one.expected.contains(problem)), "{problems:?}");
+    }
+}
+
+#[test]
 fn every_budget_is_valid_and_has_a_unique_name() {
     let mut seen = 0;
     for case in std::fs::read_dir(folder("testdata")).unwrap() {

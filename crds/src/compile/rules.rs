@@ -252,6 +252,8 @@ fn candidate(
         // Gateway API: weight 0 receives no requests, not even as a last resort.
         return None;
     }
+    // The API server sets the default of 0.
+    let priority = priority.filter(|priority| *priority > 0 || !loaded.is_from_api_server());
     Some(Candidate {
         backend: Arc::clone(&usable.backend),
         model_override: model_name_override

@@ -18,6 +18,7 @@ use super::{AI_GROUP, Resource};
     only("AzureCredentials", "azureCredentials"),
     only("GCPCredentials", "gcpCredentials"),
     only("AnthropicAPIKey", "anthropicAPIKey"),
+    only("OpenAICredentials", "openAICredentials"),
 ]))]
 pub struct BackendSecurityPolicySpec {
     /// The AIServiceBackends or InferencePools that the policy applies to, in the same namespace. At most 16.
@@ -46,6 +47,9 @@ pub struct BackendSecurityPolicySpec {
     /// Credentials for obtaining Google Cloud access tokens. If no source is set, Application Default Credentials are
     /// used.
     pub(crate) gcp_credentials: Option<GcpCredentials>,
+    /// Credentials for obtaining OpenAI access tokens by workload identity federation.
+    #[serde(rename = "openAICredentials")]
+    pub(crate) openai_credentials: Option<super::OpenAiCredentials>,
     /// Lets a request supply its own upstream credential. Exactly one source must be set.
     pub(crate) credential_override: Option<CredentialSource>,
 }
@@ -70,6 +74,9 @@ pub(crate) enum PolicyType {
     /// An Anthropic API key.
     #[serde(rename = "AnthropicAPIKey")]
     AnthropicApiKey,
+    /// An OpenAI access token.
+    #[serde(rename = "OpenAICredentials")]
+    OpenAiCredentials,
 }
 
 /// An API key stored in a Secret.
@@ -278,8 +285,15 @@ pub(crate) struct DynamicMetadata {
 }
 
 /// The credential fields. A policy sets exactly one.
-const CREDENTIAL_FIELDS: [&str; 6] =
-    ["apiKey", "awsCredentials", "azureAPIKey", "azureCredentials", "gcpCredentials", "anthropicAPIKey"];
+const CREDENTIAL_FIELDS: [&str; 7] = [
+    "apiKey",
+    "awsCredentials",
+    "azureAPIKey",
+    "azureCredentials",
+    "gcpCredentials",
+    "anthropicAPIKey",
+    "openAICredentials",
+];
 
 /// Builds the validation rule that `policy_type` requires `field` and no other credential field.
 fn only(policy_type: &str, field: &str) -> serde_json::Value {

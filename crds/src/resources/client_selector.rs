@@ -109,6 +109,9 @@ pub(crate) struct SourceSelector {
     /// The address range in CIDR notation, such as `192.168.0.0/24`.
     #[schemars(length(min = 1, max = 256))]
     pub(crate) value: String,
+    /// If true, the selector matches the addresses outside the range.
+    #[serde(default)]
+    pub(crate) invert: bool,
 }
 
 /// Whether the addresses in a range share a bucket.

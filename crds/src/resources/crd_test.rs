@@ -78,6 +78,18 @@ fn structural(schema: &Value, path: &mut String) {
 }
 
 #[test]
+fn mcp_authorization_denies_by_default_in_the_schema() {
+    let documents = documents();
+    let mcp = documents.iter().find(|crd| crd["spec"]["names"]["kind"] == "MCPRoute").unwrap();
+    for version in mcp["spec"]["versions"].as_array().unwrap() {
+        let path = ["spec", "securityPolicy", "authorization", "defaultAction"];
+        let field =
+            path.iter().fold(&version["schema"]["openAPIV3Schema"], |at, name| &at["properties"][name]);
+        assert_eq!(field["default"], "Deny");
+    }
+}
+
+#[test]
 fn limits_reach_the_schema() {
     let documents = documents();
     let spec = |kind: &str, version: usize| {

@@ -8,7 +8,7 @@ use super::definition::{Crd, Definition, definition_of_spec};
 use super::mcp_credentials::McpBackendSecurity;
 use super::reference::ParentReference;
 use super::security_policy::{ApiKeyAuth, ClaimToHeader, LocalJwks, RemoteJwks};
-use super::text::{Group, Hostname, KindName, Namespace, ObjectName, Untyped};
+use super::text::{Group, Hostname, KindName, Namespace, ObjectName};
 use super::{AI_GROUP, Resource};
 
 /// Exposes one or more MCP servers to clients as a single server.
@@ -191,8 +191,8 @@ pub(crate) struct McpSecurityPolicy {
     pub(crate) oauth: Option<McpOauth>,
     /// Authenticates clients with API keys, in Envoy Gateway's format.
     pub(crate) api_key_auth: Option<ApiKeyAuth>,
-    /// External authorization, in Envoy Gateway's format. Not supported: a route that sets it is disabled.
-    pub(crate) ext_auth: Option<Untyped>,
+    /// External authorization, in Envoy Gateway's format.
+    pub(crate) ext_auth: Option<super::ExtAuthSpec>,
     /// Authorization rules for tool calls.
     pub(crate) authorization: Option<McpAuthorization>,
     /// How this policy is merged with the Gateway's. Not supported: the route's policy takes precedence.
@@ -242,9 +242,9 @@ pub(crate) struct McpJwks {
 #[derive(Clone, Debug, Deserialize, JsonSchema)]
 #[serde(rename_all = "camelCase", deny_unknown_fields)]
 pub(crate) struct ResourceMetadata {
-    /// The URL that identifies the resource.
+    /// The URL that identifies the resource. Defaults to the request's scheme and host, followed by the route's path.
     #[schemars(regex(pattern = "^https?://[^/?#]+"))]
-    pub(crate) resource: String,
+    pub(crate) resource: Option<String>,
     /// A human-readable name of the resource. At most 256 characters.
     #[schemars(length(max = 256))]
     pub(crate) resource_name: Option<String>,

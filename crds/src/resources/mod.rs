@@ -17,9 +17,11 @@ mod client_traffic_policy;
 mod config_map;
 mod consumer;
 mod crd;
+mod crd_defaults;
 mod definition;
 mod endpoint_slice;
 mod envoy_proxy;
+mod ext_auth;
 mod extension_policy;
 mod gateway;
 mod gateway_class;
@@ -33,6 +35,7 @@ mod mcp_route;
 mod metadata;
 mod mutation;
 mod namespace;
+mod openai_credentials;
 mod pod;
 mod price_list;
 mod quota_policy;
@@ -108,6 +111,7 @@ pub(crate) use consumer::{ApiKey, JwtSubject, KeyReference, LimitedTo};
 pub use crd::crd_yaml;
 pub(crate) use definition::{Definition, metadata_schema};
 pub(crate) use endpoint_slice::SERVICE_LABEL;
+pub(crate) use ext_auth::{ContextExtension, ExtAuthService, ExtAuthSpec};
 pub(crate) use gateway::{FromNamespaces, GatewayListener, ListenerTls, TlsMode};
 pub(crate) use gateway_config::{ExtProc, ForwardProxy};
 pub(crate) use http_route::{
@@ -126,6 +130,7 @@ pub(crate) use mcp_route::{
 };
 pub(crate) use metadata::Metadata;
 pub(crate) use mutation::{BodyMutation, HeaderMutation};
+pub(crate) use openai_credentials::{OpenAiCredentials, OpenAiFederationConfig, SubjectToken};
 pub(crate) use price_list::{
     BuiltInPrices, CallPrices, Currency, ImageTokens, PriceEntry, PriceLayer, PriceTier, ServiceTier,
     TokenPrices,

@@ -5,7 +5,7 @@ use serde::Deserialize;
 
 use super::client_selector::ClientSelector;
 use super::definition::{Crd, Definition, definition_of_spec};
-use super::reference::TargetReference;
+use super::text::{Group, KindName, Namespace, ObjectName, Untyped};
 use super::{AI_GROUP, Resource};
 use crate::snapshot::MAX_EXPRESSION_BYTES;
 
@@ -19,13 +19,27 @@ pub struct QuotaPolicySpec {
         "rule": "self.all(ref, ref.group == 'aigateway.envoyproxy.io' && ref.kind == 'AIServiceBackend')",
         "message": "targetRefs must reference AIServiceBackend resources",
     }]))]
-    pub(crate) target_refs: Vec<TargetReference>,
+    pub(crate) target_refs: Vec<QuotaTargetReference>,
     /// A quota for all requests to the backend.
     pub(crate) service_quota: Option<ServiceQuota>,
     /// Quotas for individual models. At most 128.
     #[serde(default)]
     #[schemars(length(max = 128))]
     pub(crate) per_model_quotas: Vec<PerModelQuota>,
+}
+
+/// A reference to the AIServiceBackend that a policy applies to.
+#[derive(Clone, Debug, Deserialize, JsonSchema)]
+#[serde(rename_all = "camelCase", deny_unknown_fields)]
+pub(crate) struct QuotaTargetReference {
+    /// Group of the target.
+    pub(crate) group: Group,
+    /// Kind of the target.
+    pub(crate) kind: KindName,
+    /// Name of the target.
+    pub(crate) name: ObjectName,
+    /// Namespace of the target. Defaults to that of the policy. Another namespace must have a ReferenceGrant.
+    pub(crate) namespace: Option<Namespace>,
 }
 
 /// A quota for all requests to a backend.
@@ -101,6 +115,8 @@ pub(crate) struct QuotaValue {
     pub(crate) limit: u64,
     /// The length of the window.
     pub(crate) duration: QuotaDuration,
+    /// Dynamic metadata that overrides the limit. Not supported: `limit` always applies.
+    pub(crate) from_metadata: Option<Untyped>,
 }
 
 /// The length of a quota window.
@@ -118,6 +134,15 @@ pub(crate) enum QuotaDuration {
     /// A day.
     #[serde(rename = "1d")]
     Day,
+    /// A calendar week in UTC, from Monday.
+    #[serde(rename = "1w")]
+    Week,
+    /// A calendar month in UTC.
+    #[serde(rename = "1mo")]
+    Month,
+    /// A calendar year in UTC.
+    #[serde(rename = "1y")]
+    Year,
 }
 
 pub(super) fn definition() -> Definition {

@@ -27,6 +27,8 @@ pub struct SecurityPolicySpec {
     pub(crate) jwt: Option<Jwt>,
     /// API key authentication.
     pub(crate) api_key_auth: Option<ApiKeyAuth>,
+    /// External authorization.
+    pub(crate) ext_auth: Option<super::ExtAuthSpec>,
     /// Cross-origin resource sharing (CORS).
     pub(crate) cors: Option<CorsSpec>,
 }
@@ -56,8 +58,8 @@ pub(crate) struct CorsSpec {
 }
 
 /// The supported fields.
-pub(crate) const SUPPORTED_FIELDS: [&str; 6] =
-    ["targetRef", "targetRefs", "targetSelectors", "jwt", "apiKeyAuth", "cors"];
+pub(crate) const SUPPORTED_FIELDS: [&str; 7] =
+    ["targetRef", "targetRefs", "targetSelectors", "jwt", "apiKeyAuth", "extAuth", "cors"];
 /// Unsupported fields that are safe to ignore, because ignoring them admits no additional clients.
 pub(crate) const IGNORABLE_FIELDS: [&str; 2] = ["csrf", "mergeType"];
 
@@ -123,6 +125,8 @@ pub(crate) struct RemoteJwks {
     pub(crate) backend_settings: Option<Untyped>,
     /// How long to cache the key set. Not supported: the gateway chooses the duration.
     pub(crate) cache_duration: Option<Untyped>,
+    /// How long to wait after a failed fetch. Not supported: the gateway chooses the duration.
+    pub(crate) failed_refetch_duration: Option<Untyped>,
 }
 
 /// A JSON Web Key Set (JWKS) that is given inline or in a ConfigMap.
@@ -173,7 +177,10 @@ pub(crate) struct ClaimToHeader {
     pub(crate) header: HeaderName,
     /// Name of the claim, with dots between nested names.
     #[schemars(length(min = 1, max = 253))]
-    pub(crate) claim: String,
+    pub(crate) claim: Option<String>,
+    /// The path to the claim, as an alternative to `claim` for names that contain dots.
+    #[schemars(length(min = 1, max = 16))]
+    pub(crate) claim_path: Option<Vec<String>>,
 }
 
 /// The locations of a JWT in a request.

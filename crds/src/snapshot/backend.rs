@@ -37,6 +37,8 @@ pub struct Backend {
     pub aws: Option<Aws>,
     /// The Entra application, for an Azure backend that requires Entra tokens.
     pub azure: Option<AzureApp>,
+    /// The source of OpenAI access tokens.
+    pub openai: Option<super::OpenAiFederation>,
     /// How an endpoint is selected for a request.
     pub load_balancing: LoadBalancing,
     /// Lets a client supply its own upstream credential.

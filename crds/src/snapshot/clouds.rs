@@ -74,6 +74,21 @@ pub enum AzureAppCredential {
     Federated(OidcClient),
 }
 
+/// An OpenAI service account that trusts an OIDC provider.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct OpenAiFederation {
+    /// The URL of the token exchange.
+    pub token_url: String,
+    /// The ID of the identity provider at OpenAI.
+    pub identity_provider_id: String,
+    /// The ID of the service account.
+    pub service_account_id: String,
+    /// The OIDC client whose tokens are exchanged.
+    pub client: OidcClient,
+    /// The headers that select the organization and project.
+    pub headers: Vec<(http::HeaderName, http::HeaderValue)>,
+}
+
 /// The settings for signing AWS requests.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub struct Aws {

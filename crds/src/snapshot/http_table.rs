@@ -220,7 +220,7 @@ impl HttpMatch {
 }
 
 impl PathCondition {
-    fn match_path(&self, path: &str) -> Option<usize> {
+    pub(crate) fn match_path(&self, path: &str) -> Option<usize> {
         match self {
             Self::Exact(exact) => (exact == path).then_some(path.len()),
             Self::Pattern(pattern) => pattern.is_match(path).then_some(0),

@@ -5,7 +5,7 @@ use std::collections::HashMap;
 use std::fmt;
 
 use super::host::HostMap;
-use super::{Listener, Protocol, Snapshot};
+use super::{HostPattern, Listener, Protocol, Snapshot};
 
 /// An index into [`Snapshot::listeners`].
 pub type ListenerId = usize;
@@ -33,11 +33,19 @@ pub struct ListenerTable {
 pub(super) struct ListenerIds<'a>(pub(super) &'a [ListenerId]);
 
 impl ListenerTable {
-    pub(crate) fn new(listeners: &[Listener]) -> Self {
+    /// Indexes the listeners. Those from `first_tenant` on belong to tenants.
+    pub(crate) fn new(listeners: &[Listener], first_tenant: ListenerId) -> Self {
         let mut table = Self::default();
-        for (listener_id, Listener { port, protocol, hostname, .. }) in listeners.iter().enumerate() {
+        for (listener_id, listener @ Listener { port, protocol, hostname, .. }) in
+            listeners.iter().enumerate()
+        {
             let by_host = table.by_port.entry((*port, *protocol)).or_default();
             by_host.entry(hostname.as_ref()).get_or_insert(listener_id);
+            if listener_id >= first_tenant
+                && listeners[..listener_id].iter().any(|one| listener.would_shadow(one))
+            {
+                continue; // It is reachable only at its own port.
+            }
             let by_host = table.node_address.entry(*protocol).or_default();
             by_host.entry(hostname.as_ref()).get_or_insert(listener_id);
         }
@@ -50,6 +58,17 @@ impl ListenerTable {
         let fallback = || self.node_address.get(&protocol).filter(|_| is_node_address);
         let by_host = self.by_port.get(&(port, protocol)).or_else(fallback)?;
         by_host.matching(host).find_map(|(_, listener_id)| *listener_id)
+    }
+}
+
+impl Listener {
+    /// Whether this listener, on the same port, would take requests from `earlier` in another namespace.
+    pub(crate) fn would_shadow(&self, earlier: &Self) -> bool {
+        let is_covered =
+            |pattern: &HostPattern| self.hostname.as_ref().is_some_and(|own| pattern.covers(own));
+        self.protocol == earlier.protocol
+            && self.gateway.namespace != earlier.gateway.namespace
+            && earlier.hostname.as_ref().is_none_or(is_covered)
     }
 }
 

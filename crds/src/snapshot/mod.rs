@@ -19,6 +19,7 @@ mod references;
 mod specificity;
 mod table;
 pub(crate) mod tags;
+mod tenants;
 
 use std::borrow::Cow;
 use std::fmt;
@@ -35,7 +36,7 @@ pub use backend::{
 };
 pub use clouds::{
     Aws, AwsFederation, AwsKeys, AwsSource, AzureApp, AzureAppCredential, Google, GoogleAccount,
-    GoogleFederation, OidcClient, ServiceAccount,
+    GoogleFederation, OidcClient, OpenAiFederation, ServiceAccount,
 };
 pub use cost::{Cost, CostInputs};
 pub use egress::{Egress, Proxy, ProxyCredentials};
@@ -52,12 +53,13 @@ pub use mcp::{
 pub use model_override::ModelOverride;
 pub use quota::{
     Access, Allowlist, ApiKeyAccess, BudgetRequest, BudgetTable, ClaimHeader, CompiledBudget, Consumer,
-    ConsumerTable, Cors, Forbidden, Issuer, IssuerTable, Jwks, JwtAccess, KeyRecord, KeyRejection, KeySource,
-    ModelFacts, Price, PriceTable, Quota, ReservationMode,
+    ConsumerTable, Cors, ExtAuth, ExtAuthProtocol, Forbidden, Issuer, IssuerTable, Jwks, JwtAccess,
+    KeyRecord, KeyRejection, KeySource, ModelFacts, Price, PriceTable, Quota, ReservationMode,
 };
 pub use references::ReferenceSet;
 pub use table::RouteTable;
 pub use tags::Tags;
+pub use tenants::{RequestScope, TenantTable};
 
 pub(crate) use cost::{Expression, MAX_EXPRESSION_BYTES, Measure};
 pub(crate) use http_table::{HttpMatch, NewHttpEntry, PathCondition};
@@ -77,7 +79,7 @@ pub const MODEL_HEADER: &str = "x-ai-eg-model";
 /// One version of the compiled configuration.
 #[derive(Debug, Default)]
 pub struct Snapshot {
-    /// The listeners of all Gateways, oldest Gateway first.
+    /// The listeners of all Gateways, oldest Gateway first. Those of tenants come last.
     pub listeners: Vec<Listener>,
     /// An index of the listeners by port and host.
     pub listener_table: ListenerTable,
@@ -89,6 +91,8 @@ pub struct Snapshot {
     pub http: HttpTable,
     /// Consumers, token issuers, budgets and prices.
     pub quota: Quota,
+    /// Where the Consumers and issuers of tenants are valid.
+    pub tenants: TenantTable,
     /// The Secrets, ConfigMaps and Services that the configuration references, including missing ones.
     pub references: ReferenceSet,
 }

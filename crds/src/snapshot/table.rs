@@ -89,7 +89,7 @@ pub(crate) struct NewEntry {
 /// Collects entries, then ranks them.
 #[derive(Debug, Default)]
 pub(crate) struct TableBuilder {
-    entries: Vec<NewEntry>,
+    pub(crate) entries: Vec<NewEntry>,
     blocked_models: Vec<(Specificity, ValueMatch)>,
     rules: Vec<Arc<Rule>>,
 }

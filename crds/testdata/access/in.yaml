@@ -60,7 +60,7 @@ spec:
     - name: main
       issuer: https://id.example.com
       audiences: [gateway]
-      remoteJWKS: {uri: "https://id.example.com/jwks.json", cacheDuration: 300s}
+      remoteJWKS: {uri: "https://id.example.com/jwks.json", cacheDuration: 60s}
       claimToHeaders: [{header: x-team, claim: org.team}, {header: x-user, claim: sub}]
     - name: unusable
       localJWKS: {inline: "{}"}

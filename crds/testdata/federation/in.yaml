@@ -44,7 +44,7 @@ metadata: {name: amazon}
 spec:
   targetRefs: [{group: aigateway.envoyproxy.io, kind: AIServiceBackend, name: amazon}]
   type: AWSCredentials
-  awsCredentials: {region: us-east-1, oidcExchangeToken: {oidc: {provider: {issuer: 'https://idp.example.com/realm'}, clientID: gateway, clientSecret: {name: client}}, awsRoleArn: 'arn:aws:iam::1:role/models'}}
+  awsCredentials: {region: us-east-1, oidcExchangeToken: {oidc: {provider: {issuer: 'https://idp.example.com/realm'}, clientID: gateway, clientSecret: {name: client}, codeVerifierTTL: 5m}, awsRoleArn: 'arn:aws:iam::1:role/models'}}
 ---
 apiVersion: aigateway.envoyproxy.io/v1beta1
 kind: AIServiceBackend

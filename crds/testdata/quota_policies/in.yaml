@@ -81,4 +81,4 @@ kind: QuotaPolicy
 metadata: {name: unit}
 spec:
   targetRefs: [{group: aigateway.envoyproxy.io, kind: AIServiceBackend, name: b}]
-  serviceQuota: {quota: {limit: 1, duration: 1w}}
+  serviceQuota: {quota: {limit: 1, duration: 2w}}

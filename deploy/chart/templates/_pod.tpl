@@ -4,6 +4,9 @@ The pod template of both StatefulSets. Arguments: root (the chart context), comp
 {{- define "tollgate.pod" -}}
 {{- $root := .root -}}
 {{- $values := $root.Values -}}
+{{- /* With `--reuse-values`, values that an older chart lacked are missing. */ -}}
+{{- $join := $values.join -}}
+{{- $suffix := ternary (printf ".%s" $values.clusterName) "" (not (empty $values.clusterName)) -}}
 {{- $any := ternary "[::]" "0.0.0.0" $values.ipv6 -}}
 metadata:
   labels:
@@ -46,15 +49,34 @@ spec:
     args:
     - run
     - --data=/data
-    - --node=$(POD_NAME)
+    - --node=$(POD_NAME){{ $suffix }}
+    - --pod=$(POD_NAME)
     - --listen={{ $any }}:1975
     - --admin={{ $any }}:1064
     - --cluster={{ ternary "[$(POD_IP)]" "$(POD_IP)" $values.ipv6 }}:1976
     - --join={{ include "tollgate.peers" $root }}:1976
+    {{- range $join.peers }}
+    - --join={{ . }}
+    {{- end }}
+    {{- with $join.advertise }}
+    - --advertise={{ . }}
+    {{- end }}
     - --join-secret={{ include "tollgate.joinSecret" $root }}
-    - --founder={{ include "tollgate.fullname" $root }}-0
+    {{- if dig "bootstrap" true $join }}
+    - --founder={{ include "tollgate.fullname" $root }}-0{{ $suffix }}
+    {{- end }}
+    {{- if not $values.admin.existingSecret }}
+    - --admin-token-secret={{ include "tollgate.adminSecret" $root }}
+    {{- end }}
     - --gateway-ports
     - --kubernetes=on
+    {{- with $values.clusterName }}
+    - --kubernetes-cluster={{ . }}
+    {{- end }}
+    {{- with $values.platformNamespaces }}
+    - --platform-namespaces={{ join "," . }}
+    {{- end }}
+    - --gateway-service={{ $root.Release.Namespace }}/{{ include "tollgate.fullname" $root }}
     - --controller-name={{ $values.controllerName }}
     - --voters={{ $values.voters }}
     {{- if eq $.component "serving" }}
@@ -79,11 +101,16 @@ spec:
       valueFrom:
         fieldRef:
           fieldPath: status.podIP
+    {{- if $values.admin.existingSecret }}
     - name: TOLLGATE_ADMIN_TOKEN
       valueFrom:
         secretKeyRef:
           name: {{ include "tollgate.adminSecret" $root }}
           key: token
+    {{- else }}
+    - name: TOLLGATE_ADMIN_TOKEN_FILE
+      value: /data/admin-token
+    {{- end }}
     {{- with $values.extraEnv }}
     {{- toYaml . | nindent 4 }}
     {{- end }}

@@ -3,6 +3,7 @@ apiVersion: v1
 kind: ServiceAccount
 metadata:
   name: {{ include "tollgate.serviceAccount" . }}
+  namespace: {{ .Release.Namespace }}
   labels:
     {{- include "tollgate.labels" . | nindent 4 }}
   {{- with .Values.serviceAccount.annotations }}
@@ -11,23 +12,33 @@ metadata:
   {{- end }}
 {{- end }}
 ---
-# Access to the join token Secret, which identifies the cluster and the node that created it.
+# Access to the token Secrets, and to the StatefulSets, from which a terminating pod learns that it was scaled down.
 apiVersion: rbac.authorization.k8s.io/v1
 kind: Role
 metadata:
   name: {{ include "tollgate.fullname" . }}
+  namespace: {{ .Release.Namespace }}
   labels:
     {{- include "tollgate.labels" . | nindent 4 }}
 rules:
 - apiGroups: [""]
   resources: [secrets]
-  resourceNames: [{{ include "tollgate.joinSecret" . | quote }}]
+  resourceNames:
+  - {{ include "tollgate.joinSecret" . | quote }}
+  {{- if not .Values.admin.existingSecret }}
+  - {{ include "tollgate.adminSecret" . | quote }}
+  {{- end }}
   verbs: [get, patch]
+- apiGroups: [apps]
+  resources: [statefulsets]
+  resourceNames: [{{ include "tollgate.fullname" . | quote }}, "{{ include "tollgate.fullname" . }}-serving"]
+  verbs: [get]
 ---
 apiVersion: rbac.authorization.k8s.io/v1
 kind: RoleBinding
 metadata:
   name: {{ include "tollgate.fullname" . }}
+  namespace: {{ .Release.Namespace }}
   labels:
     {{- include "tollgate.labels" . | nindent 4 }}
 roleRef:

@@ -3,6 +3,7 @@ apiVersion: policy/v1
 kind: PodDisruptionBudget
 metadata:
   name: {{ include "tollgate.fullname" . }}
+  namespace: {{ .Release.Namespace }}
   labels:
     {{- include "tollgate.labels" . | nindent 4 }}
 spec:

@@ -4,6 +4,7 @@ apiVersion: networking.k8s.io/v1
 kind: NetworkPolicy
 metadata:
   name: {{ include "tollgate.fullname" . }}
+  namespace: {{ .Release.Namespace }}
   labels:
     {{- include "tollgate.labels" . | nindent 4 }}
 spec:
@@ -38,4 +39,8 @@ spec:
     - podSelector:
         matchLabels:
           {{- include "tollgate.selector" . | nindent 10 }}
+    {{- range .Values.networkPolicy.peerRanges }}
+    - ipBlock:
+        cidr: {{ . | quote }}
+    {{- end }}
 {{- end }}

@@ -4,6 +4,7 @@ apiVersion: v1
 kind: Secret
 metadata:
   name: {{ include "tollgate.joinSecret" . }}
+  namespace: {{ .Release.Namespace }}
   labels:
     {{- include "tollgate.labels" . | nindent 4 }}
   annotations:
@@ -14,13 +15,18 @@ type: Opaque
 {{- $name := include "tollgate.adminSecret" . }}
 {{- $kept := dig "data" "token" "" (lookup "v1" "Secret" .Release.Namespace $name | default dict) }}
 ---
+# Created empty, so that every render is the same. The first node writes the admin token here.
 apiVersion: v1
 kind: Secret
 metadata:
   name: {{ $name }}
+  namespace: {{ .Release.Namespace }}
   labels:
     {{- include "tollgate.labels" . | nindent 4 }}
 type: Opaque
+{{- with $kept }}
+# Helm would otherwise remove a token that an older chart generated.
 data:
-  token: {{ $kept | default (randAlphaNum 43 | b64enc) }}
+  token: {{ . }}
+{{- end }}
 {{- end }}

@@ -3,6 +3,7 @@ apiVersion: v1
 kind: Service
 metadata:
   name: {{ include "tollgate.fullname" . }}
+  namespace: {{ .Release.Namespace }}
   labels:
     {{- include "tollgate.labels" . | nindent 4 }}
   {{- with .Values.service.annotations }}
@@ -28,6 +29,7 @@ apiVersion: v1
 kind: Service
 metadata:
   name: {{ include "tollgate.peers" . }}
+  namespace: {{ .Release.Namespace }}
   labels:
     {{- include "tollgate.labels" . | nindent 4 }}
 spec:
@@ -49,6 +51,7 @@ apiVersion: v1
 kind: Service
 metadata:
   name: {{ include "tollgate.fullname" . }}-admin
+  namespace: {{ .Release.Namespace }}
   labels:
     {{- include "tollgate.labels" . | nindent 4 }}
     app.kubernetes.io/component: admin

@@ -4,6 +4,7 @@ apiVersion: apps/v1
 kind: StatefulSet
 metadata:
   name: {{ include "tollgate.fullname" . }}-serving
+  namespace: {{ .Release.Namespace }}
   labels:
     {{- include "tollgate.labels" . | nindent 4 }}
     app.kubernetes.io/component: serving
@@ -14,7 +15,7 @@ spec:
   {{- end }}
   podManagementPolicy: Parallel
   minReadySeconds: 5
-  # A pod that is scaled down reuses its volume when it is scaled up again.
+  # The volume has unreported usage if a pod could not leave the cluster when it was scaled down.
   persistentVolumeClaimRetentionPolicy:
     whenScaled: Retain
     whenDeleted: {{ .Values.storage.whenDeleted }}
@@ -44,6 +45,7 @@ apiVersion: autoscaling/v2
 kind: HorizontalPodAutoscaler
 metadata:
   name: {{ include "tollgate.fullname" . }}-serving
+  namespace: {{ .Release.Namespace }}
   labels:
     {{- include "tollgate.labels" . | nindent 4 }}
 spec:

@@ -119,6 +119,7 @@ impl Shared {
             "POST /issuer/token" => self.oidc_token(request),
             "POST /a-tenant/oauth2/v2.0/token" => self.entra_token(request),
             "POST /v1/token" => self.google_sts_token(request),
+            "POST /oauth/token" => self.openai_token(request),
             "POST /user" => self.google_user_token(request),
             "POST /v1/projects/-/serviceAccounts/gemini@a-project.iam.gserviceaccount.com:generateAccessToken" => {
                 self.service_account_token(request)
@@ -159,6 +160,15 @@ impl Shared {
             && field("scope", "https://cognitiveservices.azure.com/.default")
             && field("client_assertion_type", "urn:ietf:params:oauth:client-assertion-type:jwt-bearer");
         (is_correct && self.has_valid_identity(request, "client_assertion")).then(|| self.token("entra"))
+    }
+
+    fn openai_token(&self, request: &StubRequest) -> Option<Value> {
+        let body: Value = serde_json::from_str(&request.body).ok()?;
+        let is_correct = body["grant_type"] == "urn:ietf:params:oauth:grant-type:token-exchange"
+            && body["subject_token_type"] == "urn:ietf:params:oauth:token-type:jwt"
+            && body["identity_provider_id"] == "idp"
+            && body["service_account_id"] == "robot";
+        (is_correct && self.is_valid(body["subject_token"].as_str()?)).then(|| self.token("openai"))
     }
 
     fn google_sts_token(&self, request: &StubRequest) -> Option<Value> {

@@ -18,8 +18,8 @@ pub struct Cluster {
     manifest: String,
     /// The target number of voters.
     target_voters: usize,
-    /// The kubeconfig of the API server that the nodes watch, if any.
-    kubeconfig: Option<String>,
+    /// By index, the kubeconfigs of the API servers that the first nodes use.
+    kubeconfigs: Vec<String>,
     /// The indexes of the nodes that never vote.
     learners: Vec<usize>,
     /// The regions of the first nodes, by index.
@@ -58,11 +58,17 @@ impl Cluster {
         cluster
     }
 
-    /// Starts three nodes that watch a Kubernetes API server.
-    pub async fn with_kubernetes(kubeconfig: &str) -> Self {
-        let mut cluster = Self::empty(3, "");
-        cluster.kubeconfig = Some(kubeconfig.to_owned());
-        cluster.grow(3).await;
+    /// Starts three voters with the given regions and kubeconfigs. The first node's API server is the config cluster.
+    pub async fn with_kubernetes(nodes: [(&'static str, String); 3]) -> Self {
+        let (regions, kubeconfigs) = nodes.into_iter().unzip();
+        let mut cluster = Self { kubeconfigs, regions, ..Self::empty(3, "") };
+        cluster.add().await;
+        let is_registered =
+            async || !cluster.running().next().unwrap().admin_json("/v1/kubernetes").await[0].is_null();
+        until("a config cluster", async || is_registered().await.then_some(())).await;
+        cluster.add().await;
+        cluster.add().await;
+        cluster.voters(3).await;
         cluster
     }
 
@@ -82,7 +88,7 @@ impl Cluster {
             join_address,
             manifest,
             target_voters,
-            kubeconfig: None,
+            kubeconfigs: Vec::new(),
             learners: Vec::new(),
             regions: Vec::new(),
             variables: Vec::new(),
@@ -130,7 +136,7 @@ impl Cluster {
         arguments.extend(&self.arguments);
         let manifest = if first { self.manifest.as_str() } else { "" };
         let mut variables: Vec<_> = self.variables.iter().map(|(name, value)| (&**name, &**value)).collect();
-        if let Some(kubeconfig) = &self.kubeconfig {
+        if let Some(kubeconfig) = self.kubeconfigs.get(index) {
             arguments.push("--kubernetes");
             variables.push(("KUBECONFIG", kubeconfig.as_str()));
         }

@@ -30,6 +30,9 @@ pub struct Settings<'a> {
     pub variables: &'a [(&'a str, &'a str)],
 }
 
+/// An entry of `Settings::variables` that keeps the default admission timeouts.
+pub const DEFAULT_WAITS: (&str, &str) = ("TOLLGATE_TEST_DEFAULT_WAITS", "1");
+
 impl Gateway {
     /// Starts a gateway with this manifest.
     pub async fn start(manifest: &str) -> Self {
@@ -52,7 +55,7 @@ impl Gateway {
         }
         // The default wait for a lease is too short for a busy machine. The separate wait for budget that other
         // requests have reserved keeps its default.
-        if !settings.arguments.contains(&"--admission-wait") {
+        if !settings.arguments.contains(&"--admission-wait") && !settings.variables.contains(&DEFAULT_WAITS) {
             arguments.extend(["--admission-wait", "5000"]);
         }
         if !settings.manifest.is_empty() {

@@ -125,6 +125,22 @@ impl Kubernetes {
         self.path("kubeconfig").to_str().unwrap().to_owned()
     }
 
+    /// Writes an admin kubeconfig whose context has this name and default namespace, and returns its path.
+    pub fn named_kubeconfig(&self, context: &str, namespace: &str) -> String {
+        let text =
+            fs::read_to_string(self.path("kubeconfig")).unwrap().replace("\"test\"", &format!("{context:?}"));
+        let mut config: Value = serde_json::from_str(&text).unwrap();
+        config["contexts"][0]["context"]["namespace"] = namespace.into();
+        let path = self.path(&format!("{context}-{namespace}"));
+        fs::write(&path, config.to_string()).unwrap();
+        path.to_str().unwrap().to_owned()
+    }
+
+    /// The path of kubectl.
+    pub fn kubectl_path(&self) -> &Path {
+        &self.programs.kubectl
+    }
+
     /// The path of a kubeconfig for a user who cannot read Secrets.
     pub fn kubeconfig_without_secrets(&self) -> String {
         self.apply(RESTRICTED_ROLE);
@@ -136,6 +152,18 @@ impl Kubernetes {
     /// Kills the API server and leaves etcd running.
     pub fn pause(&mut self) {
         kill(&mut self.server.take().unwrap());
+    }
+
+    /// Restarts the API server with empty storage, at the same address and with the CRDs installed.
+    pub async fn rebuild(&mut self) {
+        self.pause();
+        self.etcd_request(
+            "deleterange",
+            &json!({"key": BASE64.encode("/"), "range_end": BASE64.encode("0")}),
+        )
+        .await;
+        self.resume().await;
+        self.install().await;
     }
 
     /// Starts the API server and waits until it is ready.

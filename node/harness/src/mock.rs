@@ -9,7 +9,7 @@ use std::time::Duration;
 use flate2::Compression;
 use flate2::write::GzEncoder;
 use futures_util::stream::{self, BoxStream, StreamExt};
-use http::{Request, Response, Version, header};
+use http::{HeaderName, HeaderValue, Request, Response, Version, header};
 use http_body_util::{BodyExt, StreamBody};
 use hyper::body::{Bytes, Frame, Incoming};
 use hyper::service::service_fn;
@@ -27,6 +27,8 @@ pub enum Framing {
     /// Delimited by closing the connection, which is not possible in HTTP/2.
     Close,
     Gzip,
+    /// Followed by the trailers of a successful gRPC call.
+    Grpc,
 }
 
 /// One step of a response. The headers are sent with the first data.
@@ -131,7 +133,7 @@ impl Script {
             self.headers.iter().fold(response, |response, (name, value)| response.header(*name, *value));
         let response = match self.framing {
             Framing::Length => response.header(header::CONTENT_LENGTH, self.body().len()),
-            Framing::Chunked => response,
+            Framing::Chunked | Framing::Grpc => response,
             Framing::Close => response.version(Version::HTTP_10),
             Framing::Gzip => {
                 self.steps = vec![Step::Data(gzip(&self.body()))];
@@ -140,7 +142,10 @@ impl Script {
         };
         let (first, rest) = stream::iter(self.steps).filter_map(Step::run).boxed().into_future().await;
         let frames = stream::iter(first).chain(rest).map(|data| Ok(Frame::data(data)));
-        response.body(StreamBody::new(StreamExt::boxed(frames))).unwrap()
+        let success = [(HeaderName::from_static("grpc-status"), HeaderValue::from(0))];
+        let trailers =
+            (self.framing == Framing::Grpc).then(|| Ok(Frame::trailers(success.into_iter().collect())));
+        response.body(StreamBody::new(StreamExt::boxed(frames.chain(stream::iter(trailers))))).unwrap()
     }
 }
 

@@ -10,7 +10,7 @@ use serde::{Deserialize, Serialize};
 use tollgate_cluster::wallet::clock;
 use tollgate_crds::{
     Allowlist, BudgetRequest, CompiledBudget, Consumer, ConsumerTable, InboundPort, KeyRecord, KeyRejection,
-    Rule, Snapshot,
+    ListenerId, RequestScope, Rule, Snapshot,
 };
 use tollgate_ledger::cluster::Cluster;
 use tollgate_ledger::query::matches_name;
@@ -117,9 +117,14 @@ fn evaluate(
 ) -> Result<(), String> {
     let config = admin.gateway.config.latest();
     let snapshot = &config.snapshot;
-    let rule = rule(snapshot, request, headers);
+    let (listener, rule) = rule(snapshot, request, headers).unzip();
+    let scope = RequestScope { listener, route: rule.map(|rule| &rule.route) };
+    let requires_auth = snapshot.requires_auth(scope);
     explanation.route = rule.map(|rule| {
-        let guard = rule.access.as_ref().filter(|access| access.jwt.is_some() || access.api_keys.is_some());
+        let guard = rule
+            .access
+            .as_ref()
+            .filter(|access| access.jwt.is_some() || access.api_keys.is_some() || access.external.is_some());
         let note = guard
             .map(|_| "a SecurityPolicy protects this route; its API keys and tokens are not checked here");
         MatchedRoute {
@@ -129,9 +134,12 @@ fn evaluate(
             note,
         }
     });
-    let holder = holder(&snapshot.quota.consumers, request)?;
+    let holder = if requires_auth { holder(&snapshot.quota.consumers, request)? } else { None };
     let consumer = holder
         .map_or_else(|| consumer(&snapshot.quota.consumers, request), |holder| Ok(Some(&holder.consumer)))?;
+    if requires_auth && consumer.is_none() {
+        return Err("authentication is required: specify a key or a consumer".to_owned());
+    }
     let api_key = holder.map(|holder| &*holder.key);
     explanation.caller = Some(Caller {
         consumer: consumer.map_or(ANONYMOUS, |one| &one.full_name).to_owned(),
@@ -141,6 +149,9 @@ fn evaluate(
     let rule = rule.ok_or_else(|| {
         format!("no route serves the model `{}` for this host and these headers", request.model)
     })?;
+    if consumer.is_some_and(|one| snapshot.tenants.check(one, scope).is_err()) {
+        return Err("the consumer belongs to a tenant that may not use this Gateway or route".to_owned());
+    }
     let allowlists: [Option<&Allowlist>; 2] =
         [consumer.map(|one| &one.allowlist), holder.and_then(|one| one.allowlist.as_deref())];
     for allowlist in allowlists.into_iter().flatten() {
@@ -171,20 +182,27 @@ fn evaluate(
 }
 
 /// Returns the matching rule of the first listener that has one.
-fn rule<'s>(snapshot: &'s Snapshot, request: &ExplainRequest, headers: &HeaderMap) -> Option<&'s Arc<Rule>> {
+fn rule<'s>(
+    snapshot: &'s Snapshot,
+    request: &ExplainRequest,
+    headers: &HeaderMap,
+) -> Option<(ListenerId, &'s Arc<Rule>)> {
     let host = request.host.as_deref().unwrap_or("localhost").to_ascii_lowercase();
     snapshot.listeners.iter().find_map(|listener| {
         let listener_id = snapshot.find_listener(
             InboundPort { port: listener.port, protocol: listener.protocol, is_node_address: false },
             &host,
         )?;
-        snapshot.routes.find_including_protected(listener_id, &host, &request.model, headers)
+        Some((
+            listener_id,
+            snapshot.routes.find_including_protected(listener_id, &host, &request.model, headers)?,
+        ))
     })
 }
 
 /// Finds the request's API key by its value or by its name.
 fn holder<'t>(table: &'t ConsumerTable, request: &ExplainRequest) -> Result<Option<&'t KeyRecord>, String> {
-    let Some(key) = request.key.as_ref().filter(|_| !table.allows_anonymous()) else { return Ok(None) };
+    let Some(key) = &request.key else { return Ok(None) };
     let now_s = clock::stamp().0 / 1_000;
     let holder = match table.find(key.as_bytes(), now_s) {
         Ok(holder) => holder,
@@ -207,8 +225,7 @@ fn consumer<'t>(
         Some(name) => {
             exactly_one(table.all().iter().filter(|one| matches_name(name, &one.full_name)), "name").map(Some)
         }
-        None if table.allows_anonymous() => Ok(None),
-        None => Err("authentication is required: specify a key or a consumer".to_owned()),
+        None => Ok(None),
     }
 }
 

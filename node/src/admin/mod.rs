@@ -13,6 +13,7 @@ mod explain;
 mod forecast;
 mod incidents;
 mod keys;
+mod kubernetes;
 mod missing_regions;
 mod nodes;
 mod openapi;
@@ -91,6 +92,7 @@ pub(crate) struct Admin {
     pub(crate) token: Option<String>,
     /// The Kubernetes Secret from which new nodes read the join token.
     pub(crate) join_secret: Option<JoinSecret>,
+    pub(crate) differences: crate::kubernetes::DifferenceRequests,
     pub(crate) limits: ConcurrencyLimits,
 }
 

@@ -20,7 +20,6 @@ use super::route::{Call, Parameter, RequestBody, Values};
 use crate::config::ActiveConfig;
 use crate::config::edit::{ApplyRequest, EditScope, Edits, apply, delete};
 use crate::config::entry::{StoredResource, key_of, name_of};
-use crate::config::revision::CompileContext;
 use crate::config::store::StoreWriteError;
 
 /// The base path of the resource endpoints.
@@ -211,11 +210,10 @@ pub(super) async fn change(
             ));
         }
         let applied = |body: &Manifests| {
-            let context = CompileContext {
-                check_budget: &|budget| store.check_budget(budget),
-                defaults: &store.defaults,
-            };
-            body.load().map(|request| apply(&current.resources, ApplyRequest { scope, ..request }, context))
+            store.with_context(&current, |context| {
+                body.load()
+                    .map(|request| apply(&current.resources, ApplyRequest { scope, ..request }, context))
+            })
         };
         let edits = match request {
             ChangeRequest::Apply(body) => applied(body)?,

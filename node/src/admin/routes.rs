@@ -7,8 +7,8 @@ use http::Method;
 use super::reply::{Content, JSON};
 use super::route::{Kind, Route};
 use super::{
-    adjustments, audit, backup, budgets, explain, forecast, incidents, keys, nodes, openapi, refusals,
-    regions, resources, retention, secrets, spending, status, volumes,
+    adjustments, audit, backup, budgets, explain, forecast, incidents, keys, kubernetes, nodes, openapi,
+    refusals, regions, resources, retention, secrets, spending, status, volumes,
 };
 
 pub(super) static ROUTES: LazyLock<Vec<Route>> =
@@ -89,6 +89,12 @@ fn cluster() -> Vec<Route> {
         Route::new(Method::POST, "/v1/nodes/{id}/forget", nodes::forget, "Remove a stopped node from the cluster.")
             .audited(),
         Route::new(Method::POST, "/v1/nodes/{id}/promote", nodes::promote, "Make a node a voter.")
+            .audited(),
+        Route::new(Method::GET, "/v1/kubernetes", kubernetes::list, "List the Kubernetes clusters."),
+        Route::new(Method::GET, "/v1/kubernetes/{name}/difference", kubernetes::difference, "Show what promoting a Kubernetes cluster would change."),
+        Route::new(Method::POST, "/v1/kubernetes/{name}/promote", kubernetes::promote, "Make a Kubernetes cluster the config cluster.")
+            .audited(),
+        Route::new(Method::POST, "/v1/kubernetes/{name}/forget", kubernetes::forget, "Remove a standby Kubernetes cluster and its endpoints.")
             .audited(),
         Route::new(Method::GET, "/v1/regions", regions::list, "List the regions with their nodes, latency and leases."),
         Route::new(Method::POST, "/v1/regions/release", regions::release, "Release the amounts withheld for a lost region.")

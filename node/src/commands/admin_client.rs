@@ -91,7 +91,13 @@ async fn exchange(
     path: &str,
     payload: Option<RequestBody>,
 ) -> Result<AdminResponse, String> {
-    let AdminArgs { admin, admin_token } = target;
+    let AdminArgs { admin, admin_token, admin_token_file } = target;
+    let read = |path: &std::path::PathBuf| {
+        let text = std::fs::read_to_string(path).map(|text| text.trim().to_owned());
+        text.map_err(|error| format!("--admin-token-file {}: {error}", path.display()))
+    };
+    let admin_token =
+        admin_token.clone().map(Ok).or_else(|| admin_token_file.as_ref().map(read)).transpose()?;
     let mut request = Request::builder().method(method).uri(admin_url(admin, path)?);
     if let Some(token) = admin_token {
         request = request.header(header::AUTHORIZATION, format!("Bearer {token}"));

@@ -27,6 +27,7 @@ pub(crate) fn status(query_args: &QueryArgs) -> ExitCode {
         }
         text += &table(&cluster["nodes"], NODE_COLUMNS);
         text += &regions::status_table(&query_args.target);
+        text += &super::kubernetes::status_table(&query_args.target);
         let [leases, waiting] = format_fields(&cluster["wallet"], ["leases", "waiting"]);
         let running = format_value(&status["running_requests"]);
         let _infallible =

@@ -10,6 +10,7 @@ pub(crate) mod help;
 pub(crate) mod init;
 pub(crate) mod inspect;
 pub(crate) mod keys;
+pub(crate) mod kubernetes;
 pub(crate) mod ledger;
 pub(crate) mod prices;
 pub(crate) mod refusals;

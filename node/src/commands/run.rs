@@ -15,7 +15,7 @@ use super::fail;
 use crate::settings::Run;
 use crate::wiring::{self, ExitReason};
 
-pub(crate) fn run(settings: &Run) -> ExitCode {
+pub(crate) fn run(mut settings: Box<Run>) -> ExitCode {
     let filter = match filter() {
         Ok(filter) => filter,
         Err(reason) => return fail(&reason),
@@ -25,11 +25,19 @@ pub(crate) fn run(settings: &Run) -> ExitCode {
         .with_ansi(std::io::stderr().is_terminal())
         .with_target(false);
     tracing_subscriber::registry().with(lines.with_filter(filter)).init();
-    match wiring::run(settings) {
+    match load_admin_token(&mut settings).and_then(|()| wiring::run(&settings)) {
         Ok(ExitReason::Stopped) => ExitCode::SUCCESS,
         Ok(ExitReason::Restart) => restart(),
         Err(reason) => fail(&reason),
     }
+}
+
+fn load_admin_token(settings: &mut Run) -> Result<(), String> {
+    let is_missing = settings.admin_token.as_ref().is_none_or(String::is_empty);
+    if let Some(secret) = settings.in_kubernetes.admin_token_secret.as_ref().filter(|_| is_missing) {
+        settings.admin_token = Some(crate::kubernetes::load_admin_token(secret, &settings.data()?)?);
+    }
+    Ok(())
 }
 
 /// Restarts with `exec`, so that no supervisor is needed.

@@ -6,13 +6,16 @@
 //! | Event | Allowed clients |
 //! | --- | --- |
 //! | The last Consumer was deleted | None. The placeholder `nobody` is added; deleting it allows all clients |
+//! | A tenant's last Consumer was deleted | The same, but only where that tenant's Consumers are valid |
 //! | A file that has never loaded is unreadable | Clients with a key, until the file is readable |
 //! | A file that had Consumers is empty | The same as before. Delete the file to remove its Consumers |
 //!
 //! A file that loses its last Consumer must also stay unchanged for longer before it is loaded: see `debounce`.
 
+use std::collections::{BTreeMap, BTreeSet};
+
 use tollgate_cluster::state::resources::{Expected, ResourceKey};
-use tollgate_crds::Loaded;
+use tollgate_crds::{API_SERVER, CompileSettings, Loaded};
 
 use super::entry::{Entry, ResourceMap, Source, key_of};
 use super::plan::Change;
@@ -29,25 +32,40 @@ pub(super) fn keyless_consumer(file: &str, name: &str) -> Loaded {
     tollgate_crds::parse_as_is(file, &text).0.pop().expect("a Consumer requires only a name")
 }
 
-/// Returns a change that adds the placeholder Consumer, if `changes` would otherwise disable authentication.
-pub(super) fn placeholder_change(before: &ResourceMap, changes: &[Change]) -> Option<Change> {
-    let deletes_consumer = |change: &Change| change.key.kind == CONSUMER && change.entry.is_none();
-    if !changes.iter().any(deletes_consumer)
-        || changes.iter().any(|change| deletes_consumer(change) && change.key.name == PLACEHOLDER_NAME)
-    {
-        return None;
+/// Returns the changes that add a placeholder Consumer wherever `changes` would otherwise disable authentication.
+pub(super) fn placeholder_changes(
+    (before, settings): (&ResourceMap, &CompileSettings),
+    changes: &[Change],
+) -> Vec<Change> {
+    // The tenant that a Consumer belongs to, or `None` for the platform.
+    let tenant = |key: &ResourceKey, entry: &Entry| {
+        (entry.written.file == API_SERVER && settings.is_tenant_namespace(&key.namespace))
+            .then(|| key.namespace.clone())
+    };
+    let written: BTreeMap<_, _> = changes
+        .iter()
+        .filter(|change| change.key.kind == CONSUMER)
+        .map(|change| (&change.key, &change.entry))
+        .collect();
+    let (mut emptied, mut unaffected) = (BTreeSet::new(), BTreeSet::new());
+    for (key, stored) in before.iter().filter(|(key, _)| key.kind == CONSUMER) {
+        // Deleting the placeholder is how an operator disables authentication.
+        let is_lost = written.get(key).is_some_and(|entry| entry.is_none()) && key.name != PLACEHOLDER_NAME;
+        if is_lost { &mut emptied } else { &mut unaffected }.insert(tenant(key, &stored.entry));
     }
-    let is_consumer = |key: &ResourceKey| key.kind == CONSUMER;
-    let is_deleted =
-        |key: &ResourceKey| changes.iter().any(|change| change.key == *key && change.entry.is_none());
-    let has_remaining = before.keys().any(|key| is_consumer(key) && !is_deleted(key));
-    if has_remaining || changes.iter().any(|change| is_consumer(&change.key) && change.entry.is_some()) {
-        return None;
-    }
-    let placeholder = keyless_consumer("tollgate", PLACEHOLDER_NAME);
-    let entry =
-        Entry { source: Source::Api, written_at_s: 0, written: placeholder.source().clone(), good: None };
-    Some(Change { key: key_of(&placeholder), expects: Expected::Absent, entry: Some(entry) })
+    unaffected.extend(written.iter().filter_map(|(key, entry)| Some(tenant(key, entry.as_ref()?))));
+    let placeholder = |tenant: &Option<String>| {
+        let placeholder = match tenant {
+            Some(namespace) => {
+                keyless_consumer(API_SERVER, &format!("{PLACEHOLDER_NAME}, namespace: '{namespace}'"))
+            }
+            None => keyless_consumer("tollgate", PLACEHOLDER_NAME),
+        };
+        let entry =
+            Entry { source: Source::Api, written_at_s: 0, written: placeholder.source().clone(), good: None };
+        Change { key: key_of(&placeholder), expects: Expected::Any, entry: Some(entry) }
+    };
+    emptied.difference(&unaffected).map(placeholder).collect()
 }
 
 #[cfg(test)]
@@ -73,6 +91,26 @@ mod tests {
     }
 
     #[test]
+    fn each_tenant_gets_its_own_placeholder() {
+        let settings =
+            CompileSettings { platform_namespaces: ["default".to_owned()].into(), ..CompileSettings::NONE };
+        let consumer = |namespace: &str| {
+            let loaded = keyless_consumer(API_SERVER, &format!("a, namespace: {namespace}"));
+            (key_of(&loaded), Arc::new(StoredResource::new(loaded, Vec::new(), (Source::Api, 0))))
+        };
+        let before: ResourceMap = ["default", "apps"].map(consumer).into();
+        for (namespace, is_tenant) in [("default", false), ("apps", true)] {
+            let deletion = Change { key: consumer(namespace).0, expects: Expected::Any, entry: None };
+            let [Change { key, entry, .. }] = &placeholder_changes((&before, &settings), &[deletion])[..]
+            else {
+                panic!("{namespace} needs one placeholder");
+            };
+            let placeholder = entry.as_ref().unwrap().written.load().0.unwrap();
+            assert_eq!((&*key.namespace, settings.is_tenant(&placeholder)), (namespace, is_tenant));
+        }
+    }
+
+    #[test]
     fn deleting_the_last_consumer_keeps_authentication_on() {
         let (alice, bob) = (manifest("Consumer", "alice", "{}"), manifest("Consumer", "bob", "{}"));
         let budget = manifest("Budget", "b", "{unit: cost, limit: 1 USD, window: {every: day}}");
@@ -91,7 +129,7 @@ mod tests {
             let changes: Vec<_> = gone
                 .map(|key| Change { key: key.clone(), expects: Expected::Revision(1), entry: None })
                 .collect();
-            let added = placeholder_change(&before, &changes);
+            let added = placeholder_changes((&before, &CompileSettings::NONE), &changes).pop();
             assert_eq!(
                 added.map(|added| added.key.name),
                 closed.then(|| PLACEHOLDER_NAME.to_owned()),

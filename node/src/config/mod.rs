@@ -11,6 +11,7 @@
 
 mod audit;
 pub(crate) mod budgets;
+pub(crate) mod clusters;
 mod debounce;
 mod defaults;
 pub(crate) mod edit;
@@ -19,6 +20,7 @@ pub(crate) mod environment;
 pub(crate) mod expiry;
 mod fail_closed;
 mod files;
+mod local_objects;
 pub(crate) mod mcp_servers;
 pub(crate) mod plan;
 mod publisher;

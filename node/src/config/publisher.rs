@@ -11,7 +11,7 @@ use tollgate_upstream::Upstreams;
 use super::defaults::{ENVIRONMENT_FILE, with_defaults};
 use super::entry::{Entry, ResourceMap, Source, StoredResource, key_of};
 use super::fail_closed::CONSUMER;
-use super::revision::{CompileContext, Revision, revise};
+use super::revision::{Revision, revise};
 use super::store::{Store, StoreView};
 use super::{ActiveConfig, Config, environment, read_files};
 use crate::revocation::Revocation;
@@ -71,15 +71,9 @@ impl Publisher {
             resources.extend(view.resources.iter().map(|(key, stored)| (key.clone(), Arc::clone(stored))));
             Some(resources)
         };
-        let with_resources = |resources| {
-            Arc::new(StoreView { revision: view.revision, resources, unreadable: view.unreadable.clone() })
-        };
-        let serving = resources.map_or_else(|| Arc::clone(&view), with_resources);
-        let known = CompileContext {
-            check_budget: &|budget| self.store.check_budget(budget),
-            defaults: &self.store.defaults,
-        };
-        let mut revision = revise(&serving.resources, known);
+        let serving =
+            resources.map_or_else(|| Arc::clone(&view), |resources| Arc::new(view.with_resources(resources)));
+        let mut revision = self.store.with_context(&view, |context| revise(&serving.resources, context));
         for revocation in &revocations {
             revision.snapshot.quota.consumers.revoke(&revocation.hash);
         }

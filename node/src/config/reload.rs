@@ -20,7 +20,6 @@ use tollgate_upstream::Upstreams;
 use super::debounce::{Debouncer, PollResult};
 use super::plan::{FileText, Plan, PlanInput, plan};
 use super::publisher::{FileStatus, Publisher, parse_generated};
-use super::revision::CompileContext;
 use super::store::{Store, StoreWriteError};
 use super::watch::{DEBOUNCE_INTERVAL, Watcher};
 use super::{Config, files};
@@ -213,16 +212,12 @@ impl FileSource {
     }
 
     fn plan(&self) -> Plan {
-        let files = PlanInput {
-            texts: &self.loaded,
-            variable: &|name| std::env::var(name).ok(),
-            written_at_s: files::written_at_s(&self.paths).unwrap_or_default(),
-            context: CompileContext {
-                check_budget: &|budget| self.store.check_budget(budget),
-                defaults: &self.store.defaults,
-            },
-        };
-        plan(&self.store.view().resources, &files)
+        let view = self.store.view();
+        self.store.with_context(&view, |context| {
+            let written_at_s = files::written_at_s(&self.paths).unwrap_or_default();
+            let variable = &|name: &str| std::env::var(name).ok();
+            plan(&view.resources, &PlanInput { texts: &self.loaded, variable, written_at_s, context })
+        })
     }
 
     fn report(&mut self, plan: Plan, error: Option<&StoreWriteError>) {

@@ -1,11 +1,11 @@
 //! Compiles the stored resources into a snapshot, using the last valid version of each invalid resource.
 //!
-//! This module does no I/O, and gives the same result on every node.
+//! This module does no I/O.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
-use tollgate_crds::{CompiledBudget, Loaded, Problem, ReferenceSet, Severity, Snapshot};
+use tollgate_crds::{CompileSettings, CompiledBudget, Loaded, Problem, ReferenceSet, Severity, Snapshot};
 
 use super::defaults;
 use super::entry::{ResourceMap, StoredResource, name_of};
@@ -20,12 +20,14 @@ pub(crate) struct CompileContext<'a> {
     pub(crate) check_budget: BudgetCheck<'a>,
     /// The default resources: see `defaults`.
     pub(crate) defaults: &'a ResourceMap,
+    pub(crate) settings: &'a CompileSettings,
 }
 
 #[cfg(test)]
 impl CompileContext<'static> {
     /// No budget conflicts and no default resources.
-    pub(crate) const EMPTY: Self = Self { check_budget: &|_| None, defaults: &ResourceMap::new() };
+    pub(crate) const EMPTY: Self =
+        Self { check_budget: &|_| None, defaults: &ResourceMap::new(), settings: &CompileSettings::NONE };
 }
 
 /// The result of compiling the stored resources.
@@ -44,6 +46,7 @@ pub(crate) struct Revision {
 }
 
 /// A resource and the version of it that is compiled.
+#[derive(Clone)]
 struct SelectedVersion<'h> {
     stored: &'h StoredResource,
     version: Arc<Loaded>,
@@ -52,7 +55,7 @@ struct SelectedVersion<'h> {
 /// Compiles the next revision.
 pub(crate) fn revise(
     resources: &ResourceMap,
-    CompileContext { check_budget, defaults }: CompileContext<'_>,
+    context @ CompileContext { check_budget, defaults, .. }: CompileContext<'_>,
 ) -> Revision {
     let complete = defaults::with_defaults(resources, defaults);
     let resources = complete.as_ref().unwrap_or(resources);
@@ -72,16 +75,24 @@ pub(crate) fn revise(
     // Report problems in file and line order.
     selected.sort_by(|a, b| location(a).cmp(&location(b)));
 
-    let (mut snapshot, mut found) = compile(&selected, check_budget);
-    problems.extend(found.iter().cloned());
+    let (mut snapshot, mut found) = compile(&selected, context);
     let mut references = snapshot.references.clone();
+    let takeovers = takeovers(&selected, &found, context);
+    if !takeovers.is_empty() {
+        fallbacks += fall_back(&mut selected, &rejected(&takeovers));
+        invalid.extend(rejected(&takeovers));
+        problems.extend(takeovers);
+        (snapshot, found) = compile(&selected, context);
+        references.extend(&snapshot.references);
+    }
+    problems.extend(found.iter().cloned());
     for layer in 0..LAYERS {
         let of_layer = rejected(&found).into_iter().filter(|name| layer_of_resource(name) == layer).collect();
         let swapped = fall_back(&mut selected, &of_layer);
         invalid.extend(of_layer);
         if swapped > 0 {
             fallbacks += swapped;
-            (snapshot, found) = compile(&selected, check_budget);
+            (snapshot, found) = compile(&selected, context);
             references.extend(&snapshot.references);
         }
     }
@@ -90,10 +101,47 @@ pub(crate) fn revise(
     let has_deferred_budget = !conflicts.is_empty();
     if has_deferred_budget {
         selected.retain(|item| conflicts.iter().all(|(name, _)| display_name(&item.version) != *name));
-        (snapshot, _) = compile(&selected, check_budget);
+        (snapshot, _) = compile(&selected, context);
     }
     let problems = deduplicate(problems);
     Revision { snapshot, problems, invalid, fallbacks, references, has_deferred_budget }
+}
+
+/// Returns a problem for each edit by a tenant that takes a model, path, key or port from another namespace. The compiler
+/// gives these to the older object, even if the newer one had them first.
+fn takeovers(
+    selected: &[SelectedVersion<'_>],
+    found: &[Problem],
+    context: CompileContext<'_>,
+) -> Vec<Problem> {
+    let edits = selected
+        .iter()
+        .filter(|item| item.stored.good.is_some() && context.settings.is_tenant(&item.version));
+    let conflicts = edits.flat_map(|edit| {
+        found.iter().filter(|problem| lost_to(problem, &edit.version)).map(move |problem| (edit, problem))
+    });
+    let conflicts: Vec<_> = conflicts.collect();
+    if conflicts.is_empty() {
+        return Vec::new();
+    }
+    let mut before = selected.to_vec();
+    fall_back(&mut before, &conflicts.iter().map(|(edit, _)| display_name(&edit.version)).collect());
+    let (_, earlier) = compile(&before, context);
+    let new = conflicts.into_iter().filter(|(_, problem)| !earlier.contains(problem));
+    let expected = |problem: &Problem| {
+        format!("a change that takes no model, path, key or port from {}", problem.resource)
+    };
+    new.map(|(edit, problem)| edit.version.problem("spec", "", expected(problem))).collect()
+}
+
+/// Whether a resource of another namespace was rejected because of a conflict with `owner`, which the problem then names.
+fn lost_to(problem: &Problem, owner: &Loaded) -> bool {
+    let (kind, name) = problem.resource.split_once(' ').unwrap_or_default();
+    let is_owner = |word: &str| word.split('/').take(2).eq([&*owner.name.namespace, &*owner.name.name]);
+    problem.severity == Severity::Rejected
+        && layer_of(kind) == layer_of(owner.kind)
+        && name.split('/').next() != Some(&owner.name.namespace)
+        && problem.expected.split([' ', ')']).any(is_owner)
 }
 
 /// Number of dependency layers. Referenced resources fall back first, because that may make their dependents valid.
@@ -135,9 +183,12 @@ fn fall_back(selected: &mut [SelectedVersion<'_>], rejected: &BTreeSet<String>) 
     swapped
 }
 
-fn compile(selected: &[SelectedVersion<'_>], check_budget: BudgetCheck<'_>) -> (Snapshot, Vec<Problem>) {
+fn compile(
+    selected: &[SelectedVersion<'_>],
+    CompileContext { check_budget, settings, .. }: CompileContext<'_>,
+) -> (Snapshot, Vec<Problem>) {
     let all: Vec<Arc<Loaded>> = selected.iter().map(|item| Arc::clone(&item.version)).collect();
-    let (snapshot, mut problems) = tollgate_crds::compile(&all);
+    let (snapshot, mut problems) = tollgate_crds::compile_with(&all, settings);
     for (name, (field, expected)) in budget_conflicts(&snapshot, check_budget) {
         let written = all.iter().find(|item| display_name(item) == name);
         problems.extend(written.map(|item| item.problem(&format!("spec.{field}"), "", expected)));

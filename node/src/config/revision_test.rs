@@ -339,15 +339,13 @@ fn changing_a_budget_unit_keeps_the_previous_version() {
             texts: &texts,
             variable: &|_| None,
             written_at_s: 0,
-            context: CompileContext { check_budget: &known, defaults: CompileContext::EMPTY.defaults },
+            context: CompileContext { check_budget: &known, ..CompileContext::EMPTY },
         };
         for Change { key, entry, .. } in plan(&resources, &files).changes {
             resources.insert(key, Arc::new(StoredResource::parse(1, entry.unwrap())));
         }
-        let revision = super::revise(
-            &resources,
-            CompileContext { check_budget: &known, defaults: CompileContext::EMPTY.defaults },
-        );
+        let revision =
+            super::revise(&resources, CompileContext { check_budget: &known, ..CompileContext::EMPTY });
         assert_eq!(
             (units(&revision), revision.fallbacks, revision.has_deferred_budget),
             (in_force.iter().map(ToString::to_string).collect(), kept_back, waits),
@@ -364,10 +362,8 @@ fn changing_a_budget_unit_keeps_the_previous_version() {
     for stored in resources.values_mut() {
         *stored = Arc::new(StoredResource::parse(2, Entry { good: None, ..stored.entry.clone() }));
     }
-    let revision = super::revise(
-        &resources,
-        CompileContext { check_budget: &known, defaults: CompileContext::EMPTY.defaults },
-    );
+    let revision =
+        super::revise(&resources, CompileContext { check_budget: &known, ..CompileContext::EMPTY });
     assert_eq!((units(&revision), revision.has_deferred_budget, revision.problems.len()), (vec![], true, 1));
 }
 

@@ -8,16 +8,24 @@ use tokio::sync::watch;
 use tollgate_cluster::planted::{Planted, planted};
 use tollgate_cluster::raft::forward::Written;
 use tollgate_cluster::run::Changes;
-use tollgate_cluster::state::resources::Edit;
+use tollgate_cluster::state::ciphertext::Ciphertext;
+use tollgate_cluster::state::history::AuditEntry;
+use tollgate_cluster::state::resources::{Edit, Expected, Manifest, Resource};
 use tollgate_cluster::state::{Applied, Proposal, Refused, State};
 use tollgate_cluster::transport::CallError;
-use tollgate_crds::{CompiledBudget, Problem};
+use tollgate_crds::{CompileSettings, CompiledBudget, Problem};
 use tollgate_ratelimit::ledger::outcome::Rejected;
 
+use super::clusters::{ClusterNumber, Registry, SINCE_FORMAT, stored_key};
 use super::entry::{EntryCodec, ResourceMap, StoredResource, name_of, rejection};
-use super::fail_closed::placeholder_change;
+use super::fail_closed::placeholder_changes;
+use super::local_objects::ScopedResources;
 use super::plan::Change;
+use super::revision::CompileContext;
 use crate::member::Member;
+
+/// The audit log's author name for changes from Kubernetes.
+const KUBERNETES_AUTHOR: &str = "Kubernetes";
 
 /// A node's handle to the resource store.
 pub(crate) struct Store {
@@ -25,15 +33,25 @@ pub(crate) struct Store {
     codec: EntryCodec,
     /// The default resources: see `defaults`.
     pub(crate) defaults: ResourceMap,
+    /// This node's own settings. The registry's platform namespaces take precedence.
+    settings: CompileSettings,
     cache: Mutex<Arc<StoreView>>,
     caught_up: AtomicBool,
 }
 
 /// The resources at one revision of the store.
-#[derive(Default)]
+#[derive(Clone, Default)]
 pub(crate) struct StoreView {
     pub(crate) revision: u64,
+    /// The resources that this node serves.
     pub(crate) resources: ResourceMap,
+    pub(crate) settings: CompileSettings,
+    pub(crate) registry: Registry,
+    /// The registry's entry, if the store has one.
+    registry_entry: Option<Arc<Resource>>,
+    /// The resources of all Kubernetes clusters, by their keys in the store and by scope.
+    stored: Arc<ResourceMap>,
+    pub(crate) scoped: Arc<ScopedResources>,
     /// One problem for each entry that this node cannot decode.
     pub(crate) unreadable: Vec<Problem>,
 }
@@ -51,13 +69,13 @@ pub(crate) enum StoreWriteError {
 }
 
 impl Store {
-    pub(crate) fn new(member: Arc<Member>, defaults: ResourceMap) -> Self {
+    pub(crate) fn new(member: Arc<Member>, defaults: ResourceMap, settings: CompileSettings) -> Self {
         let codec = {
             let identity = member.node.identity();
             EntryCodec { secret: identity.secret().clone(), cluster: identity.name().cluster }
         };
-        let cache = Mutex::default();
-        Self { member, codec, defaults, cache, caught_up: AtomicBool::new(false) }
+        let cache = Mutex::new(Arc::new(StoreView { settings: settings.clone(), ..StoreView::default() }));
+        Self { member, codec, defaults, settings, cache, caught_up: AtomicBool::new(false) }
     }
 
     /// Subscribes to changes of the replicated state.
@@ -86,25 +104,42 @@ impl Store {
             (resources.revision() != cache.revision).then(|| (resources.revision(), all()))
         });
         let Some((revision, all)) = stored else { return Arc::clone(&cache) };
-        let mut view = StoreView { revision, ..StoreView::default() };
+        let mut view = StoreView { revision, settings: self.settings.clone(), ..StoreView::default() };
+        let (mut stored, registry_key) = (ResourceMap::new(), Registry::key());
         for (key, resource) in all {
-            let cached = cache.resources.get(&key).filter(|parsed| parsed.revision == resource.revision);
+            if key == registry_key {
+                view.set_registry(resource);
+                continue;
+            }
+            let cached = cache.stored.get(&key).filter(|parsed| parsed.revision == resource.revision);
             let decode = || {
                 let entry = self.codec.decode(&key, &resource.manifest);
                 entry.map(|entry| Arc::new(StoredResource::parse(resource.revision, entry)))
             };
             let parsed = cached.cloned().map_or_else(decode, Ok);
             match parsed {
-                Ok(parsed) => _ = view.resources.insert(key, parsed),
+                Ok(parsed) => _ = stored.insert(key, parsed),
                 Err(reason) => view.unreadable.push(rejection(name_of(&key), reason)),
             }
         }
-        *cache = Arc::new(view);
+        let (node, scoped) = (&self.member.node, ScopedResources::new(&stored));
+        view.resources = scoped.select(&view.registry.preference(node.id(), &node.member().region));
+        *cache = Arc::new(StoreView { stored: Arc::new(stored), scoped: Arc::new(scoped), ..view });
         Arc::clone(&cache)
     }
 
+    /// Calls `compile` with what compiling the resources of `view` needs.
+    pub(crate) fn with_context<T>(
+        &self,
+        view: &StoreView,
+        compile: impl FnOnce(CompileContext<'_>) -> T,
+    ) -> T {
+        let check_budget = &|budget: &CompiledBudget| self.check_budget(budget);
+        compile(CompileContext { check_budget, defaults: &self.defaults, settings: &view.settings })
+    }
+
     /// Checks a budget against the ledger: see `BudgetCheck`.
-    pub(crate) fn check_budget(&self, compiled: &CompiledBudget) -> Option<(String, String)> {
+    fn check_budget(&self, compiled: &CompiledBudget) -> Option<(String, String)> {
         let replica = self.member.node.replica();
         let refused = replica.with_state(|state| state.quota().check_update(&compiled.budget)).err()?;
         if let Rejected::Invalid { field, expected } = refused {
@@ -163,26 +198,81 @@ impl Store {
         timeout: Duration,
     ) -> Result<u64, StoreWriteError> {
         let forward = self.member.node.forward();
-        let written = forward.write_as_leader(self.proposal(changes, "Kubernetes"), term, timeout).await;
+        let written = forward.write_as_leader(self.proposal(changes, KUBERNETES_AUTHOR), term, timeout).await;
         self.finish_write(written, timeout).await
     }
 
+    /// Writes the changes of a cluster's watcher. Fails with a conflict if the registry has changed since `view`.
+    pub(crate) async fn write_as_watcher(
+        &self,
+        changes: &[Change],
+        (view, cluster): (&StoreView, ClusterNumber),
+        timeout: Duration,
+    ) -> Result<u64, StoreWriteError> {
+        let author = match view.registry.clusters.get(&cluster).filter(|_| view.registry.clusters.len() > 1) {
+            Some(cluster) => format!("{KUBERNETES_AUTHOR} cluster {}", cluster.name),
+            None => KUBERNETES_AUTHOR.to_owned(),
+        };
+        let before = self.view().scoped.of_cluster(cluster);
+        let mut edits = self.edits((&before, &view.settings), changes, cluster);
+        edits.push(view.registry_edit(&view.registry));
+        let proposal = self.audited(edits, || super::audit::entries(&before, changes, &author));
+        self.finish_write(self.member.node.forward().write(proposal, timeout).await, timeout).await
+    }
+
+    /// Replaces the registry of `view`, and deletes the local objects of the clusters that it no longer has.
+    pub(crate) async fn write_registry(
+        &self,
+        view: &StoreView,
+        registry: &Registry,
+        timeout: Duration,
+    ) -> Result<u64, StoreWriteError> {
+        let removed = view.registry.clusters.keys().filter(|number| !registry.clusters.contains_key(number));
+        let keys =
+            removed.flat_map(|number| view.scoped.local_keys(*number).map(|key| stored_key(key, *number)));
+        let deletions = keys.map(|key| Edit { key, expects: Expected::Any, manifest: None });
+        let proposal = Proposal::Edit(deletions.chain([view.registry_edit(registry)]).collect());
+        self.finish_write(self.member.node.forward().write(proposal, timeout).await, timeout).await
+    }
+
+    /// Whether the cluster's data format allows a registry of Kubernetes clusters.
+    pub(crate) fn supports_registry(&self) -> bool {
+        let supports = |state: &State| state.cluster().is_some_and(|cluster| cluster.format >= SINCE_FORMAT);
+        self.member.node.replica().with_state(supports)
+    }
+
     fn proposal(&self, changes: &[Change], author: &str) -> Proposal {
-        let placeholder = placeholder_change(&self.view().resources, changes);
-        if let Some(Change { key, .. }) = &placeholder {
-            let consumer = &key.name;
-            tracing::warn!(%consumer, "the last Consumer was deleted, but clients still need an API key: delete this placeholder to disable authentication");
+        let view = self.view();
+        let edits = self.edits((&view.resources, &view.settings), changes, 0);
+        self.audited(edits, || super::audit::entries(&view.resources, changes, author))
+    }
+
+    fn edits(
+        &self,
+        before: (&ResourceMap, &CompileSettings),
+        changes: &[Change],
+        cluster: ClusterNumber,
+    ) -> Vec<Edit> {
+        let placeholders = placeholder_changes(before, changes);
+        for Change { key, .. } in &placeholders {
+            tracing::warn!(consumer = %key.name, namespace = %key.namespace, "the last Consumer was deleted, but clients still need an API key: delete this placeholder to disable authentication");
         }
-        let edits = changes.iter().chain(&placeholder).map(|Change { key, expects, entry }| Edit {
-            key: key.clone(),
-            expects: *expects,
-            manifest: entry.as_ref().map(|entry| self.codec.encode(key, entry)),
-        });
+        let edit = |Change { key, expects, entry }: &Change| {
+            let key = stored_key(key, cluster);
+            Edit {
+                manifest: entry.as_ref().map(|entry| self.codec.encode(&key, entry)),
+                expects: *expects,
+                key,
+            }
+        };
+        changes.iter().chain(&placeholders).map(edit).collect()
+    }
+
+    fn audited(&self, edits: Vec<Edit>, audit: impl FnOnce() -> Vec<AuditEntry>) -> Proposal {
         if self.member.node.replica().with_state(State::keeps_history) {
-            let audit = super::audit::entries(&self.view().resources, changes, author);
-            Proposal::AuditedEdit(edits.collect(), audit)
+            Proposal::AuditedEdit(edits, audit())
         } else {
-            Proposal::Edit(edits.collect())
+            Proposal::Edit(edits)
         }
     }
 
@@ -210,6 +300,36 @@ impl Store {
                 "expected the result of a resource edit, got {other:?}"
             ))),
         }
+    }
+}
+
+impl StoreView {
+    /// Returns a copy that serves other resources.
+    pub(super) fn with_resources(&self, resources: ResourceMap) -> Self {
+        Self { resources, ..self.clone() }
+    }
+
+    fn set_registry(&mut self, entry: Arc<Resource>) {
+        let (Manifest::Plain(bytes) | Manifest::Encrypted(Ciphertext(bytes))) = &entry.manifest;
+        match serde_json::from_slice(bytes) {
+            Ok(registry) => {
+                self.registry = registry;
+                self.settings.platform_namespaces.clone_from(&self.registry.platform_namespaces);
+                self.registry_entry = Some(entry);
+            }
+            // Without the entry, every write of a watcher fails with a conflict.
+            Err(error) => {
+                self.unreadable.push(rejection(name_of(&Registry::key()), format!("valid JSON: {error}")));
+            }
+        }
+    }
+
+    /// Writes `registry` unless the entry has changed. The entry keeps its revision if it is equal.
+    fn registry_edit(&self, registry: &Registry) -> Edit {
+        let bytes = serde_json::to_vec(registry).expect("the registry is plain JSON");
+        let expects =
+            self.registry_entry.as_ref().map_or(Expected::Absent, |entry| Expected::Revision(entry.revision));
+        Edit { key: Registry::key(), expects, manifest: Some(Manifest::Plain(bytes)) }
     }
 }
 

@@ -12,15 +12,28 @@ use std::time::{Duration, Instant};
 use http::{Request, Response};
 use http_body_util::BodyExt as _;
 use http_body_util::combinators::UnsyncBoxBody;
+use k8s_openapi::api::core::v1::Namespace;
+use kube::api::ListParams;
 use kube::client::{Body, ClientBuilder};
 use kube::core::Status;
-use kube::{Client, Config};
+use kube::{Api, Client, Config};
+use ring::digest::{SHA256, digest};
 use tower_service::Service;
 
 /// Longer than a watch lasts, so that only a dead connection times out.
 const READ_TIMEOUT: Duration = Duration::from_secs(75);
 /// A connection attempt that times out is retried later.
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(5);
+
+/// The namespace whose UID identifies a cluster.
+const ID_NAMESPACE: &str = "kube-system";
+
+/// A client for one API server.
+pub(super) struct Connection {
+    pub(super) client: Client,
+    /// Identifies the cluster if namespaces cannot be listed: a hash of its CA, or else of its URL.
+    fallback_id: String,
+}
 
 /// The time of the last received data, by request path.
 #[derive(Clone, Default)]
@@ -43,17 +56,36 @@ impl Activity {
 }
 
 /// Creates a client from KUBECONFIG or the in-cluster configuration.
-pub(super) async fn connect(activity: &Activity) -> Result<Client, String> {
+pub(super) async fn connect(activity: &Activity) -> Result<Connection, String> {
     let mut config = Config::infer().await.map_err(|error| error.to_string())?;
     config.connect_timeout = Some(CONNECT_TIMEOUT);
     config.read_timeout = Some(READ_TIMEOUT);
     let server = config.cluster_url.to_string();
+    let authority = config.root_cert.as_ref().map_or_else(|| server.clone().into_bytes(), |all| all.concat());
+    let fallback_id = hex::encode(&digest(&SHA256, &authority).as_ref()[..16]);
     let builder = ClientBuilder::try_from(config).map_err(|error| error.to_string())?;
     let activity = activity.clone();
     let client = builder
         .with_layer(&tower_layer::layer_fn(|inner| TrackActivity { inner, activity: activity.clone() }));
     tracing::info!(server, "using the Kubernetes API server");
-    Ok(client.build())
+    Ok(Connection { client: client.build(), fallback_id })
+}
+
+impl Connection {
+    /// Identifies the Kubernetes cluster by the UID of its `kube-system` namespace, which changes if it is rebuilt.
+    pub(super) async fn cluster_id(&self) -> Result<String, String> {
+        let (api, only) =
+            (Api::<Namespace>::all(self.client.clone()), format!("metadata.name={ID_NAMESPACE}"));
+        match tokio::time::timeout(CONNECT_TIMEOUT, api.list(&ListParams::default().fields(&only))).await {
+            Ok(Ok(list)) => {
+                let uid = list.into_iter().find_map(|namespace| namespace.metadata.uid);
+                uid.ok_or_else(|| "the namespace kube-system does not exist yet".to_owned())
+            }
+            Ok(Err(kube::Error::Api(status))) if status.code == 403 => Ok(self.fallback_id.clone()),
+            Ok(Err(error)) => Err(error.to_string()),
+            Err(_elapsed) => Err("the API server did not respond in time".to_owned()),
+        }
+    }
 }
 
 /// Formats an error response of the API server.
@@ -86,7 +118,8 @@ where
     }
 
     fn call(&mut self, request: Request<Body>) -> Self::Future {
-        let is_read = request.method() == http::Method::GET;
+        let is_identity_check = request.uri().query().is_some_and(|query| query.contains(ID_NAMESPACE));
+        let is_read = request.method() == http::Method::GET && !is_identity_check;
         let path = request.uri().path().to_owned();
         let (activity, response) = (self.activity.clone(), self.inner.call(request));
         Box::pin(async move {

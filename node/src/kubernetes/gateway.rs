@@ -9,6 +9,8 @@ use super::ownership::Ownership;
 use super::status::{Condition, GATEWAY_GROUP, StatusInputs, Validation, problem_message, truncate_message};
 use crate::config::entry::name_of;
 
+const AI_GROUP: &str = "aigateway.envoyproxy.io";
+
 /// Returns the `status` object of a Gateway.
 pub(super) fn status(
     view: &StatusInputs<'_>,
@@ -42,7 +44,11 @@ pub(super) fn status(
             .copied()
             .filter(|problem| concerns_listener(problem, (index, listener)))
             .collect();
-        let conditions = listener_conditions(&problems, gateway_problems.is_empty());
+        let mut conditions = listener_conditions(&problems, gateway_problems.is_empty());
+        let programmed = conditions.iter_mut().find(|one| one.type_name == "Programmed" && one.is_true);
+        if let Some(programmed) = programmed.filter(|_| !view.addresses.has_port(&listener["port"])) {
+            programmed.message += ", but the Service at the Gateway's address does not have its port";
+        }
         let mut current = object.status["listeners"].as_array().into_iter().flatten();
         let current = current.find(|item| item["name"] == listener["name"]);
         let current = current.map_or(&Value::Null, |item| &item["conditions"]);
@@ -56,7 +62,7 @@ pub(super) fn status(
     json!({
         "conditions": view.serialize_conditions(&conditions, (object.generation, &object.status["conditions"])),
         "listeners": listener_statuses.collect::<Vec<_>>(),
-        "addresses": view.addresses.iter().map(|ip| json!({"type": "IPAddress", "value": ip})).collect::<Vec<_>>(),
+        "addresses": view.addresses.to_status(),
     })
 }
 
@@ -68,7 +74,7 @@ fn supported_kinds(listener: &Value) -> Vec<Value> {
             |item: &Value| item["kind"] == kind && item["group"].as_str().unwrap_or(GATEWAY_GROUP) == group;
         wanted.is_none_or(|wanted| wanted.is_empty() || wanted.iter().any(is_match))
     };
-    let all = [("aigateway.envoyproxy.io", "AIGatewayRoute"), (GATEWAY_GROUP, "HTTPRoute")];
+    let all = [(AI_GROUP, "AIGatewayRoute"), (GATEWAY_GROUP, "HTTPRoute"), (AI_GROUP, "MCPRoute")];
     let supported = all.into_iter().filter(|(group, kind)| is_wanted(group, kind));
     supported.map(|(group, kind)| json!({"group": group, "kind": kind})).collect()
 }
@@ -161,6 +167,7 @@ fn attached_routes(
                 && !is_rejected(index)
         })
     };
-    let routes = ["AIGatewayRoute", "HTTPRoute"].iter().flat_map(|kind| view.mirror.objects(kind));
+    let routes =
+        ["AIGatewayRoute", "HTTPRoute", "MCPRoute"].iter().flat_map(|kind| view.mirror.objects(kind));
     routes.filter(is_attached).count()
 }

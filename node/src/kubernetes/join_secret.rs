@@ -41,7 +41,7 @@ impl JoinSecret {
     /// Refers to the named Secret in the default namespace of the pod or of KUBECONFIG.
     pub(crate) async fn connect(name: &str) -> Result<Self, String> {
         let client = client::connect(&Activity::default()).await?;
-        Ok(Self { api: Api::default_namespaced(client), name: name.to_owned() })
+        Ok(Self { api: Api::default_namespaced(client.client), name: name.to_owned() })
     }
 
     /// Waits until the Secret has a token or this node may bootstrap the cluster. It may bootstrap if it is the

@@ -11,7 +11,8 @@
 //! 2. Nothing is written until every kind is listed or known to be unavailable, so a leader change yields one diff.
 //! 3. Resources from other sources (files, the admin API) are never changed. An object of the same name gets a problem.
 //! 4. Secrets, ConfigMaps, Services, EndpointSlices and Pods are stored only while a stored resource refers to them.
-//! 5. A mirror starts empty and lives for one leader term.
+//! 5. A mirror starts empty and lives for one appointment as watcher.
+//! 6. The mirror of a standby cluster changes only that cluster's local objects.
 
 use std::cell::LazyCell;
 use std::collections::BTreeMap;
@@ -22,9 +23,10 @@ use tollgate_crds::{Problem, ReferenceSet};
 
 use super::object::Object;
 use super::ownership::Ownership;
+use crate::config::clusters::is_local_kind;
 use crate::config::entry::{Entry, MAX_ENTRY_BYTES, ResourceMap, Source, StoredResource, name_of};
 use crate::config::plan::{Change, changes, last_good, name_conflict, precondition};
-use crate::config::revision::{CompileContext, layer_of, revise};
+use crate::config::revision::{CompileContext, Revision, layer_of, revise};
 
 /// Consecutive discovery misses before a kind counts as absent. A starting API server does not serve all kinds yet.
 const MISSES_UNTIL_ABSENT: u32 = 2;
@@ -81,6 +83,9 @@ pub(crate) struct Mirror {
     kinds: BTreeMap<&'static str, WatchedKind>,
     /// The dependencies (rule 4 above) that the last plan referred to, whether or not they existed.
     referred: Option<ReferenceSet>,
+    pub(super) is_standby: bool,
+    /// The local objects of other clusters that this node uses. They can make a route valid.
+    pub(super) foreign: ResourceMap,
 }
 
 /// The changes that bring the store in line with the API server.
@@ -98,7 +103,13 @@ impl Mirror {
     /// Creates an empty mirror of `kinds`. It owns the GatewayClasses that name `controller`.
     pub(crate) fn new(controller: &str, kinds: impl Iterator<Item = &'static str>) -> Self {
         let kinds = kinds.map(|kind| (kind, WatchedKind::default())).collect();
-        Self { controller: controller.to_owned(), kinds, referred: None }
+        Self {
+            controller: controller.to_owned(),
+            kinds,
+            referred: None,
+            is_standby: false,
+            foreign: ResourceMap::new(),
+        }
     }
 
     /// Applies an event. Returns false if the event cannot affect the store, such as a status update.
@@ -187,6 +198,39 @@ impl Mirror {
         Some(plan)
     }
 
+    /// Plans the changes that a promotion to config cluster would make. Returns `None` unless all kinds are listed.
+    pub(super) fn plan_promotion(
+        &mut self,
+        resources: &ResourceMap,
+        known: CompileContext<'_>,
+    ) -> Option<Plan> {
+        let was_standby = std::mem::take(&mut self.is_standby);
+        let plan = self.may_delete(resources).then(|| self.plan_with(resources, known, None).0);
+        self.is_standby = was_standby;
+        plan
+    }
+
+    /// The Service with this `namespace/name`.
+    pub(super) fn service(&self, name: &str) -> Option<&Arc<Object>> {
+        let (namespace, name) =
+            name.split_once('/').map(|(namespace, name)| (namespace.into(), name.into()))?;
+        let key = ResourceKey { group: String::new(), kind: "Service".to_owned(), namespace, name };
+        self.kinds.get("Service")?.objects.get(&key)
+    }
+
+    /// Whether this mirror may change objects of the kind (rule 6).
+    fn manages(&self, kind: &str) -> bool {
+        !self.is_standby || is_local_kind(kind)
+    }
+
+    fn compile(&self, resources: &ResourceMap, known: CompileContext<'_>) -> Revision {
+        if self.foreign.is_empty() {
+            return revise(resources, known);
+        }
+        let all = self.foreign.iter().chain(resources).map(|(key, stored)| (key.clone(), Arc::clone(stored)));
+        revise(&all.collect(), known)
+    }
+
     /// Plans with the dependencies (rule 4) that `filter` includes, or with all of them if `filter` is `None`.
     fn plan_with(
         &self,
@@ -196,13 +240,14 @@ impl Mirror {
     ) -> (Plan, ReferenceSet) {
         let desired = self.desired_objects(resources, filter);
         // Lazy, because it is needed only if a stored object has changed.
-        let bad = LazyCell::new(|| revise(resources, known).invalid);
+        let bad = LazyCell::new(|| self.compile(resources, known).invalid);
         let mut plan = Plan::default();
         let mut after = resources.clone();
         let is_synced = self.may_delete(resources);
         if is_synced {
             after.retain(|key, stored| {
                 !is_mirrored(stored)
+                    || !self.manages(&key.kind)
                     || desired.contains_key(key)
                     || !self.is_authoritative(&key.kind, resources)
             });
@@ -213,14 +258,18 @@ impl Mirror {
                 after.insert(key.clone(), next);
             }
         }
-        let compiled = revise(&after, known);
+        let compiled = self.compile(&after, known);
         after.retain(|key, stored| {
             let stays = !is_dependency_kind(&key.kind) || is_referred(&compiled.references, stored);
-            stays || !is_mirrored(stored) || (!is_synced && resources.contains_key(key))
+            stays
+                || !is_mirrored(stored)
+                || !self.manages(&key.kind)
+                || (!is_synced && resources.contains_key(key))
         });
         plan.problems.retain(|problem| !compiled.problems.contains(problem));
         let removed = resources.iter().filter(|(key, _)| !after.contains_key(key));
         plan.changes.extend(changes(resources, &after, (&compiled.invalid, is_from_kubernetes)));
+        plan.changes.retain(|change| self.manages(&change.key.kind));
         plan.changes.sort_by_key(|change| layer_of(&change.key.kind));
         let mut deleted: Vec<Change> = removed
             .map(|(key, stored)| Change {
@@ -253,7 +302,8 @@ impl Mirror {
             let refers = |all| object.resource.as_ref().is_some_and(|stored| is_referred(all, stored));
             !is_dependency_kind(&object.key.kind) || filter.is_none_or(refers)
         };
-        let all = self.kinds.values().flat_map(|watched| watched.objects.values());
+        let managed = self.kinds.iter().filter(|(kind, _)| self.manages(kind));
+        let all = managed.flat_map(|(_, watched)| watched.objects.values());
         let ours = all.filter(|object| is_included(object) && ours.contains(object));
         ours.map(|object| (object.key.clone(), Arc::clone(object))).collect()
     }

@@ -1,7 +1,8 @@
-//! Kubernetes integration. The leader mirrors resources into the store and writes their status back to the API server.
+//! Kubernetes integration. One node in each Kubernetes cluster, its watcher, mirrors resources into the store and writes
+//! their status back to the API server.
 //!
 //! ```text
-//!  API server ─ watch (per kind) ──▶ Mirror ─ plan ─▶ Store, as the leader of this term ─▶ … every node …
+//!  API server ─ watch (per kind) ──▶ Mirror ─ plan ─▶ Store, while it is the watcher ────▶ … every node …
 //!      ▲                                │                                                  │
 //!      └── report ◀────────────────── status ◀─────────── compilation problems ◀───────────┘
 //! ```
@@ -9,6 +10,9 @@
 //! This runs on a dedicated thread, because large lists must not delay consensus. While the API server is unreachable,
 //! the current configuration keeps serving.
 
+mod addresses;
+mod admin_secret;
+mod appointment;
 mod client;
 mod discover;
 mod gateway;
@@ -17,8 +21,10 @@ mod mirror;
 mod object;
 mod ownership;
 mod parents;
+pub(crate) mod pod;
 mod report;
 mod session;
+mod standby;
 mod status;
 mod watch;
 
@@ -26,22 +32,26 @@ use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex, PoisonError, mpsc};
 use std::time::Duration;
 
-use kube::Client;
 use kube::core::ApiResource;
 use tokio::runtime::{Builder, Runtime};
 
 use crate::config::{Config, Store};
 use crate::member::Member;
-use crate::settings::{Run, Switch};
+use crate::settings::{KubernetesArgs, Run, Switch};
 use crate::telemetry::kubernetes::KubernetesMetrics;
 use crate::telemetry::metrics::Metrics;
 
-use client::Activity;
+use appointment::{Appointment, Registration};
+use client::{Activity, Connection};
 
+pub(crate) use admin_secret::load_admin_token;
 pub(crate) use join_secret::{JoinSecret, StartAction};
+pub(crate) use standby::{Difference, DifferenceRequests};
 
-/// How often to check whether this node is the leader.
-const LEADER_POLL_INTERVAL: Duration = Duration::from_millis(100);
+/// Timeout of one store operation.
+const STORE_TIMEOUT: Duration = Duration::from_secs(10);
+/// How often to check whether this node is the watcher.
+const POLL_INTERVAL: Duration = Duration::from_millis(100);
 /// Kubernetes sets this environment variable in every pod.
 const SERVICE_HOST_VAR: &str = "KUBERNETES_SERVICE_HOST";
 
@@ -50,6 +60,7 @@ pub(crate) struct Setup {
     pub(crate) store: Arc<Store>,
     pub(crate) config: Config,
     pub(crate) member: Arc<Member>,
+    pub(crate) differences: DifferenceRequests,
 }
 
 /// State shared by the controller's tasks.
@@ -58,7 +69,11 @@ struct Shared {
     config: Config,
     member: Arc<Member>,
     controller: String,
-    client: Client,
+    options: KubernetesArgs,
+    /// The namespace and name of this node's StatefulSet pod.
+    pod: Option<String>,
+    differences: DifferenceRequests,
+    connection: Connection,
     activity: Activity,
     metrics: KubernetesMetrics,
     /// The discovered API resource of each kind.
@@ -71,23 +86,44 @@ fn is_enabled(settings: &Run) -> bool {
     settings.kubernetes.map_or_else(is_pod, |switch| switch == Switch::On)
 }
 
-/// Starts the controller thread, which watches Kubernetes whenever this node is the leader. Returns false if the
+/// Starts the controller thread, which watches Kubernetes whenever this node is the watcher. Returns false if the
 /// controller is disabled. Fails if it was explicitly enabled and no API client can be created.
 pub(crate) fn start(settings: &Run, setup: Setup, metrics: &Metrics) -> Result<bool, String> {
-    if !is_enabled(settings) {
-        return Ok(false);
+    let (store, node) = (Arc::clone(&setup.store), setup.member.node.id());
+    let is_started = is_enabled(settings) && start_thread(settings, setup, metrics)?;
+    if !is_started {
+        store.runtime().clone().spawn(appointment::deregister(store, node));
     }
-    let Setup { store, config, member } = setup;
+    Ok(is_started)
+}
+
+fn start_thread(settings: &Run, setup: Setup, metrics: &Metrics) -> Result<bool, String> {
+    let Setup { store, config, member, differences } = setup;
     let metrics = metrics.kubernetes(tollgate_crds::kinds().iter().map(|kind| kind.kind));
-    let controller = settings.controller_name.clone();
+    let (controller, options) = (settings.controller_name.clone(), settings.in_kubernetes.clone());
     let (started_tx, started_rx) = mpsc::sync_channel::<Result<(), String>>(1);
     let run = move || {
         let (activity, resources) = (Activity::default(), Mutex::default());
         let connected = connect(&activity);
         let _receiver_gone = started_tx.send(connected.as_ref().map(|_| ()).map_err(String::clone));
-        let Ok((runtime, client)) = connected else { return };
-        let shared = Shared { store, config, member, controller, client, activity, metrics, resources };
-        runtime.block_on(run_while_leader(&Arc::new(shared)));
+        let Ok((runtime, connection)) = connected else { return };
+        let pod =
+            options.pod.as_ref().map(|name| format!("{}/{name}", connection.client.default_namespace()));
+        let shared = Arc::new(Shared {
+            store,
+            config,
+            member,
+            controller,
+            options,
+            pod,
+            differences,
+            connection,
+            activity,
+            metrics,
+            resources,
+        });
+        runtime.spawn(Registration::new(Arc::clone(&shared)).run());
+        runtime.block_on(run_while_appointed(&shared));
     };
     std::thread::Builder::new()
         .name("kubernetes".to_owned())
@@ -104,27 +140,27 @@ pub(crate) fn start(settings: &Run, setup: Setup, metrics: &Metrics) -> Result<b
 }
 
 /// Creates the controller's runtime and API client. The API server need not be reachable.
-fn connect(activity: &Activity) -> Result<(Runtime, Client), String> {
+fn connect(activity: &Activity) -> Result<(Runtime, Connection), String> {
     let runtime = Builder::new_current_thread().enable_all().build();
     let runtime = runtime.map_err(|error| format!("cannot start a runtime: {error}"))?;
-    let client = runtime.block_on(client::connect(activity))?;
-    Ok((runtime, client))
+    let connection = runtime.block_on(client::connect(activity))?;
+    Ok((runtime, connection))
 }
 
-async fn run_while_leader(shared: &Arc<Shared>) {
+async fn run_while_appointed(shared: &Arc<Shared>) {
     loop {
-        if let Some(term) = shared.member.node.leader_term() {
+        if let Some(appointment) = Appointment::current(shared, &shared.store.view()) {
             shared.metrics.watching.set(1.0);
             let session = Arc::clone(shared);
             // A separate task, so that a panic caused by one object does not stop the controller.
-            let session = tokio::spawn(async move { session::run(&session, term).await });
+            let session = tokio::spawn(async move { session::run(&session, appointment).await });
             if let Err(error) = session.await {
-                tracing::error!(term, "the Kubernetes controller failed and will restart: {error}");
+                tracing::error!("the Kubernetes controller failed and will restart: {error}");
             }
             shared.metrics.watching.set(0.0);
             shared.metrics.kinds.values().for_each(|of_kind| of_kind.event_age_s.set(0.0));
         }
-        tokio::time::sleep(LEADER_POLL_INTERVAL).await;
+        tokio::time::sleep(POLL_INTERVAL).await;
     }
 }
 

@@ -7,6 +7,7 @@ use serde_json::{Map, Value, json};
 use tollgate_cluster::state::resources::ResourceKey;
 use tollgate_crds::Problem;
 
+use super::addresses::Addresses;
 use crate::config::entry::{Origin, Source, StoredResource};
 
 /// The metadata fields that are kept, besides annotations.
@@ -30,6 +31,8 @@ pub(crate) struct Object {
     pub(crate) api_version: String,
     /// The current status on the API server.
     pub(crate) status: Value,
+    /// Empty unless the object is a Service.
+    pub(super) addresses: Addresses,
 }
 
 /// Parses objects of one kind. It supplies `apiVersion` and `kind`, which list items omit.
@@ -60,6 +63,8 @@ impl ObjectParser<'_> {
         };
         let origin =
             Origin { uid: text("uid"), resource_version: text("resourceVersion").parse().unwrap_or(0) };
+        let spec = fields.get("spec").filter(|_| self.kind == "Service");
+        let addresses = spec.map(|spec| Addresses::from_service(spec, &status)).unwrap_or_default();
         drop_unused_fields(self.kind, fields);
         if self.kind == "Pod" {
             *fields = Map::from_iter([("status".to_owned(), pod_status(&metadata, &status))]);
@@ -71,7 +76,7 @@ impl ObjectParser<'_> {
         let written = (Source::Kubernetes(origin.clone()), self.at_s);
         let (resource, problems) = parse_manifest(&value.to_string(), cached(&key), written);
         let api_version = self.api_version.to_owned();
-        Some(Object { key, origin, resource, problems, generation, api_version, status })
+        Some(Object { key, origin, resource, problems, generation, api_version, status, addresses })
     }
 }
 

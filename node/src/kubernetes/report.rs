@@ -1,4 +1,4 @@
-//! Writes changed statuses to the API server, only while this node is the leader.
+//! Writes changed statuses to the API server, only while this node is the watcher.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -13,6 +13,7 @@ use tokio::sync::watch;
 use tollgate_cluster::state::resources::ResourceKey;
 
 use super::Shared;
+use super::appointment::Appointment;
 use super::client::format_status;
 use super::status::StatusUpdate;
 
@@ -27,17 +28,17 @@ const RETRY_DELAY: Duration = Duration::from_secs(2);
 /// The pending status updates. Each new list replaces the previous one.
 pub(super) type PendingUpdates = Arc<Vec<StatusUpdate>>;
 
-/// Writes status updates during one leader term.
+/// Writes status updates during one appointment.
 pub(super) struct StatusWriter {
     shared: Arc<Shared>,
-    term: u64,
+    appointment: Appointment,
     recent_writes: BTreeMap<(ResourceKey, String), (Value, Instant)>,
     recent_failures: BTreeMap<ResourceKey, Instant>,
 }
 
 impl StatusWriter {
-    pub(super) fn new(shared: Arc<Shared>, term: u64) -> Self {
-        Self { shared, term, recent_writes: BTreeMap::new(), recent_failures: BTreeMap::new() }
+    pub(super) fn new(shared: Arc<Shared>, appointment: Appointment) -> Self {
+        Self { shared, appointment, recent_writes: BTreeMap::new(), recent_failures: BTreeMap::new() }
     }
 
     /// Runs until the sender is dropped.
@@ -68,12 +69,12 @@ impl StatusWriter {
         let to_write: Vec<StatusUpdate> =
             updates.iter().filter(|update| self.should_write(update)).cloned().collect();
         let mut incomplete = to_write.len() < updates.len();
-        let (shared, term) = (&self.shared, self.term);
+        let (shared, appointment) = (&self.shared, self.appointment);
         let mut writes = stream::iter(to_write)
             .map(|update| {
                 let shared = Arc::clone(shared);
                 async move {
-                    let outcome = write(&shared, term, &update).await;
+                    let outcome = write(&shared, appointment, &update).await;
                     (update, outcome)
                 }
             })
@@ -111,16 +112,16 @@ impl StatusWriter {
     }
 }
 
-async fn write(shared: &Shared, term: u64, update: &StatusUpdate) -> Result<(), String> {
-    if shared.member.node.leader_term() != Some(term) {
-        return Err("this node is no longer the leader".to_owned());
+async fn write(shared: &Shared, appointment: Appointment, update: &StatusUpdate) -> Result<(), String> {
+    if !appointment.is_current(shared) {
+        return Err("this node is no longer the watcher".to_owned());
     }
     let StatusUpdate { key, api_version, uid, status, resource_version } = update;
     let resource = shared.resource(&key.kind).ok_or("its kind is not installed")?;
     let api: Api<DynamicObject> = if key.namespace.is_empty() {
-        Api::all_with(shared.client.clone(), &resource)
+        Api::all_with(shared.connection.client.clone(), &resource)
     } else {
-        Api::namespaced_with(shared.client.clone(), &key.namespace, &resource)
+        Api::namespaced_with(shared.connection.client.clone(), &key.namespace, &resource)
     };
     // The UID prevents updating a different object with the same name.
     let mut body = json!({

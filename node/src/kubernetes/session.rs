@@ -1,28 +1,28 @@
-//! Runs the Kubernetes controller for one leader term. No state carries over between terms.
+//! Runs the Kubernetes controller for one appointment as watcher. No state carries over between appointments.
 
-use std::net::{IpAddr, SocketAddr};
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use tokio::sync::{mpsc, watch};
 use tokio::task::JoinSet;
 use tokio::time::{MissedTickBehavior, interval};
-use tollgate_cluster::gossip::view::Peer;
 use tollgate_runtime::clock;
 
-use super::Shared;
+use super::addresses::Addresses;
+use super::appointment::Appointment;
 use super::mirror::{Event, Mirror, Plan, batches};
 use super::report::{PendingUpdates, StatusWriter};
+use super::standby::{self, Difference};
 use super::status::{StatusInputs, status_updates};
 use super::watch::{KindEvent, Watchers};
+use super::{STORE_TIMEOUT, Shared};
+use crate::config::clusters::is_local_kind;
+use crate::config::entry::ResourceMap;
 use crate::config::plan::Change;
-use crate::config::revision::CompileContext;
-use crate::config::store::StoreWriteError;
+use crate::config::store::{StoreView, StoreWriteError};
 
 /// Capacity of the event queue. A full queue applies backpressure to the watchers.
 const MAX_QUEUED_EVENTS: usize = 1_024;
-/// Gateway API's limit for `status.addresses`.
-const MAX_ADDRESSES: usize = 16;
 const TICK_INTERVAL: Duration = Duration::from_millis(20);
 /// Events are batched until none has arrived for this long, so that objects applied together are stored together.
 const DEBOUNCE: Duration = Duration::from_millis(40);
@@ -35,15 +35,13 @@ const STATUS_INTERVAL: Duration = Duration::from_millis(100);
 const BACKOFF_FACTOR: u32 = 3;
 /// After this time, a kind that has not been listed no longer blocks the others.
 const INITIAL_LIST_TIMEOUT: Duration = Duration::from_secs(10);
-/// Timeout of one store operation.
-const STORE_TIMEOUT: Duration = Duration::from_secs(10);
 /// Delay before a failed store write is retried.
 const RETRY_DELAY: Duration = Duration::from_secs(2);
 
-/// The controller's state during one leader term.
+/// The controller's state during one appointment.
 struct Session<'s> {
     shared: &'s Arc<Shared>,
-    term: u64,
+    appointment: Appointment,
     mirror: Mirror,
     started_at: Instant,
     /// Arrival times of the first and last event since the last diff.
@@ -58,16 +56,16 @@ struct Session<'s> {
     /// The configuration revision for which statuses were last computed.
     reported_revision: u64,
     reported_at: Instant,
-    /// The node addresses in the last computed statuses.
-    addresses: Vec<IpAddr>,
+    /// The addresses in the last computed statuses.
+    addresses: Addresses,
     /// Durations of the last diff and the last status computation.
     diff_duration: Duration,
     status_duration: Duration,
 }
 
-/// Runs the controller until `term` ends.
-pub(super) async fn run(shared: &Arc<Shared>, term: u64) {
-    // A new leader may not have applied all writes of the previous leader yet.
+/// Runs the controller until the appointment ends.
+pub(super) async fn run(shared: &Arc<Shared>, appointment: Appointment) {
+    // A new watcher may not have applied all writes of the previous one yet.
     let store = Arc::clone(&shared.store);
     if let Some(Err(error)) =
         shared.on_cluster_runtime(async move { store.catch_up(STORE_TIMEOUT).await }).await
@@ -80,10 +78,10 @@ pub(super) async fn run(shared: &Arc<Shared>, term: u64) {
     // Both tasks are aborted when the session ends.
     let mut tasks = JoinSet::new();
     tasks.spawn(watchers.run());
-    tasks.spawn(StatusWriter::new(Arc::clone(shared), term).run(updates_rx));
+    tasks.spawn(StatusWriter::new(Arc::clone(shared), appointment).run(updates_rx));
     let mut session = Session {
         shared,
-        term,
+        appointment,
         mirror: Mirror::new(&shared.controller, tollgate_crds::kinds().iter().map(|kind| kind.kind)),
         started_at: Instant::now(),
         pending_events: None,
@@ -93,27 +91,39 @@ pub(super) async fn run(shared: &Arc<Shared>, term: u64) {
         is_stale: true,
         reported_revision: 0,
         reported_at: Instant::now(),
-        addresses: Vec::new(),
+        addresses: Addresses::default(),
         diff_duration: Duration::ZERO,
         status_duration: Duration::ZERO,
     };
+    session.mirror.is_standby = appointment.is_standby();
+    let term = shared.member.node.leader_term();
     tracing::info!(term, "started watching Kubernetes");
+    if appointment.is_standby() {
+        let config_cluster = shared.store.view().registry.config_name().to_owned();
+        tracing::warn!(%config_cluster, "this Kubernetes cluster is a standby: it supplies only its endpoints; see `tollgate kubernetes --help`");
+    }
     let mut ticker = interval(TICK_INTERVAL);
     ticker.set_missed_tick_behavior(MissedTickBehavior::Delay);
-    while shared.member.node.leader_term() == Some(term) {
+    loop {
         tokio::select! {
             Some(event) = received.recv() => session.handle_event(event),
             // A task ends only on failure, which is already logged. The caller restarts the session.
             _ = tasks.join_next() => return,
             _ = ticker.tick() => {
+                if !appointment.is_current(shared) {
+                    break;
+                }
                 session.sync_store().await;
+                for reply in shared.differences.take() {
+                    let _request_timed_out = reply.send(session.difference().await);
+                }
                 if let Some(received) = session.pending_updates() {
                     updates_tx.send_replace(received);
                 }
             }
         }
     }
-    tracing::info!(term, "stopped watching Kubernetes: this node is no longer the leader");
+    tracing::info!(term, "stopped watching Kubernetes: this node is no longer the watcher");
 }
 
 impl Session<'_> {
@@ -146,10 +156,9 @@ impl Session<'_> {
             return;
         }
         let diff_started = Instant::now();
-        let store = &self.shared.store;
-        let known =
-            CompileContext { check_budget: &|kept| store.check_budget(kept), defaults: &store.defaults };
-        let Some(plan) = self.mirror.plan(&stored.resources, known) else {
+        let own = self.own_resources(&stored);
+        let Some(plan) = self.shared.store.with_context(&stored, |known| self.mirror.plan(&own, known))
+        else {
             return;
         };
         self.diff_duration = diff_started.elapsed();
@@ -160,7 +169,7 @@ impl Session<'_> {
         for problem in plan.problems.iter().filter(|problem| !self.plan.problems.contains(problem)) {
             tracing::error!("{problem}");
         }
-        if let Err(error) = self.write(&plan.changes).await {
+        if let Err(error) = self.write(&stored, &plan.changes).await {
             self.retry_at = Some(Instant::now() + RETRY_DELAY);
             self.diffed_revision = None;
             if let StoreWriteError::Conflict(reason) = &error {
@@ -174,10 +183,41 @@ impl Session<'_> {
         self.plan = plan;
     }
 
+    /// Returns the global resources and this cluster's local objects, and gives the mirror those of other clusters.
+    fn own_resources(&mut self, stored: &StoreView) -> ResourceMap {
+        let own = stored.scoped.of_cluster(self.appointment.cluster());
+        let foreign =
+            stored.resources.iter().filter(|(key, _)| is_local_kind(&key.kind) && !own.contains_key(key));
+        self.mirror.foreign = foreign.map(|(key, stored)| (key.clone(), Arc::clone(stored))).collect();
+        own
+    }
+
+    async fn difference(&mut self) -> Result<Difference, String> {
+        let stored = self.shared.store.view();
+        self.check_cluster(&stored).await?;
+        let own = self.own_resources(&stored);
+        let plan = self.shared.store.with_context(&stored, |known| self.mirror.plan_promotion(&own, known));
+        let plan = plan.ok_or("the cluster's watcher has not listed all kinds yet")?;
+        Ok(Difference::new(
+            plan.changes,
+            &own,
+            self.shared.options.platform_namespaces().into_iter().collect(),
+        ))
+    }
+
+    /// Fails unless the API server is still that of the registered cluster. The lists of a rebuilt one are empty.
+    async fn check_cluster(&self, stored: &StoreView) -> Result<(), String> {
+        let Some(cluster) = stored.registry.clusters.get(&self.appointment.cluster()) else { return Ok(()) };
+        let is_same = self.shared.connection.cluster_id().await? == cluster.id;
+        is_same
+            .then_some(())
+            .ok_or_else(|| format!("the API server is no longer that of cluster {}", cluster.name))
+    }
+
     /// Computes the status updates, or returns `None` if nothing has changed or it is too early.
     fn pending_updates(&mut self) -> Option<PendingUpdates> {
         let active = self.shared.config.latest();
-        let addresses = self.addresses();
+        let addresses = Addresses::find(self.shared, &self.mirror, &active.view.registry);
         let is_new =
             self.is_stale || self.reported_revision != active.revision || self.addresses != addresses;
         if self.pending_events.is_some()
@@ -188,11 +228,19 @@ impl Session<'_> {
         }
         (self.is_stale, self.reported_revision, self.reported_at) = (false, active.revision, Instant::now());
         self.addresses = addresses;
+        let standby_of = self.appointment.is_standby().then(|| active.view.registry.config_name());
+        let mut store_problems = self.plan.problems.clone();
+        store_problems.extend(
+            standby_of
+                .iter()
+                .flat_map(|name| standby::mismatches(&self.mirror, &active.view.resources, name)),
+        );
         let view = StatusInputs {
+            standby_of,
             mirror: &self.mirror,
             resources: &active.view.resources,
             compile_problems: &active.problems,
-            store_problems: &self.plan.problems,
+            store_problems: &store_problems,
             now: &clock::rfc3339(),
             addresses: &self.addresses,
         };
@@ -201,23 +249,23 @@ impl Session<'_> {
         Some(Arc::new(updates))
     }
 
-    /// The IP addresses of all nodes, where clients reach each Gateway's ports.
-    fn addresses(&self) -> Vec<IpAddr> {
-        let peers = self.shared.member.node.gossip().peers();
-        let host =
-            |peer: &Peer| peer.info.member.address.parse::<SocketAddr>().ok().map(|address| address.ip());
-        let mut all: Vec<IpAddr> = peers.borrow().values().filter_map(host).collect();
-        all.sort_unstable();
-        all.dedup();
-        all.truncate(MAX_ADDRESSES);
-        all
-    }
-
-    async fn write(&self, changes: &[Change]) -> Result<(), StoreWriteError> {
+    /// Writes changes that were planned against `stored`.
+    async fn write(&self, stored: &Arc<StoreView>, changes: &[Change]) -> Result<(), StoreWriteError> {
+        if changes.is_empty() || Appointment::current(self.shared, stored) != Some(self.appointment) {
+            return Ok(());
+        }
+        self.check_cluster(stored).await.map_err(StoreWriteError::Unreachable)?;
         for batch in batches(changes) {
-            let (store, batch, term) = (Arc::clone(&self.shared.store), batch.to_vec(), self.term);
-            let count = batch.len();
-            let task = async move { store.write_as_leader(&batch, term, STORE_TIMEOUT).await };
+            let (store, view, batch) = (Arc::clone(&self.shared.store), Arc::clone(stored), batch.to_vec());
+            let (count, appointment) = (batch.len(), self.appointment);
+            let task = async move {
+                match appointment {
+                    Appointment::Leader { term } => store.write_as_leader(&batch, term, STORE_TIMEOUT).await,
+                    Appointment::Watcher { cluster, .. } => {
+                        store.write_as_watcher(&batch, (&view, cluster), STORE_TIMEOUT).await
+                    }
+                }
+            };
             let shutting_down = || Err(StoreWriteError::Unreachable("this node is shutting down".to_owned()));
             let written = self.shared.on_cluster_runtime(task).await.unwrap_or_else(shutting_down);
             let outcome = match written {

@@ -9,17 +9,17 @@
 //! | BackendTLSPolicy, BackendTrafficPolicy, ClientTrafficPolicy, SecurityPolicy | Accepted and ResolvedRefs per affected Gateway |
 //! | Envoy AI Gateway's and Tollgate's kinds | one condition, Accepted or NotAccepted, as in Envoy AI Gateway |
 
-use std::net::IpAddr;
-
 use serde_json::{Value, json};
 use tollgate_cluster::state::resources::ResourceKey;
 use tollgate_crds::{Problem, Severity};
 
+use super::addresses::Addresses;
 use super::gateway;
 use super::mirror::{Mirror, is_dependency_kind, is_mirrored};
 use super::object::Object;
 use super::ownership::Ownership;
-use super::parents;
+use super::{parents, standby};
+use crate::config::clusters::is_local_kind;
 use crate::config::entry::{ResourceMap, name_of};
 
 /// Longer messages are truncated for readability. The API server's limit is 32 KiB.
@@ -41,8 +41,9 @@ pub(crate) struct StatusInputs<'a> {
     pub(crate) store_problems: &'a [Problem],
     /// The current time in RFC 3339 format.
     pub(crate) now: &'a str,
-    /// The IP addresses of the nodes.
-    pub(crate) addresses: &'a [IpAddr],
+    pub(crate) addresses: &'a Addresses,
+    /// The name of the config cluster, if the mirror is of a standby cluster.
+    pub(crate) standby_of: Option<&'a str>,
 }
 
 /// A status to write, because it differs from the one on the API server.
@@ -96,6 +97,8 @@ pub(super) struct Validation<'a> {
     ignored: Vec<&'a Problem>,
     /// The object was rejected, and an older version of it is still serving.
     serves_older_version: bool,
+    /// The name of the config cluster, if the object is a standby copy that matches the one there.
+    copy_of: Option<&'a str>,
 }
 
 /// Returns the status updates for all owned objects.
@@ -177,11 +180,16 @@ impl<'a> StatusInputs<'a> {
         };
         let store_problems = for_object(self.store_problems);
         let has_store_problems = !store_problems.is_empty();
-        let problems = if has_store_problems { store_problems } else { for_object(self.compile_problems) };
+        let mut problems = store_problems;
+        if problems.iter().all(|problem| problem.severity != Severity::Rejected) {
+            problems.extend(for_object(self.compile_problems));
+        }
+        let standby_of = self.standby_of.filter(|_| !is_local_kind(&object.key.kind));
         let is_stored = || {
             let versions = stored.zip(object.resource.as_ref());
-            versions.is_some_and(|(stored, read)| {
-                is_mirrored(stored) && stored.entry.written == read.entry.written
+            versions.is_some_and(|(stored, read)| match standby_of {
+                Some(_) => standby::is_same(stored, read),
+                None => is_mirrored(stored) && stored.entry.written == read.entry.written,
             })
         };
         if !has_store_problems && !is_stored() {
@@ -191,7 +199,14 @@ impl<'a> StatusInputs<'a> {
             problems.into_iter().partition(|problem| problem.severity == Severity::Rejected);
         let older = stored
             .is_some_and(|stored| is_mirrored(stored) && (has_store_problems || stored.entry.good.is_some()));
-        Some(Validation { serves_older_version: older && !rejected.is_empty(), rejected, ignored })
+        let serves_older_version =
+            older && !rejected.is_empty() && !(has_store_problems && standby_of.is_some());
+        Some(Validation {
+            serves_older_version,
+            copy_of: standby_of.filter(|_| !has_store_problems),
+            rejected,
+            ignored,
+        })
     }
 
     /// Builds a status that has only `conditions`.
@@ -236,7 +251,12 @@ impl Validation<'_> {
     /// The single condition that Envoy AI Gateway uses.
     fn accepted_or_not(&self) -> Condition {
         let type_name = if self.rejected.is_empty() { "Accepted" } else { "NotAccepted" };
-        self.condition(type_name, ("ReconciliationSucceeded", "ReconciliationFailed"))
+        let lacks_grant = |problem: &&Problem| {
+            problem.resource.starts_with("QuotaPolicy ") && problem.expected.contains("ReferenceGrant")
+        };
+        let failure =
+            if self.rejected.iter().any(lacks_grant) { "RefNotPermitted" } else { "ReconciliationFailed" };
+        self.condition(type_name, ("ReconciliationSucceeded", failure))
     }
 
     /// Joins the problems into a condition message.
@@ -250,6 +270,8 @@ impl Validation<'_> {
         if messages.is_empty() {
             messages.push(NO_PROBLEMS.to_owned());
         }
+        messages
+            .extend(self.copy_of.map(|name| format!("this standby copy matches the config cluster {name}")));
         truncate_message(&messages.join("; "))
     }
 }

@@ -123,7 +123,8 @@ impl Fixture {
             compile_problems: found,
             store_problems: refused,
             now: NOW,
-            addresses: &["10.0.0.1".parse().unwrap()],
+            addresses: &Addresses { hosts: vec!["10.0.0.1".to_owned()], ports: None },
+            standby_of: None,
         })
     }
 

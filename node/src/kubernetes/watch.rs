@@ -70,7 +70,7 @@ impl Watchers {
         loop {
             tokio::select! {
                 _ = discovery_timer.tick() => {
-                    let discovered = discover(&self.shared.client, tollgate_crds::kinds()).await;
+                    let discovered = discover(&self.shared.connection.client, tollgate_crds::kinds()).await;
                     for (kind, found) in skip_unneeded_pods(discovered) {
                         if found == Discovery::Unknown {
                             discovery_timer.reset_after(DISCOVERY_RETRY_DELAY);
@@ -126,7 +126,7 @@ impl Watchers {
 
     /// Runs until the session ends or the API server rejects the field selector.
     async fn watch_with(&self, kind: &'static str, resource: &ApiResource, config: watcher::Config) {
-        let api = Api::<DynamicObject>::all_with(self.shared.client.clone(), resource);
+        let api = Api::<DynamicObject>::all_with(self.shared.connection.client.clone(), resource);
         let has_selector = config.field_selector.is_some();
         let mut events = pin!(watcher(api, config).default_backoff());
         let (mut is_failing, mut cache) = (false, ParseCache::default());
@@ -172,7 +172,7 @@ impl Watchers {
             ticker.tick().await;
             let resources = self.shared.resources.lock().unwrap_or_else(PoisonError::into_inner).clone();
             for (kind, resource) in &resources {
-                let api = Api::<DynamicObject>::all_with(self.shared.client.clone(), resource);
+                let api = Api::<DynamicObject>::all_with(self.shared.connection.client.clone(), resource);
                 let age = self.shared.activity.age(api.resource_url());
                 if let (Some(age), Some(of_kind)) = (age, self.shared.metrics.kinds.get(kind)) {
                     of_kind.event_age_s.set(age.as_secs_f64());

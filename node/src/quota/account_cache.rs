@@ -146,6 +146,7 @@ spec:
             trusted_for_end_users: true,
             allowlist: tollgate_crds::Allowlist::default(),
             end_user: None,
+            is_tenant: false,
         })
     }
 

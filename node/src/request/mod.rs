@@ -74,7 +74,7 @@ async fn serve(
 ) -> Result<Response<ResponseBody>, Refusal> {
     let Ingress { gateway, config, .. } = ingress;
     let mut accepted = accept::read(incoming, target, ingress, context).await?;
-    let caller = identify::caller(&gateway.key_sets, config, &mut accepted, context).await?;
+    let caller = identify::caller(gateway, config, &mut accepted, context).await?;
     let (plan, destination) = route::plan(ingress, caller, &mut accepted, context).await?;
     let unread_body = accepted.unread_body.take();
     let routed = Routed { gateway, plan: &plan, accepted: &accepted };

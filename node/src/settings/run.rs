@@ -4,12 +4,24 @@ use std::net::SocketAddr;
 use std::path::PathBuf;
 use std::time::Duration;
 
-use super::{DEFAULT_LISTEN, Run};
+use tollgate_crds::CompileSettings;
+
+use super::{DEFAULT_CLUSTER, DEFAULT_LISTEN, Run};
 
 impl Run {
     /// All configuration paths: manifests and `mcpServers` files.
     pub(crate) fn files(&self) -> Vec<PathBuf> {
         [&self.files[..], &self.mcp_config].concat()
+    }
+
+    /// The arguments that affect how resources are compiled.
+    pub(crate) fn compile_settings(&self) -> CompileSettings {
+        let cluster = self.cluster.or_else(|| DEFAULT_CLUSTER.parse().ok());
+        CompileSettings {
+            platform_namespaces: self.in_kubernetes.platform_namespaces(),
+            client_port: Some(self.listen().port()),
+            reserved_ports: cluster.into_iter().chain([self.admin]).map(|address| address.port()).collect(),
+        }
     }
 
     /// The address for client requests.

@@ -8,7 +8,7 @@ use tollgate_harness::manifest::GATEWAY;
 use tollgate_harness::{Simulator, TestRequest, until};
 
 /// Writes an EndpointSlice. The API server rejects loopback addresses in one, and tests listen nowhere else.
-async fn slice(kubernetes: &Kubernetes, name: &str, (port, ready): (u16, bool)) {
+pub(super) async fn slice(kubernetes: &Kubernetes, name: &str, (port, ready): (u16, bool)) {
     let name = format!("models-{name}");
     let object = json!({
         "apiVersion": "discovery.k8s.io/v1", "kind": "EndpointSlice", "addressType": "IPv4",
@@ -19,7 +19,7 @@ async fn slice(kubernetes: &Kubernetes, name: &str, (port, ready): (u16, bool)) 
     kubernetes.store(&format!("/endpointslices/default/{name}"), &object).await;
 }
 
-const SERVICE: &str = "---\napiVersion: v1\nkind: Service\nmetadata: {name: models}\nspec:\n  selector: {app: models}\n  \
+pub(super) const SERVICE: &str = "---\napiVersion: v1\nkind: Service\nmetadata: {name: models}\nspec:\n  selector: {app: models}\n  \
                        ports: [{name: http, port: 80, targetPort: web}]\n---\napiVersion: v1\nkind: Service\n\
                        metadata: {name: others}\nspec: {ports: [{port: 80}]}\n---\n\
                        apiVersion: aigateway.envoyproxy.io/v1beta1\nkind: AIServiceBackend\nmetadata: {name: models}\nspec:\n  \

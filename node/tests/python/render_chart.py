@@ -9,7 +9,10 @@ from helm_python import chart
 FULL = {
     "serving": {"enabled": True, "autoscaling": {"enabled": True}},
     "serviceMonitor": {"create": True, "labels": {"team": "x"}},
-    "networkPolicy": {"clients": [{"podSelector": {}}], "admin": [{"namespaceSelector": {}}]},
+    "networkPolicy": {"clients": [{"podSelector": {}}], "admin": [{"namespaceSelector": {}}], "peerRanges": ["10.2.0.0/16"]},
+    "join": {"bootstrap": False, "peers": ["eu.example.com:1976"], "advertise": "$(POD_NAME).us.example.com:1976"},
+    "clusterName": "us",
+    "platformNamespaces": ["default", "platform"],
     "image": {"pullSecrets": [{"name": "registry"}]},
     "service": {"type": "NodePort", "annotations": {"a": "b"}, "ports": [{"name": "http", "port": 80, "nodePort": 30080}, {"name": "team", "port": 8080, "targetPort": 8080}]},
     "extraArgs": ["--max-running=5"],

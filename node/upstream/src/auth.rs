@@ -78,7 +78,8 @@ impl AuthCache {
 /// The backend's account, if it authenticates with access tokens.
 fn account(backend: &Backend) -> Option<(Account, Egress)> {
     let google = backend.google.as_ref().map(|google| Account::Google(google.account.clone()));
-    let account = google.or_else(|| backend.azure.clone().map(Account::Azure))?;
+    let azure = || backend.azure.clone().map(Account::Azure);
+    let account = google.or_else(azure).or_else(|| backend.openai.clone().map(Account::OpenAi))?;
     Some((account, credential_egress(backend)))
 }
 

@@ -118,10 +118,7 @@ async fn send(request: FetchRequest, egress: &Egress, max_bytes: usize) -> Resul
     // No connection pooling: requests are minutes apart and may run on different workers.
     let client: Client<_, Full<Bytes>> =
         Client::builder(TokioExecutor::new()).pool_max_idle_per_host(0).build(connector);
-    let response = client.request(request).await.map_err(|error| {
-        let cause = std::error::Error::source(&error).map(|cause| format!(": {cause}"));
-        format!("{error}{}", cause.unwrap_or_default())
-    })?;
+    let response = client.request(request).await.map_err(|error| with_cause(&error))?;
     let (head, body) = response.into_parts();
     match Limited::new(body, max_bytes).collect().await {
         Ok(body) => Ok(Response::from_parts(head, body.to_bytes())),
@@ -158,6 +155,11 @@ pub(super) fn xml_element<'a>(xml: &'a str, name: &str) -> Option<&'a str> {
     let (_, rest) = xml.split_once(&format!("<{name}>"))?;
     let (text, _) = rest.split_once(&format!("</{name}>"))?;
     Some(text.trim()).filter(|text| !text.is_empty())
+}
+
+/// An error's message followed by that of its cause, which hyper's messages omit.
+pub(crate) fn with_cause(error: &dyn std::error::Error) -> String {
+    error.source().map_or_else(|| error.to_string(), |cause| format!("{error}: {cause}"))
 }
 
 #[cfg(test)]

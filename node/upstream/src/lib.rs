@@ -14,6 +14,7 @@ pub mod choice;
 pub mod connect;
 pub mod credentials;
 mod exchange;
+pub mod ext_auth;
 mod fetch;
 pub mod keys;
 mod oidc;

@@ -16,7 +16,7 @@ mod token_response;
 use std::sync::Arc;
 
 use tokio::runtime::Handle;
-use tollgate_crds::{AzureApp, Egress, GoogleAccount, ServiceAccount};
+use tollgate_crds::{AzureApp, Egress, GoogleAccount, OpenAiFederation, ServiceAccount};
 use tollgate_runtime::clock;
 
 use super::fetch::form_request;
@@ -38,6 +38,8 @@ pub enum Account {
     Google(GoogleAccount),
     /// A Microsoft Entra application.
     Azure(AzureApp),
+    /// An OpenAI service account.
+    OpenAi(OpenAiFederation),
 }
 
 /// Starts refreshing tokens for `account`. Token endpoints are reached through `egress`.
@@ -52,6 +54,7 @@ pub fn start_renewal(account: Account, egress: Egress, runtime: &Handle) -> Resu
         }
         Account::Google(GoogleAccount::ApplicationDefault) => "Google default credentials".to_owned(),
         Account::Azure(app) => app.client_id.clone(),
+        Account::OpenAi(account) => account.service_account_id.clone(),
     };
     let source = Arc::new((account, egress));
     Ok(Renewal::start(name, runtime, move || {
@@ -66,8 +69,25 @@ async fn obtain(account: &Account, egress: &Egress) -> Result<Expiring<Token>, S
         Account::Google(GoogleAccount::Federated(pool)) => google::federated_token(pool, egress).await,
         Account::Google(GoogleAccount::ApplicationDefault) => default_credentials::token(egress).await,
         Account::Azure(app) => TokenResponse::fetch(entra::token_request(app, egress).await?, egress).await,
+        Account::OpenAi(account) => openai_token(account, egress).await,
     };
     response?.to_expiring()
+}
+
+/// An RFC 8693 token exchange. OpenAI takes the parameters as JSON, not as a form.
+async fn openai_token(account: &OpenAiFederation, egress: &Egress) -> Result<TokenResponse, String> {
+    let body = serde_json::json!({
+        "grant_type": "urn:ietf:params:oauth:grant-type:token-exchange",
+        "subject_token": super::oidc::token(&account.client, egress).await?,
+        "subject_token_type": "urn:ietf:params:oauth:token-type:jwt",
+        "identity_provider_id": account.identity_provider_id,
+        "service_account_id": account.service_account_id,
+    });
+    let request =
+        http::Request::post(&account.token_url).header(http::header::CONTENT_TYPE, "application/json");
+    let request =
+        request.body(bytes::Bytes::from(body.to_string()).into()).map_err(|error| error.to_string())?;
+    TokenResponse::fetch(request, egress).await
 }
 
 async fn service_account_token(account: &ServiceAccount, egress: &Egress) -> Result<TokenResponse, String> {

@@ -68,7 +68,8 @@ fn read<'a>(
         problems.push(loaded.not_honoured("spec.backendTrafficPolicy", "a Budget instead"));
     }
     let policy = spec.security_policy.as_ref();
-    let access = policy.map(|policy| security::oauth::access(context.index, loaded, policy, problems));
+    let access = policy
+        .map(|policy| security::oauth::access((context.index, context.upstreams), loaded, policy, problems));
     let authorization = policy.and_then(|policy| policy.authorization.as_ref());
     let authorization = authorization.map(|rules| permissions::authorization(loaded, rules, problems));
     let selector = spec.backend_selector.as_ref();
@@ -146,7 +147,7 @@ fn add_entries(
     if let Some(oauth) = oauth {
         // The discovery documents need no authentication: clients read them to learn how to get a token.
         let public = rule(Vec::new(), None, None);
-        let resource = security::oauth::resource_metadata(oauth);
+        let resource = security::oauth::resource_metadata(oauth, path);
         for path in [format!("{RESOURCE_METADATA}{path}"), RESOURCE_METADATA.to_owned()] {
             entries.push((path, Arc::clone(&public), McpEndpoint::ResourceMetadata(resource.clone())));
         }

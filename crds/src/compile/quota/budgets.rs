@@ -1,7 +1,7 @@
 //! Compiles Budget resources into budgets for `tollgate_ratelimit`.
 
 use serde_json::Value;
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -25,8 +25,8 @@ use crate::resources::{
 };
 use crate::schema::summarize;
 use crate::snapshot::{
-    BudgetBuilder, CompiledBudget, ConsumerTable, Cost, Expression, Measure, MissingDimension, PriceTable,
-    ReservationMode,
+    BudgetBuilder, CompiledBudget, Condition, ConsumerTable, Cost, Expression, Measure, MissingDimension,
+    PriceTable, ReservationMode,
 };
 
 /// The inputs for compiling budgets.
@@ -80,7 +80,8 @@ fn placeholder(context: &Context<'_, '_>, loaded: &Loaded) -> Option<CompiledBud
         on_exhausted: OnExhausted::Refuse,
         unit: Unit::Requests,
     };
-    (spec["enforcement"] != "shadow").then(|| with_defaults(loaded, budget, None))
+    (spec["enforcement"] != "shadow")
+        .then(|| limit_to_tenant(context, loaded, with_defaults(loaded, budget, None)))
 }
 
 pub(super) fn with_defaults(loaded: &Loaded, budget: Budget, expression: Option<Cost>) -> CompiledBudget {
@@ -152,11 +153,29 @@ fn read(
         },
         unit,
     };
-    Ok(CompiledBudget {
+    let compiled = CompiledBudget {
         reserved: read_reserved(reserved, &budget)?,
         reserves_in_full: *reservation == ReservationSpec::Full,
         ..with_defaults(loaded, budget, expression)
-    })
+    };
+    Ok(limit_to_tenant(context, loaded, compiled))
+}
+
+/// Limits a tenant's budget to the requests of its Consumers and routes.
+fn limit_to_tenant(context: &Context<'_, '_>, loaded: &Loaded, budget: CompiledBudget) -> CompiledBudget {
+    if !context.index.is_tenant(loaded) {
+        return budget;
+    }
+    let (namespace, Routing { rules, listeners, tenants, .. }) = (&loaded.name.namespace, context.routing);
+    let admitting =
+        listeners.iter().zip(&tenants.admitted).filter(|(_, admitted)| admitted.contains(namespace));
+    let gateways: BTreeSet<_> = admitting.map(|(listener, _)| &listener.gateway).collect();
+    let reachable = rules.iter().filter(|rule| {
+        [&rule.route, &rule.gateway].iter().any(|name| name.namespace == *namespace)
+            || (gateways.contains(&rule.gateway) && !tenants.has_route(&rule.route))
+    });
+    let rules = Some(reachable.map(|rule| rule.index).collect());
+    CompiledBudget { rules, conditions: vec![Condition::Namespace(namespace.clone())], ..budget }
 }
 
 fn read_reserved(

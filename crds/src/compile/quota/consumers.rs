@@ -7,7 +7,7 @@ use tollgate_ratelimit::selector::{BudgetSelector, Dimension, Matcher};
 use tollgate_ratelimit::unit::{Amount, Unit};
 use tollgate_ratelimit::window::{Rolling, Window};
 
-use super::super::certificates;
+use super::super::{certificates, tenants};
 use super::budgets::{self, Context};
 use super::covers;
 use crate::compile::index::{Entry, Index};
@@ -31,9 +31,10 @@ pub(super) fn compile(
     problems: &mut Vec<Problem>,
 ) -> ConsumerTable {
     let mut table = ConsumerBuilder::default();
-    if index.has_rejected("Consumer") {
+    if index.all().any(|loaded| loaded.kind == "Consumer" && !index.is_tenant(loaded)) {
         table.require_auth();
     }
+    let mut all = Vec::new();
     for Entry { loaded, spec } in index.consumers.iter() {
         let ConsumerSpec {
             organization,
@@ -41,23 +42,30 @@ pub(super) fn compile(
             user,
             labels,
             trusted_for_end_users,
-            api_keys,
-            jwt,
+            api_keys: _,
+            jwt: _,
             limited_to,
         } = spec;
-        let text = |name: &Option<NameText>| name.as_deref().map(str::to_owned);
+        let qualify = |name: &str| tenants::qualify(index, loaded, name);
+        let text = |name: &Option<NameText>| name.as_deref().map(qualify);
         let consumer = Arc::new(Consumer {
             name: loaded.name.clone(),
             full_name: loaded.name.to_string(),
             organization: text(organization),
             team: text(team),
             user: text(user),
-            labels: labels.iter().map(|(name, value)| (name.clone(), value.to_string())).collect(),
+            labels: labels.iter().map(|(name, value)| (name.clone(), qualify(value))).collect(),
             trusted_for_end_users: *trusted_for_end_users,
             allowlist: allowed(loaded, limited_to),
             end_user: None,
+            is_tenant: index.is_tenant(loaded),
         });
         table.add(&consumer);
+        all.push((loaded, spec, consumer));
+    }
+    // The first Consumer with a key or subject keeps it.
+    all.sort_by_key(|(loaded, _, consumer)| (consumer.is_tenant, loaded.created_at_s()));
+    for (loaded, ConsumerSpec { api_keys, jwt, .. }, consumer) in all {
         for (i, key) in api_keys.iter().enumerate() {
             let field = format!("spec.apiKeys[{i}]");
             let Some(digest) = digest(index, loaded, (&field, key), problems) else { continue };

@@ -4,6 +4,7 @@ use tollgate_ratelimit::selector::{self, BudgetSelector, Dimension, Matcher};
 
 use super::budgets::Context;
 use crate::compile::index::Entries;
+use crate::compile::tenants;
 use crate::load::Loaded;
 use crate::problem::{Problem, excerpt};
 use crate::resources::{BudgetMatch, DimensionSpec, HeaderPattern, Pattern};
@@ -30,8 +31,9 @@ pub(super) fn cover(
     } = covers;
     let namespace = loaded.name.namespace.as_str();
     let mut matchers = Vec::new();
+    let own = |pattern: &Pattern| vec![tenants::qualify(context.index, loaded, pattern)];
     let mut add_optional = |dimension, pattern: &Option<Pattern>| {
-        matchers.extend(pattern.as_ref().map(|pattern| matcher(dimension, vec![pattern.to_string()])));
+        matchers.extend(pattern.as_ref().map(|pattern| matcher(dimension, own(pattern))));
     };
     add_optional(Dimension::Organization, organization);
     add_optional(Dimension::Team, team);
@@ -41,7 +43,7 @@ pub(super) fn cover(
         matchers.push(matcher(Dimension::Consumer, vec![qualified(namespace, consumer)]));
     }
     for (name, pattern) in labels {
-        matchers.push(matcher(Dimension::Label(name.clone()), vec![pattern.to_string()]));
+        matchers.push(matcher(Dimension::Label(name.clone()), own(pattern)));
     }
     let lists = [(Dimension::Route, routes), (Dimension::Backend, backends)];
     if !models.is_empty() {

@@ -26,17 +26,19 @@ use std::sync::Arc;
 
 use super::index::Index;
 use crate::problem::Problem;
-use crate::snapshot::{Backend, BudgetBuilder, Issuer, IssuerTable, Quota, Rule};
+use crate::snapshot::{Backend, BudgetBuilder, Issuer, IssuerTable, Listener, Quota, Rule, TenantTable};
 
 pub use amount::read as read_amount;
 pub(super) use reach::{exact_models, matches_any_model};
 pub(super) use traffic::target_refs;
 
-/// All compiled rules and their backends.
+/// All compiled rules, with their backends and listeners.
 #[derive(Clone, Copy)]
 pub(super) struct Routing<'r> {
     pub(super) rules: &'r [Arc<Rule>],
     pub(super) backends: &'r [Arc<Backend>],
+    pub(super) listeners: &'r [Listener],
+    pub(super) tenants: &'r TenantTable,
 }
 
 /// Compiles the consumer, issuer, price and budget tables.

@@ -28,7 +28,18 @@ pub(super) fn compile(index: &Index<'_>, problems: &mut Vec<Problem>) -> PriceTa
     let mut drops_built_in_prices = false;
     for Entry { loaded, spec } in index.price_lists.iter() {
         let PriceListSpec { currency: Currency::Usd, built_in, layer, prices } = spec;
-        drops_built_in_prices |= *built_in == BuiltInPrices::Drop;
+        let is_tenant = index.is_tenant(loaded);
+        if *built_in == BuiltInPrices::Drop && is_tenant {
+            let expected = "Keep (only platform namespaces may drop the built-in prices)";
+            problems.push(loaded.not_honoured("spec.builtIn", expected));
+        }
+        drops_built_in_prices |= *built_in == BuiltInPrices::Drop && !is_tenant;
+        let scoped = |mut row: PriceRow| {
+            if is_tenant {
+                row.scope = PriceScope::Tenant(loaded.name.namespace.clone(), Box::new(row.scope));
+            }
+            row
+        };
         for (i, entry) in prices.iter().enumerate() {
             let backends = entry
                 .backends
@@ -37,7 +48,7 @@ pub(super) fn compile(index: &Index<'_>, problems: &mut Vec<Problem>) -> PriceTa
             let version =
                 |content: &dyn Fn() -> String| format!("{}#{i}@{}", loaded.name, fingerprint(&content()));
             match read(entry, backends, *layer, version) {
-                Ok(rows) => layers[*layer as usize].extend(rows),
+                Ok(rows) => layers[*layer as usize].extend(rows.into_iter().map(scoped)),
                 Err((field, value, expected)) => {
                     problems.push(loaded.problem(&format!("spec.prices[{i}]{field}"), value, expected));
                 }

@@ -12,11 +12,12 @@ use tollgate_ratelimit::window::{Fixed, Period, Window};
 use super::budgets::{Context, add, with_defaults};
 use super::measures::{self, CostUnit};
 use super::selectors::{self, Selection};
+use crate::compile::grants;
 use crate::compile::index::Entry;
 use crate::load::Loaded;
 use crate::problem::{Problem, excerpt};
 use crate::resources::{
-    BucketRule, ModelQuota, PerModelQuota, QuotaDuration, QuotaMode, QuotaPolicySpec, QuotaValue,
+    AI_GROUP, BucketRule, ModelQuota, PerModelQuota, QuotaDuration, QuotaMode, QuotaPolicySpec, QuotaValue,
     ServiceQuota,
 };
 use crate::snapshot::{BudgetBuilder, CompiledBudget, Condition, MissingDimension, ResourceName};
@@ -58,9 +59,15 @@ pub(super) fn compile(context: &Context<'_, '_>, budgets: &mut BudgetBuilder, pr
             problems.push(loaded.problem("spec.targetRefs", "none", "at least one AIServiceBackend"));
         }
         for (i, target) in target_refs.iter().enumerate() {
-            let backend = ResourceName::new(&*loaded.name.namespace, &*target.name);
-            if context.index.service_backends.find(&backend).is_none() {
-                let expected = context.index.missing("AIServiceBackend", &backend);
+            let own_namespace = loaded.name.namespace.as_str();
+            let backend =
+                ResourceName::new(target.namespace.as_deref().unwrap_or(own_namespace), &*target.name);
+            let (index, kind) = (context.index, (&*target.group, &*target.kind));
+            let found = grants::check(index, (AI_GROUP, "QuotaPolicy", own_namespace), kind, &backend)
+                .and_then(|()| {
+                    index.service_backends.find(&backend).ok_or_else(|| index.missing(kind.1, &backend))
+                });
+            if let Err(expected) = found {
                 let field = format!("spec.targetRefs[{i}]");
                 problems.push(loaded.problem(&field, excerpt(&target.name), expected));
                 continue;
@@ -152,7 +159,7 @@ fn add_service_quota(
         enforcement: Enforcement::Strict,
         alternatives: None,
     };
-    add(context, (scope.loaded, path), bucket_budget(scope, bucket), (budgets, problems));
+    add(context, (scope.loaded, path), bucket_budget(scope, bucket, problems), (budgets, problems));
 }
 
 fn add_model_quota(
@@ -172,7 +179,7 @@ fn add_model_quota(
     let alternatives = several.then(|| budgets.next_alternative_group());
     let mut add_bucket = |bucket: Bucket<'_>, problems: &mut Vec<Problem>| {
         let path = bucket.path;
-        add(context, (scope.loaded, path), bucket_budget(scope, bucket), (&mut *budgets, problems));
+        add(context, (scope.loaded, path), bucket_budget(scope, bucket, problems), (&mut *budgets, problems));
     };
     if let Some(value) = default_bucket {
         let bucket = Bucket {
@@ -219,22 +226,31 @@ fn cost_unit(
     .ok()
 }
 
-fn bucket_budget(scope: &QuotaTarget<'_>, bucket: Bucket<'_>) -> CompiledBudget {
+fn bucket_budget(scope: &QuotaTarget<'_>, bucket: Bucket<'_>, problems: &mut Vec<Problem>) -> CompiledBudget {
     let QuotaTarget { loaded, backend } = scope;
-    let Bucket { path: _, name, value, cost_unit, model, selected, enforcement, alternatives } = bucket;
-    let QuotaValue { limit, duration } = value;
+    let Bucket { path, name, value, cost_unit, model, selected, enforcement, alternatives } = bucket;
+    let QuotaValue { limit, duration, from_metadata } = value;
+    if from_metadata.is_some() {
+        let expected = "no fromMetadata (dynamic metadata is not supported, so the written limit applies)";
+        crate::problem::report_once(problems, loaded.not_honoured(path, expected));
+    }
+    let target =
+        if backend.namespace == loaded.name.namespace { backend.name.clone() } else { backend.to_string() };
     let every = match duration {
         QuotaDuration::Second => Period::Second,
         QuotaDuration::Minute => Period::Minute,
         QuotaDuration::Hour => Period::Hour,
         QuotaDuration::Day => Period::Day,
+        QuotaDuration::Week => Period::Week,
+        QuotaDuration::Month => Period::Month,
+        QuotaDuration::Year => Period::Year,
     };
     let Selection { mut matchers, mut conditions, per } = selected;
     let (unit, expression) = cost_unit;
     matchers.push(Matcher { dimension: Dimension::Backend, patterns: vec![backend.to_string()] });
     conditions.extend(model.map(|model| Condition::UpstreamModel(model.to_owned())));
     let budget = Budget {
-        name: format!("QuotaPolicy/{}/{}/{name}", loaded.name, backend.name),
+        name: format!("QuotaPolicy/{}/{target}/{name}", loaded.name),
         covers: BudgetSelector { matchers },
         per,
         unit,

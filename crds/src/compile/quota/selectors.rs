@@ -125,8 +125,8 @@ impl Selection {
         Ok(())
     }
 
-    fn source(&mut self, SourceSelector { selector_type, value }: &SourceSelector) -> Option<()> {
-        self.conditions.push(Condition::Source(Network::parse(value)?));
+    fn source(&mut self, SourceSelector { selector_type, value, invert }: &SourceSelector) -> Option<()> {
+        self.conditions.push(Condition::Source { network: Network::parse(value)?, inverted: *invert });
         match selector_type {
             SourceSelectorType::Exact => {}
             SourceSelectorType::Distinct => self.add_dimension(Dimension::Source),

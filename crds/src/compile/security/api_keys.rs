@@ -7,6 +7,7 @@ use http::{HeaderName, header};
 
 use crate::compile::certificates::{self, secret};
 use crate::compile::index::Index;
+use crate::compile::tenants;
 use crate::load::Loaded;
 use crate::problem::{Problem, excerpt};
 use crate::resources::{ApiKeyAuth, ENVOY_GROUP, ExtractFrom};
@@ -40,7 +41,7 @@ pub(super) fn compile(
             }
             let key = certificates::text(found, client, problems);
             let key = key.map_err(|expected| problems.push(problem(expected))).ok()?;
-            let record = key_record(loaded, client);
+            let record = key_record(index, loaded, client);
             clients.add(&record.consumer);
             let digest = Digest::of(key.expose().as_bytes());
             if let Err(DuplicateCredential { owner }) = clients.add_key(digest, record) {
@@ -58,18 +59,19 @@ pub(super) fn compile(
     })
 }
 
-fn key_record(loaded: &Loaded, client: &str) -> KeyRecord {
+fn key_record(index: &Index<'_>, loaded: &Loaded, client: &str) -> KeyRecord {
     let full_name = format!("{}/{client}", loaded.name);
     let consumer = Consumer {
         name: ResourceName::new(&*loaded.name.namespace, client),
         full_name: full_name.clone(),
         organization: None,
         team: None,
-        user: Some(client.to_owned()),
+        user: Some(tenants::qualify(index, loaded, client)),
         labels: BTreeMap::new(),
         trusted_for_end_users: false,
         allowlist: Allowlist::default(),
         end_user: None,
+        is_tenant: index.is_tenant(loaded),
     };
     KeyRecord { consumer: Arc::new(consumer), key: full_name.into(), not_after_s: None, allowlist: None }
 }

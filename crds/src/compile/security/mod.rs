@@ -2,15 +2,18 @@
 //! enforced disables its targets.
 
 mod api_keys;
+pub(super) mod ext_auth;
 pub(super) mod oauth;
 mod tokens;
 
+use std::cell::LazyCell;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use http::HeaderValue;
 
 use super::attach::AttachedParent;
+use super::endpoints::UpstreamResolver;
 use super::index::{Entry, Index};
 use super::targets::{Target, TargetError, Targets};
 use crate::load::Loaded;
@@ -19,7 +22,7 @@ use crate::resources::{
     CorsSpec, ExtensionPolicySpec, IGNORABLE_FIELDS, PolicyTarget, Protection, RejectedPolicy,
     SECURITY_FIELDS, SecurityPolicySpec,
 };
-use crate::snapshot::{Access, Attachment, Cors, Issuer, JwtAccess, ResourceName};
+use crate::snapshot::{Access, Attachment, Cors, ExtAuth, Issuer, JwtAccess, ResourceName};
 
 /// The name prefix of the EnvoyExtensionPolicies that Envoy AI Gateway generates per Gateway (see its
 /// `internal/controller`).
@@ -40,15 +43,25 @@ pub(super) fn compile(index: &mut Index<'_>, problems: &mut Vec<Problem>) -> Acc
     disable_extension_targets(index, problems);
     let mut compiled = AccessPolicies::default();
     let mut unenforced = Vec::new();
+    let index_ref = &*index;
+    // Rarely needed. The resolver for routes reports the problems.
+    let upstreams = LazyCell::new(|| UpstreamResolver::new(index_ref, &mut Vec::new()));
     for policy in index.access_policies.oldest_first() {
-        let enforced = access(index, policy, problems).filter(|access| {
-            // If one target is invalid, all targets are disabled, so that the mistake is noticed at once.
-            compiled.apply(index, policy, access, problems)
+        let external = policy.spec.ext_auth.as_ref();
+        let external = external.map(|spec| {
+            ext_auth::compile((index, &upstreams), (policy.loaded, "spec.extAuth"), spec, problems)
         });
+        let enforced = access(index, policy, external.clone().flatten(), problems)
+            .filter(|_| !matches!(external, Some(None)))
+            .filter(|access| {
+                // If one target is invalid, all targets are disabled, so that the mistake is noticed at once.
+                compiled.apply(index, policy, access, problems)
+            });
         if enforced.is_none() {
             unenforced.push(policy.loaded);
         }
     }
+    drop(upstreams);
     for loaded in unenforced {
         if let Some(rejected) = RejectedPolicy::read(loaded.kind, &loaded.json) {
             index.disable_targets(&loaded.name.namespace, &rejected);
@@ -178,26 +191,27 @@ fn read_cors(spec: &CorsSpec) -> Cors {
 fn access(
     index: &Index<'_>,
     policy: Entry<'_, SecurityPolicySpec>,
+    external: Option<Arc<ExtAuth>>,
     problems: &mut Vec<Problem>,
 ) -> Option<Arc<Access>> {
     let Entry { loaded, spec } = policy;
-    let SecurityPolicySpec { jwt, api_key_auth, cors, .. } = spec;
+    let SecurityPolicySpec { jwt, api_key_auth, ext_auth, cors, .. } = spec;
     let mut enforceable = report_unsupported(loaded, problems);
     if targets(spec).is_empty() {
         let expected = "targetRef or targetRefs (without a target, all Gateways and routes in the namespace are disabled)";
         problems.push(loaded.problem("spec.targetRefs", "none", expected));
         enforceable = false;
     }
-    if enforceable && jwt.is_none() && api_key_auth.is_none() && cors.is_none() {
-        problems.push(loaded.problem("spec", "", "jwt, apiKeyAuth or cors"));
+    if enforceable && jwt.is_none() && api_key_auth.is_none() && ext_auth.is_none() && cors.is_none() {
+        problems.push(loaded.problem("spec", "", "jwt, apiKeyAuth, extAuth or cors"));
     }
     let jwt = jwt.as_ref().map(|jwt| tokens::compile(index, loaded, jwt, problems));
     let api_keys = api_key_auth.as_ref().map(|auth| api_keys::compile(index, loaded, auth, problems));
     let (jwt, api_keys) =
         (jwt.map_or(Some(None), |jwt| jwt.map(Some))?, api_keys.map_or(Some(None), |keys| keys.map(Some))?);
     let cors = cors.as_ref().map(|cors| Arc::new(read_cors(cors)));
-    (enforceable && (jwt.is_some() || api_keys.is_some() || cors.is_some()))
-        .then(|| Arc::new(Access { policy: loaded.name.to_string(), jwt, api_keys, cors }))
+    (enforceable && (jwt.is_some() || api_keys.is_some() || external.is_some() || cors.is_some()))
+        .then(|| Arc::new(Access { policy: loaded.name.to_string(), jwt, api_keys, external, cors }))
 }
 
 /// Reports every unsupported field. Returns false if one of them is an access check.
@@ -208,10 +222,9 @@ fn report_unsupported(loaded: &Loaded, problems: &mut Vec<Problem>) -> bool {
     for (field, _) in present.filter(|(field, _)| !SECURITY_FIELDS.contains(&field.as_str())) {
         let path = format!("spec.{field}");
         if IGNORABLE_FIELDS.contains(&field.as_str()) {
-            problems.push(loaded.not_honoured(&path, "only jwt, apiKeyAuth and cors"));
+            problems.push(loaded.not_honoured(&path, "only jwt, apiKeyAuth, extAuth and cors"));
         } else {
-            let expected =
-                "only jwt, apiKeyAuth and cors (other checks are not supported, so the targets are disabled)";
+            let expected = "only jwt, apiKeyAuth, extAuth and cors (other checks are not supported, so the targets are disabled)";
             problems.push(loaded.problem(&path, "", expected));
             enforceable = false;
         }

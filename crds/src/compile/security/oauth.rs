@@ -5,6 +5,7 @@ use std::sync::Arc;
 use serde_json::{Map, Value, json};
 
 use super::{api_keys, tokens};
+use crate::compile::endpoints::UpstreamResolver;
 use crate::compile::index::Index;
 use crate::load::Loaded;
 use crate::problem::Problem;
@@ -16,7 +17,7 @@ pub(in crate::compile) struct Unenforceable;
 
 /// Compiles the route's authentication, if it has any. On an error, the route must not be served.
 pub(in crate::compile) fn access(
-    index: &Index<'_>,
+    (index, upstreams): (&Index<'_>, &UpstreamResolver<'_, '_>),
     loaded: &Loaded,
     policy: &McpSecurityPolicy,
     problems: &mut Vec<Problem>,
@@ -26,11 +27,11 @@ pub(in crate::compile) fn access(
         let expected = "no mergeType (the route's policy always overrides the Gateway's)";
         problems.push(loaded.not_honoured("spec.securityPolicy.mergeType", expected));
     }
-    if ext_auth.is_some() {
-        let expected = "only oauth and apiKeyAuth (extAuth is not supported, so the route is not served)";
-        problems.push(loaded.problem("spec.securityPolicy.extAuth", "", expected));
-        return Err(Unenforceable);
-    }
+    let external = ext_auth.as_ref().map(|spec| {
+        let at = (loaded, "spec.securityPolicy.extAuth");
+        super::ext_auth::compile((index, upstreams), at, spec, problems).ok_or(Unenforceable)
+    });
+    let external = external.transpose()?;
     let issuer = oauth.as_ref().map(|oauth| issuer(index, loaded, oauth, problems).ok_or(Unenforceable));
     let jwt = issuer.transpose()?.map(|one| JwtAccess { issuers: vec![Arc::new(one)], optional: false });
     let keys = api_key_auth
@@ -38,8 +39,8 @@ pub(in crate::compile) fn access(
         .map(|keys| api_keys::compile(index, loaded, keys, problems).ok_or(Unenforceable));
     let api_keys = keys.transpose()?;
     let policy = loaded.name.to_string();
-    let has_auth = jwt.is_some() || api_keys.is_some();
-    Ok(has_auth.then_some(Access { policy, jwt, api_keys, cors: None }))
+    let has_auth = jwt.is_some() || api_keys.is_some() || external.is_some();
+    Ok(has_auth.then_some(Access { policy, jwt, api_keys, external, cors: None }))
 }
 
 fn issuer(
@@ -103,9 +104,11 @@ fn well_known(issuer: &str) -> Vec<String> {
     ]
 }
 
-/// The protected resource metadata document (RFC 9728, section 2).
+/// The protected resource metadata document (RFC 9728, section 2). If no `resource` is set, it is the route's `path`, to
+/// which the node adds the request's origin.
 pub(in crate::compile) fn resource_metadata(
     McpOauth { issuer, protected_resource_metadata, .. }: &McpOauth,
+    path: &str,
 ) -> String {
     let ResourceMetadata {
         resource,
@@ -116,7 +119,7 @@ pub(in crate::compile) fn resource_metadata(
         resource_policy_uri,
     } = protected_resource_metadata;
     let mut document = Map::new();
-    document.insert("resource".to_owned(), json!(resource));
+    document.insert("resource".to_owned(), json!(resource.as_deref().unwrap_or(path)));
     document.insert("authorization_servers".to_owned(), json!([issuer]));
     document.insert("bearer_methods_supported".to_owned(), json!(["header"]));
     let optional = [

@@ -92,6 +92,13 @@ fn no_key_set() -> FieldError {
 /// Compiles `claimToHeaders`.
 pub(super) fn claims(specs: &[ClaimToHeader]) -> Result<Vec<ClaimHeader>, FieldError> {
     let read = specs.iter().enumerate().map(|(i, claim)| {
+        if claim.claim.is_some() == claim.claim_path.is_some() {
+            return Err((
+                format!("claimToHeaders[{i}]"),
+                String::new(),
+                "either claim or claimPath".to_owned(),
+            ));
+        }
         read_claim(claim).ok_or_else(|| {
             let expected = format!("a valid header name other than {MODEL_HEADER}, which the gateway sets");
             (format!("claimToHeaders[{i}].header"), excerpt(&claim.header), expected)
@@ -105,12 +112,22 @@ pub(super) fn read_remote_jwks(
     (path, remote): (&str, &RemoteJwks),
     problems: &mut Vec<Problem>,
 ) -> Jwks {
-    let RemoteJwks { uri, backend_ref, backend_refs, backend_settings, cache_duration } = remote;
+    let RemoteJwks {
+        uri,
+        backend_ref,
+        backend_refs,
+        backend_settings,
+        cache_duration,
+        failed_refetch_duration,
+    } = remote;
+    // The CRDs set this default, so it says nothing about what the operator wants.
+    let cache_duration = &cache_duration.clone().filter(|duration| duration.0 != "300s");
     let unsupported = [
         ("backendRef", backend_ref),
         ("backendRefs", backend_refs),
         ("backendSettings", backend_settings),
         ("cacheDuration", cache_duration),
+        ("failedRefetchDuration", failed_refetch_duration),
     ];
     for (field, _) in unsupported.iter().filter(|(_, value)| value.is_some()) {
         let expected = "only uri (the key set is fetched directly from it)";
@@ -137,9 +154,10 @@ fn local_jwks_text(index: &Index<'_>, loaded: &Loaded, local: &LocalJwks) -> Res
     text.cloned().ok_or_else(|| format!("a ConfigMap with the key {JWKS_KEY}"))
 }
 
-fn read_claim(ClaimToHeader { header, claim }: &ClaimToHeader) -> Option<ClaimHeader> {
+fn read_claim(ClaimToHeader { header, claim, claim_path }: &ClaimToHeader) -> Option<ClaimHeader> {
     let header = HeaderName::from_bytes(header.as_bytes()).ok().filter(|name| *name != MODEL_HEADER)?;
-    Some(ClaimHeader { header, claim: claim.split('.').map(str::to_owned).collect() })
+    let dotted = claim.as_ref().map(|claim| claim.split('.').map(str::to_owned).collect());
+    Some(ClaimHeader { header, claim: dotted.or_else(|| claim_path.clone())? })
 }
 
 pub(super) fn default_sources() -> Vec<KeySource> {

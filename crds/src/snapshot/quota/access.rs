@@ -9,6 +9,7 @@ use http::HeaderName;
 
 use super::consumers::ConsumerTable;
 use super::cors::Cors;
+use super::ext_auth::ExtAuth;
 
 /// The authentication requirements of a rule. Every configured check must pass.
 #[derive(Clone, Debug)]
@@ -19,6 +20,8 @@ pub struct Access {
     pub jwt: Option<JwtAccess>,
     /// API key authentication.
     pub api_keys: Option<ApiKeyAccess>,
+    /// External authorization.
+    pub external: Option<Arc<ExtAuth>>,
     /// The CORS settings.
     pub cors: Option<Arc<Cors>>,
 }
@@ -109,6 +112,13 @@ pub struct ClaimHeader {
 pub struct IssuerTable {
     all: Vec<Arc<Issuer>>,
     by_issuer: HashMap<String, Vec<Arc<Issuer>>>,
+}
+
+impl Issuer {
+    /// The namespace of the resource that defines the issuer.
+    pub fn namespace(&self) -> &str {
+        self.name.split_once('/').map_or("", |(namespace, _)| namespace)
+    }
 }
 
 impl IssuerTable {

@@ -24,9 +24,14 @@ pub(crate) enum Condition {
         matched: PathMatch,
         inverted: bool,
     },
-    Source(Network),
+    Source {
+        network: Network,
+        inverted: bool,
+    },
     /// The model name that is sent to the upstream.
     UpstreamModel(String),
+    /// The consumer or the route is in this namespace.
+    Namespace(String),
 }
 
 /// A condition on the path.
@@ -46,11 +51,11 @@ pub(crate) struct Network {
 }
 
 impl Condition {
-    /// Whether the condition depends on more than the model and the candidate.
+    /// Whether the condition depends on more than the consumer, model, rule and candidate.
     pub(super) fn uses_request_attributes(&self) -> bool {
         match self {
-            Self::Header { .. } | Self::Methods(_) | Self::Path { .. } | Self::Source(_) => true,
-            Self::UpstreamModel(_) => false,
+            Self::Header { .. } | Self::Methods(_) | Self::Path { .. } | Self::Source { .. } => true,
+            Self::UpstreamModel(_) | Self::Namespace(_) => false,
         }
     }
 
@@ -63,8 +68,14 @@ impl Condition {
                 methods.iter().any(|(method, inverted)| (method == request.method) != *inverted)
             }
             Self::Path { matched, inverted } => matched.matches(request.path) != *inverted,
-            Self::Source(network) => request.source.is_some_and(|address| network.contains(address)),
+            Self::Source { network, inverted } => {
+                request.source.is_some_and(|address| network.contains(address) != *inverted)
+            }
             Self::UpstreamModel(model) => **model == *request.upstream_model(),
+            Self::Namespace(namespace) => {
+                request.rule.route.namespace == *namespace
+                    || request.consumer.is_some_and(|consumer| consumer.name.namespace == *namespace)
+            }
         }
     }
 }
@@ -113,8 +124,11 @@ impl fmt::Display for Condition {
                 methods.iter().try_for_each(|(method, inverted)| write!(f, " {}{method}", not(inverted)))
             }
             Self::Path { matched, inverted } => write!(f, "{}path {matched}", not(inverted)),
-            Self::Source(Network { address, prefix_len: bits }) => write!(f, "from {address}/{bits}"),
+            Self::Source { network: Network { address, prefix_len }, inverted } => {
+                write!(f, "{}from {address}/{prefix_len}", not(inverted))
+            }
             Self::UpstreamModel(model) => write!(f, "upstream model {model}"),
+            Self::Namespace(namespace) => write!(f, "namespace {namespace}"),
         }
     }
 }

@@ -32,6 +32,9 @@ pub struct Consumer {
     pub allowlist: Allowlist,
     /// The end user of the current request. If `None`, the consumer acts for itself.
     pub end_user: Option<String>,
+    /// Whether the consumer belongs to a tenant. Its organization, team, user, label values and end users then start
+    /// with `namespace/`.
+    pub is_tenant: bool,
 }
 
 /// A registered API key and its owner.
@@ -67,7 +70,6 @@ pub struct ConsumerTable {
     revoked: HashMap<Digest, KeyRecord>,
     by_subject: HashMap<String, HashMap<String, Arc<Consumer>>>,
     all: Vec<Arc<Consumer>>,
-    /// Requires authentication even if `all` is empty, for example because a Consumer is invalid.
     auth_required: bool,
 }
 
@@ -146,9 +148,10 @@ impl ConsumerTable {
     }
 
     /// Whether anonymous requests are allowed, which is the case only if no Consumer is defined. An invalid Consumer
-    /// counts as defined, so that a configuration error never disables authentication.
+    /// counts as defined, so that a configuration error never disables authentication. For the Consumers of tenants, see
+    /// [`Snapshot::requires_auth`](crate::Snapshot::requires_auth).
     pub fn allows_anonymous(&self) -> bool {
-        self.all.is_empty() && !self.auth_required
+        !self.auth_required
     }
 
     /// Requires authentication, even if there are no consumers.
@@ -196,6 +199,7 @@ impl ConsumerBuilder {
 
     /// Adds a consumer. Its credentials are added separately.
     pub(crate) fn add(&mut self, consumer: &Arc<Consumer>) {
+        self.0.auth_required |= !consumer.is_tenant;
         self.0.all.push(Arc::clone(consumer));
     }
 
@@ -242,6 +246,7 @@ mod tests {
             trusted_for_end_users: false,
             allowlist: Allowlist::default(),
             end_user: None,
+            is_tenant: false,
         })
     }
 

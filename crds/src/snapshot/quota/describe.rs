@@ -33,6 +33,7 @@ impl Display for Quota {
 
 fn write_consumer(f: &mut fmt::Formatter<'_>, consumer: &Consumer, keys: usize) -> fmt::Result {
     let Consumer {
+        is_tenant: _,
         name: _,
         full_name,
         organization,
@@ -78,7 +79,7 @@ fn write_issuer(f: &mut fmt::Formatter<'_>, provider: &Issuer) -> fmt::Result {
 
 impl Display for Access {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let Self { policy, jwt, api_keys, cors } = self;
+        let Self { policy, jwt, api_keys, external, cors } = self;
         write!(f, "by {policy}:")?;
         if let Some(cors) = cors {
             write!(f, " CORS origins {}", cors.origins.join(" "))?;
@@ -98,6 +99,13 @@ impl Display for Access {
             if *sanitize {
                 f.write_str(", removed before forwarding")?;
             }
+        }
+        if let Some(external) = external {
+            write!(
+                f,
+                " external authorization, failing {}",
+                if external.fails_open { "open" } else { "closed" }
+            )?;
         }
         Ok(())
     }
@@ -170,20 +178,24 @@ fn format_amount(amount: Amount, unit: &Unit) -> String {
     format!("{amount} {name}")
 }
 
+impl Display for PriceScope {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            Self::Backends(names) => {
+                names.iter().try_for_each(|(namespace, name)| write!(f, " at {namespace}/{name}"))
+            }
+            Self::Providers(schemas) => schemas.iter().try_for_each(|schema| write!(f, " at any {schema:?}")),
+            Self::Vendor(vendor) => write!(f, " at {}", vendor.name()),
+            Self::Any => Ok(()),
+            Self::Tenant(namespace, inner) => write!(f, "{inner} in namespace {namespace}"),
+        }
+    }
+}
+
 impl Display for PriceRow {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let Self { model, scope, from_day, until_day, price, facts } = self;
-        write!(f, "price {model}")?;
-        match scope {
-            PriceScope::Backends(names) => {
-                names.iter().try_for_each(|(namespace, name)| write!(f, " at {namespace}/{name}"))?;
-            }
-            PriceScope::Providers(schemas) => {
-                schemas.iter().try_for_each(|schema| write!(f, " at any {schema:?}"))?;
-            }
-            PriceScope::Vendor(vendor) => write!(f, " at {}", vendor.name())?,
-            PriceScope::Any => {}
-        }
+        write!(f, "price {model}{scope}")?;
         if let Some(day) = from_day {
             write!(f, " from day {day}")?;
         }

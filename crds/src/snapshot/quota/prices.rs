@@ -71,6 +71,8 @@ pub(crate) enum PriceScope {
     Vendor(Vendor),
     Providers(Vec<Schema>),
     Any,
+    /// The backends of the inner scope that are in this namespace.
+    Tenant(String, Box<Self>),
 }
 
 impl PriceTable {
@@ -226,8 +228,9 @@ impl PriceRow {
 
 impl PriceScope {
     /// Smaller is more specific.
-    const fn rank(&self) -> u8 {
+    fn rank(&self) -> u8 {
         match self {
+            Self::Tenant(_, inner) => inner.rank(),
             Self::Backends(_) => 0,
             Self::Vendor(_) => 1,
             Self::Providers(_) => 2,
@@ -235,8 +238,9 @@ impl PriceScope {
         }
     }
 
-    fn applies_to(&self, Query { backend, vendors, .. }: Query<'_>) -> bool {
+    fn applies_to(&self, query @ Query { backend, vendors, .. }: Query<'_>) -> bool {
         match self {
+            Self::Tenant(namespace, inner) => backend.name.namespace == *namespace && inner.applies_to(query),
             Self::Backends(patterns) => {
                 let ResourceName { namespace, name } = &backend.name;
                 let is_match = |(namespace_pattern, pattern): &(String, String)| {

@@ -25,6 +25,7 @@ fn backend(name: &str, schema: Schema) -> Backend {
         google: None,
         aws: None,
         azure: None,
+        openai: None,
         load_balancing: crate::snapshot::LoadBalancing::RoundRobin,
         credential_override: None,
         egress: Egress::Direct,

@@ -75,7 +75,7 @@ pub(crate) fn classify(config: &ActiveConfig, incoming: &Incoming) -> Classified
         (_, None) => target,
         (_, Some(None)) => Ok(upstream(Kind::Http)),
         (_, Some(Some(McpEndpoint::ResourceMetadata(json)))) => {
-            Ok(Target::McpMetadata(MetadataDocument::Resource(json.clone().into())))
+            Ok(Target::McpMetadata(MetadataDocument::resource(json, incoming)))
         }
         (_, Some(Some(McpEndpoint::IssuerMetadata(jwks)))) => {
             Ok(Target::McpMetadata(MetadataDocument::Issuer(Box::new(jwks.clone()))))
@@ -105,8 +105,10 @@ fn http_route<B>(
     let found = config.snapshot.http.find(&input)?;
     let model_specificity =
         model_api.as_ref().ok().and_then(|_| config.snapshot.routes.host_specificity(listener, host));
+    // A tenant's HTTPRoute must not take model requests by naming a more specific host.
+    let is_tenant = || config.snapshot.tenants.has_route(&found.rule.rule.route);
     model_specificity
-        .is_none_or(|model_specificity| model_specificity < found.host_specificity)
+        .is_none_or(|model_specificity| model_specificity < found.host_specificity && !is_tenant())
         .then_some(found)
 }
 

@@ -168,18 +168,15 @@ impl UnreadBody {
 }
 
 async fn read_model_body(
-    Ingress { gateway, config, listener }: Ingress<'_>,
+    ingress @ Ingress { gateway, config, listener }: Ingress<'_>,
     parts: &mut Parts,
     body: IncomingBody,
 ) -> Result<(Bytes, MemoryPermit), Refusal> {
     let encoding = Encoding::take(&mut parts.headers)?;
     let (limits, max_bytes) = (&gateway.limits, max_body_bytes(gateway, config, listener));
     let request = (&parts.headers, &parts.uri);
-    let authenticate = async || {
-        Box::pin(identify::authenticate_for_listener(&gateway.key_sets, config, listener, request))
-            .await
-            .map(drop)
-    };
+    let authenticate =
+        async || Box::pin(identify::authenticate_for_listener(ingress, request, None)).await.map(drop);
     let (body, permit) = body::read(body, limits, max_bytes, authenticate).await?;
     match encoding {
         Encoding::Identity => Ok((body, permit)),

@@ -85,6 +85,9 @@ impl Attempt<'_> {
         if let Some(tokens) = &upstream.auth.tokens {
             let token = self.access_token(tokens, endpoint).await?;
             token.set_headers(&mut outgoing.headers);
+            for (name, value) in backend.openai.iter().flat_map(|account| &account.headers) {
+                outgoing.headers.insert(name, value.clone());
+            }
             return Ok(Credential::Token(token));
         }
         let now_ms = self.gateway.elapsed_ms();

@@ -3,6 +3,8 @@
 //! Each rule defines its own authentication, so the rule is looked up here and passed to the route step. The client's
 //! credentials are removed from the request, so that they never reach an upstream.
 
+pub(super) mod external;
+
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
@@ -11,11 +13,13 @@ use serde_json::Value;
 use smallvec::SmallVec;
 use tollgate_crds::{
     Access, Allowlist, ApiKeyAccess, ClaimHeader, ConsumerTable, Issuer, JwtAccess, KeyRecord, KeyRejection,
-    KeySource, ListenerId, ResourceName, Rule,
+    KeySource, RequestScope, ResourceName, Rule, TenantTable,
 };
 use tollgate_runtime::clock;
+use tollgate_upstream::ext_auth::CheckedRequest;
 
-use super::accept::{Accepted, Kind};
+use super::accept::{Accepted, Ingress, Kind};
+use super::gateway::Gateway;
 use super::refusal::Refusal;
 use super::route::{self, Matched};
 use crate::config::ActiveConfig;
@@ -76,28 +80,49 @@ struct Authentication {
 /// Authenticates the client. If no Consumer is defined and no SecurityPolicy protects the rule, all clients share one
 /// anonymous identity, because the gateway has nothing to verify their keys against.
 pub(crate) async fn caller(
-    key_sets: &KeySetCache,
+    gateway: &Gateway,
     config: &ActiveConfig,
     accepted: &mut Accepted,
     context: &mut RequestContext,
 ) -> Result<Caller, Refusal> {
-    let mut rule = route::find(config, accepted);
+    let (key_sets, mut rule) = (&gateway.key_sets, route::find(config, accepted));
     let access = rule.as_ref().and_then(Matched::access);
-    let mut auth = authenticate(key_sets, config, access, (&accepted.headers, &accepted.uri)).await?;
+    let scope = RequestScope { listener: accepted.listener, route: rule.as_ref().map(Matched::route) };
+    let mut auth =
+        authenticate((key_sets, config), (access, scope), (&accepted.headers, &accepted.uri)).await?;
     if !auth.headers.is_empty() {
         set_headers(&mut accepted.headers, &auth.headers);
         let rematched = route::find(config, accepted);
         let new_access = rematched.as_ref().and_then(Matched::access);
-        if new_access.map(Arc::as_ptr) != access.map(Arc::as_ptr) {
+        let new_scope = RequestScope { route: rematched.as_ref().map(Matched::route), ..scope };
+        let namespace = |scope: RequestScope<'_>| scope.route.map(|route| route.namespace.clone());
+        if new_access.map(Arc::as_ptr) != access.map(Arc::as_ptr) || namespace(new_scope) != namespace(scope)
+        {
             // The added headers select a rule with different authentication requirements.
-            auth = authenticate(key_sets, config, new_access, (&accepted.headers, &accepted.uri)).await?;
+            let request = (&accepted.headers, &accepted.uri);
+            auth = authenticate((key_sets, config), (new_access, new_scope), request).await?;
             set_headers(&mut accepted.headers, &auth.headers);
         }
         rule = rematched;
     }
+    let external = rule.as_ref().and_then(Matched::access).and_then(|access| access.external.clone());
+    let changes = match &external {
+        Some(settings) => Some(Box::pin(external::authorize((gateway, config), settings, accepted)).await?),
+        None => None,
+    };
     let Accepted { headers, uri, .. } = accepted;
     auth.sources.iter().for_each(|source| remove_credential(source, (&mut *headers, &mut *uri)));
     remove_other_keys(&config.snapshot.quota.consumers, headers, uri);
+    changes.inspect(|changes| changes.apply(headers));
+    if let Some(settings) = external.filter(|settings| settings.recomputes_route) {
+        let (before, after) = (rule.take(), route::find(config, accepted));
+        let scope = |rule: &Matched| (rule.access().map(Arc::as_ptr), rule.route().namespace.clone());
+        if after.as_ref().is_some_and(|after| before.as_ref().map(scope) != Some(scope(after))) {
+            tracing::warn!("extAuth.recomputeRoute selected a route of another SecurityPolicy or namespace");
+            return Err(Refusal::ExternalAuthFailed { status: settings.error_status });
+        }
+        rule = after;
+    }
     let (consumer, api_key, allowed) = match auth.identity {
         Some(record) => (Consumer::Authenticated(record.consumer), Some(record.key), record.allowlist),
         None => (Consumer::Anonymous, None, None),
@@ -118,7 +143,9 @@ fn with_end_user(config: &ActiveConfig, accepted: &Accepted, consumer: Consumer)
         && config.snapshot.quota.budgets.uses_end_user()
         && let Some(name) = accepted.peek.end_user(&accepted.body)
     {
-        let known = tollgate_crds::Consumer { end_user: Some(name.into_owned()), ..(**known).clone() };
+        let name =
+            if known.is_tenant { format!("{}/{name}", known.name.namespace) } else { name.into_owned() };
+        let known = tollgate_crds::Consumer { end_user: Some(name), ..(**known).clone() };
         return Consumer::Authenticated(Arc::new(known));
     }
     consumer
@@ -135,25 +162,31 @@ fn remove_other_keys(consumers: &ConsumerTable, headers: &mut HeaderMap, uri: &m
 }
 
 /// Accepts a client that meets the authentication requirements of any model rule on the listener. This is for requests
-/// whose rule is not known, for example because the body has not been read yet.
+/// whose rule is not known, for example because the body has not been read yet. External authorization is
+/// skipped unless `checked` is given.
 pub(crate) async fn authenticate_for_listener(
-    key_sets: &KeySetCache,
-    config: &ActiveConfig,
-    listener: Option<ListenerId>,
+    Ingress { gateway, config, listener }: Ingress<'_>,
     request: (&HeaderMap, &Uri),
+    checked: Option<CheckedRequest<'_>>,
 ) -> Result<Option<KeyRecord>, Refusal> {
+    let (key_sets, config) = (&gateway.key_sets, &**config);
     let requirements =
         listener.map_or(&[][..], |listener| config.snapshot.routes.auth_requirements(listener));
-    let mut refusal = None;
+    let (mut refusal, scope) = (None, RequestScope { listener, route: None });
     for access in requirements {
-        match authenticate(key_sets, config, access.as_ref(), request).await {
+        let mut result = authenticate((key_sets, config), (access.as_ref(), scope), request).await;
+        let external = access.as_ref().and_then(|access| access.external.as_ref()).zip(checked);
+        if let Some((settings, checked)) = external.filter(|_| result.is_ok()) {
+            result = external::check((gateway, config), settings, checked).await.and(result);
+        }
+        match result {
             Ok(auth) => return Ok(auth.identity),
             Err(error) => refusal = Some(error),
         }
     }
     match refusal {
         Some(refusal) => Err(refusal),
-        None => authenticate(key_sets, config, None, request).await.map(|auth| auth.identity),
+        None => authenticate((key_sets, config), (None, scope), request).await.map(|auth| auth.identity),
     }
 }
 
@@ -169,24 +202,28 @@ fn set_headers(headers: &mut HeaderMap, updates: &[(HeaderName, Option<HeaderVal
 /// Applies the rule's SecurityPolicy. If the policy identifies no client, requires a Consumer's credentials, unless
 /// anonymous access is allowed.
 async fn authenticate(
-    key_sets: &KeySetCache,
-    config: &ActiveConfig,
-    access: Option<&Arc<Access>>,
+    (key_sets, config): (&KeySetCache, &ActiveConfig),
+    (access, scope): (Option<&Arc<Access>>, RequestScope<'_>),
     (headers, uri): (&HeaderMap, &Uri),
 ) -> Result<Authentication, Refusal> {
     let mut auth = Authentication::default();
     let finder = CredentialFinder { headers, query: uri.query().unwrap_or_default() };
     if let Some(access) = access {
-        let Access { policy: _, jwt, api_keys, cors: _ } = &**access;
+        let Access { policy: _, jwt, api_keys, external: _, cors: _ } = &**access;
         if let Some(keys) = api_keys {
-            authenticate_policy_key(config, keys, &finder, &mut auth)?;
+            authenticate_policy_key((config, scope), keys, &finder, &mut auth)?;
         }
         if let Some(tokens) = jwt {
-            Box::pin(authenticate_jwt(key_sets, config, tokens, &finder, &mut auth)).await?;
+            Box::pin(authenticate_jwt(key_sets, (config, scope), tokens, &finder, &mut auth)).await?;
         }
     }
-    if auth.identity.is_none() && !config.snapshot.quota.consumers.allows_anonymous() {
+    if auth.identity.is_none() && config.snapshot.requires_auth(scope) {
         let (identity, source) = authenticate_consumer(key_sets, config, &finder).await?;
+        config.snapshot.tenants.check(&identity.consumer, scope).map_err(|scope| Refusal::Forbidden {
+            caller: identity.consumer.full_name.clone(),
+            scope,
+            model: String::new(),
+        })?;
         auth.identity = Some(identity);
         auth.sources.push(source);
     }
@@ -195,7 +232,7 @@ async fn authenticate(
 
 /// Authenticates with one of the policy's API keys. If a Consumer has the same key, the client is that Consumer.
 fn authenticate_policy_key(
-    config: &ActiveConfig,
+    (config, scope): (&ActiveConfig, RequestScope<'_>),
     keys: &ApiKeyAccess,
     finder: &CredentialFinder<'_>,
     auth: &mut Authentication,
@@ -205,11 +242,12 @@ fn authenticate_policy_key(
     let (source, key) = presented.ok_or(Refusal::NoKey)?;
     let now_s = now_s();
     let client = clients.find(key.as_bytes(), now_s).map_err(key_refusal)?;
-    let consumer = config.snapshot.quota.consumers.find(key.as_bytes(), now_s);
+    let consumer = config.snapshot.quota.consumers.find(key.as_bytes(), now_s).ok();
+    let consumer = consumer.filter(|record| TenantTable::may_replace_identity(&record.consumer, scope));
     auth.identity = Some(consumer.unwrap_or(client).clone());
     auth.sources.push(source.clone());
     if let Some(name) = client_header {
-        let id = client.consumer.user.as_ref().and_then(|id| HeaderValue::from_str(id).ok());
+        let id = HeaderValue::from_str(&client.consumer.name.name).ok();
         auth.headers.push((name.clone(), id));
     }
     Ok(())
@@ -218,7 +256,7 @@ fn authenticate_policy_key(
 /// Authenticates with a JWT from one of the policy's issuers. A subject that matches no Consumer gets its own identity.
 async fn authenticate_jwt(
     key_sets: &KeySetCache,
-    config: &ActiveConfig,
+    (config, scope): (&ActiveConfig, RequestScope<'_>),
     JwtAccess { issuers, optional }: &JwtAccess,
     finder: &CredentialFinder<'_>,
     auth: &mut Authentication,
@@ -237,10 +275,12 @@ async fn authenticate_jwt(
                     auth.headers.extend(claims.map(|claim| (claim.header.clone(), value(claim))));
                     auth.sources.push(source.clone());
                     let subject = token.subject().map_err(token_refusal)?;
-                    let consumer = config.snapshot.quota.consumers.by_subject(token.issuer(), subject);
+                    let consumer = consumer_of_token(config, issuer, (token.issuer(), subject));
+                    let consumer =
+                        consumer.filter(|consumer| TenantTable::may_replace_identity(consumer, scope));
                     let known_identity = consumer.map(|consumer| keyless_identity(Arc::clone(consumer)));
                     let fallback =
-                        || auth.identity.take().unwrap_or_else(|| subject_identity(issuer, subject));
+                        || auth.identity.take().unwrap_or_else(|| subject_identity(config, issuer, subject));
                     auth.identity = Some(known_identity.unwrap_or_else(fallback));
                     auth.claims = token.into_claims();
                     auth.token = text.into_owned();
@@ -278,19 +318,30 @@ async fn verify_jwt<'t>(
     result.map(|()| token).map_err(token_refusal)
 }
 
+/// The Consumer for the `iss` and `sub` of a token that `issuer` has verified.
+fn consumer_of_token<'c>(
+    config: &'c ActiveConfig,
+    issuer: &Issuer,
+    (name, subject): (&str, &str),
+) -> Option<&'c Arc<tollgate_crds::Consumer>> {
+    let consumer = config.snapshot.quota.consumers.by_subject(name, subject);
+    consumer.filter(|consumer| config.snapshot.tenants.can_authenticate(issuer, consumer))
+}
+
 /// Creates an identity for a JWT subject that matches no Consumer.
-fn subject_identity(issuer: &Issuer, subject: &str) -> KeyRecord {
-    let (namespace, _) = issuer.name.split_once('/').unwrap_or_default();
+fn subject_identity(config: &ActiveConfig, issuer: &Issuer, subject: &str) -> KeyRecord {
+    let (namespace, is_tenant) = (issuer.namespace(), config.snapshot.tenants.has_issuer(issuer));
     keyless_identity(Arc::new(tollgate_crds::Consumer {
         name: ResourceName::new(namespace, subject),
         full_name: format!("{}/{subject}", issuer.name),
         organization: None,
         team: None,
-        user: Some(subject.to_owned()),
+        user: Some(if is_tenant { format!("{namespace}/{subject}") } else { subject.to_owned() }),
         labels: BTreeMap::new(),
         trusted_for_end_users: false,
         allowlist: Allowlist::default(),
         end_user: None,
+        is_tenant,
     }))
 }
 
@@ -319,7 +370,7 @@ async fn authenticate_consumer(
         match verify_jwt(key_sets, issuer, text).await {
             Ok(token) => {
                 let subject = token.subject().map_err(token_refusal)?;
-                if let Some(consumer) = quota.consumers.by_subject(token.issuer(), subject) {
+                if let Some(consumer) = consumer_of_token(config, issuer, (token.issuer(), subject)) {
                     let source = KeySource::Header { name, prefix: prefix.into() };
                     return Ok((keyless_identity(Arc::clone(consumer)), source));
                 }

@@ -3,9 +3,11 @@
 use std::net::IpAddr;
 
 use bytes::Bytes;
+use http::uri::Authority;
 use http::{HeaderValue, Method, Response, StatusCode, Uri, header};
+use serde_json::Value;
 use tollgate_api::mcp::JsonRpcError;
-use tollgate_crds::Jwks;
+use tollgate_crds::{Jwks, Protocol};
 
 use super::context::header_str;
 use crate::request::accept::{self, Incoming};
@@ -22,6 +24,15 @@ pub(crate) enum MetadataDocument {
 }
 
 impl MetadataDocument {
+    /// The protected resource metadata, with a `resource` that is only a path completed to a URL.
+    pub(crate) fn resource(json: &str, incoming: &Incoming) -> Self {
+        let mut document: Value = serde_json::from_str(json).unwrap_or_default();
+        if let Some(path) = document["resource"].as_str().filter(|resource| resource.starts_with('/')) {
+            document["resource"] = public_url(incoming, path).into();
+        }
+        Self::Resource(document.to_string().into())
+    }
+
     pub(crate) async fn serve(self, gateway: &Gateway, method: &Method) -> Response<ResponseBody> {
         let json = match self {
             _ if ![Method::GET, Method::HEAD].contains(method) => Err(StatusCode::METHOD_NOT_ALLOWED),
@@ -40,6 +51,17 @@ impl MetadataDocument {
         }
         response
     }
+}
+
+/// The URL of `path` at the scheme and host that the client used.
+pub(super) fn public_url(incoming: &Incoming, path: &str) -> String {
+    let headers = incoming.request.headers();
+    let host = incoming.request.uri().authority().map(Authority::as_str);
+    let host = host.or_else(|| header_str(headers, "host")).unwrap_or_default();
+    let forwarded =
+        header_str(headers, "x-forwarded-proto").filter(|scheme| ["http", "https"].contains(scheme));
+    let inbound_scheme = if incoming.inbound_port.protocol == Protocol::Https { "https" } else { "http" };
+    format!("{}://{host}{path}", forwarded.unwrap_or(inbound_scheme))
 }
 
 /// Refuses a cross-origin browser request. Call this unless a CORS policy allows the origin.

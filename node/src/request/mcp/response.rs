@@ -1,15 +1,14 @@
 //! Responses that the MCP proxy generates itself, including refusals as JSON-RPC errors.
 
 use bytes::Bytes;
-use http::uri::Authority;
 use http::{HeaderMap, HeaderValue, Response, StatusCode, header};
 use serde::Serialize;
 use serde_json::json;
 use serde_json::value::RawValue;
 use tollgate_api::mcp::{Block, JsonRpcError, Message, REFUSED};
-use tollgate_crds::{McpRoute, Protocol};
+use tollgate_crds::McpRoute;
 
-use super::context::header_str;
+use super::endpoint::public_url;
 use crate::request::accept::Incoming;
 use crate::request::refusal::Refusal;
 use crate::request::stream::relay::Unmetered;
@@ -23,17 +22,7 @@ pub(crate) struct ErrorFormat {
 
 impl ErrorFormat {
     pub(crate) fn new(route: &McpRoute, incoming: &Incoming) -> Self {
-        let metadata_url = route.resource_metadata.as_ref().map(|path| {
-            let headers = incoming.request.headers();
-            let host = incoming.request.uri().authority().map(Authority::as_str);
-            let host = host.or_else(|| header_str(headers, "host")).unwrap_or_default();
-            let forwarded =
-                header_str(headers, "x-forwarded-proto").filter(|scheme| ["http", "https"].contains(scheme));
-            let inbound_scheme =
-                if incoming.inbound_port.protocol == Protocol::Https { "https" } else { "http" };
-            format!("{}://{host}{path}", forwarded.unwrap_or(inbound_scheme))
-        });
-        Self { metadata_url }
+        Self { metadata_url: route.resource_metadata.as_ref().map(|path| public_url(incoming, path)) }
     }
 
     /// Builds the error response. A refused tool call becomes a tool result with `isError`, because clients rarely show
@@ -44,6 +33,10 @@ impl ErrorFormat {
         let is_call = context.mcp.as_ref().is_some_and(|message| message.method == "tools/call");
         let (rpc_error, scopes) = if let Refusal::Mcp(rpc_error) = refusal {
             (*rpc_error, Vec::new())
+        } else if let Refusal::ExternalAuthDenied { status, headers, body } = refusal {
+            let mut response = Response::new(body);
+            (*response.status_mut(), *response.headers_mut()) = (status, *headers);
+            return response;
         } else if let Refusal::McpForbidden { message, scopes } = refusal {
             (JsonRpcError::new(StatusCode::FORBIDDEN, REFUSED, message), scopes)
         } else {

@@ -66,6 +66,11 @@ pub(crate) enum Refusal {
     /// The client is authenticated, but not allowed to use this model, route or Gateway.
     #[error("{}", forbidden_message(.caller, *.scope, .model))]
     Forbidden { caller: String, scope: Forbidden, model: String },
+    /// The client gets the response of the external authorization service.
+    #[error("the authorization service denied the request")]
+    ExternalAuthDenied { status: StatusCode, headers: Box<HeaderMap>, body: Bytes },
+    #[error("the authorization service failed")]
+    ExternalAuthFailed { status: StatusCode },
     #[error("missing token; send a JWT in the Authorization (Bearer) header")]
     NoToken,
     #[error("invalid token: {reason}")]
@@ -127,7 +132,9 @@ impl Refusal {
         self.record(context);
         let (.., retry) = self.status_kind_and_retry();
         let state = if let Self::Budget(refusal) = &self { refusal.state().cloned() } else { None };
-        let (status, headers, body) = if let Self::Upstream { status, headers, body } = self {
+        let (status, headers, body) = if let Self::Upstream { status, headers, body }
+        | Self::ExternalAuthDenied { status, headers, body } = self
+        {
             (status, *headers, body)
         } else {
             let error = self.into_error();
@@ -192,6 +199,8 @@ impl Refusal {
             Self::UnknownKey => "unknown_key",
             Self::ExpiredKey { .. } => "expired_key",
             Self::Forbidden { .. } => "barred",
+            Self::ExternalAuthDenied { .. } => "ext_auth_denied",
+            Self::ExternalAuthFailed { .. } => "ext_auth_failed",
             Self::NoToken => "no_token",
             Self::BadToken { .. } => "bad_token",
             Self::JwksUnavailable { .. } => "no_key_set",
@@ -253,6 +262,9 @@ impl Refusal {
             | Self::NoToken
             | Self::BadToken { .. } => (Code::UNAUTHORIZED, Kind::Authentication, Never),
             Self::Forbidden { .. } | Self::McpForbidden { .. } => (Code::FORBIDDEN, Kind::Permission, Never),
+            Self::ExternalAuthDenied { status, .. } | Self::ExternalAuthFailed { status } => {
+                (*status, Kind::Permission, ByStatus)
+            }
             Self::Mcp(rpc_error) => (rpc_error.status, Kind::InvalidRequest, Never),
             Self::Busy { .. } | Self::BodyMemoryFull { .. } | Self::JwksUnavailable { .. } => {
                 (Code::SERVICE_UNAVAILABLE, Kind::Overloaded, After(Duration::from_secs(1)))

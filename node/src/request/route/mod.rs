@@ -56,6 +56,10 @@ impl Matched {
         self.rule().access.as_ref()
     }
 
+    pub(crate) fn route(&self) -> &tollgate_crds::ResourceName {
+        &self.rule().route
+    }
+
     fn rule(&self) -> &Arc<Rule> {
         match self {
             Self::Model(_, rule) => rule,

@@ -12,27 +12,37 @@ use crate::request::stream::ResponseBody;
 
 /// Lists the models, or describes the one with `model_id`.
 pub(crate) async fn list(
-    Ingress { gateway, config, listener }: Ingress<'_>,
+    ingress @ Ingress { config, listener, .. }: Ingress<'_>,
     incoming: Incoming,
     dialect: Dialect,
     model_id: Option<&str>,
 ) -> Result<Response<ResponseBody>, Refusal> {
     let (parts, _body) = incoming.request.into_parts();
-    let identity = identify::authenticate_for_listener(
-        &gateway.key_sets,
-        config,
-        listener,
-        (&parts.headers, &parts.uri),
-    )
-    .await?;
-    let models = listener.map(|listener| {
-        config.snapshot.routes.models(listener, &accept::host_of(&parts.uri, &parts.headers))
-    });
-    let mut models = models.unwrap_or_default();
+    let (host, routes) = (accept::host_of(&parts.uri, &parts.headers), &config.snapshot.routes);
+    let checked = tollgate_upstream::ext_auth::CheckedRequest {
+        method: &parts.method,
+        host: &host,
+        path: parts.uri.path_and_query().map_or("/", |path| path.as_str()),
+        headers: &parts.headers,
+        body: &Bytes::new(),
+        source: incoming.peer.ip(),
+        is_tls: incoming.inbound_port.protocol == tollgate_crds::Protocol::Https,
+    };
+    let identity =
+        Box::pin(identify::authenticate_for_listener(ingress, (&parts.headers, &parts.uri), Some(checked)))
+            .await?;
+    let mut models = listener.map(|listener| routes.models(listener, &host)).unwrap_or_default();
     if let Some(KeyRecord { consumer, allowlist: allowed, .. }) = identity {
         let allowlists = [Some(&consumer.allowlist), allowed.as_deref()];
         models
             .retain(|model| allowlists.into_iter().flatten().all(|allowed| allowed.allows_model(&model.id)));
+        models.retain(|model| {
+            let rule =
+                listener.and_then(|id| routes.find_including_protected(id, &host, &model.id, &parts.headers));
+            let of_tenant =
+                rule.map(|rule| &rule.route).filter(|route| config.snapshot.tenants.has_route(route));
+            !consumer.is_tenant || of_tenant.is_none_or(|route| route.namespace == consumer.name.namespace)
+        });
     }
     // Routes from files have no creation time.
     for model in models.iter_mut().filter(|model| model.created_at_s == 0) {

@@ -1,0 +1,88 @@
+//! Detects conflicts between the listeners of all Gateways. The earlier listener wins.
+//!
+//! The node derives Gateway status conditions from the first and last words of these problem texts.
+
+use std::collections::BTreeMap;
+
+use super::index::Index;
+use crate::load::Loaded;
+use crate::problem::Problem;
+use crate::snapshot::{HostPattern, Listener, Protocol, ResourceName};
+
+/// The ports that the chart's Service sends to the node's listen address by default.
+const SERVICE_PORTS: [u16; 2] = [80, 443];
+
+/// The listeners accepted so far.
+#[derive(Default)]
+pub(super) struct PortClaims {
+    protocols: BTreeMap<u16, Protocol>,
+    hosts: BTreeMap<(u16, Option<HostPattern>), ResourceName>,
+    all: Vec<Listener>,
+}
+
+impl PortClaims {
+    /// Accepts the listener, or reports its conflict and returns false.
+    pub(super) fn claim(
+        &mut self,
+        (index, loaded): (&Index<'_>, &Loaded),
+        listener: &Listener,
+        problems: &mut Vec<Problem>,
+    ) -> bool {
+        let Listener { port, protocol, hostname, name, .. } = listener;
+        if loaded.is_from_api_server() && index.settings.reserved_ports.contains(port) {
+            let expected = format!(
+                "a port that the nodes do not use for their admin API or cluster traffic in listener {name}"
+            );
+            problems.push(loaded.problem("spec.listeners", format!("port {port}"), expected));
+            return false;
+        }
+        if let Some(claimed) = self.protocols.get(port).filter(|claimed| *claimed != protocol) {
+            let expected = format!("the protocol {claimed}, which an earlier listener uses on port {port}");
+            problems.push(loaded.problem(
+                "spec.listeners",
+                format!("{protocol} of listener {name}"),
+                expected,
+            ));
+            return false;
+        }
+        if let Some((other, reason)) = self.owner((index, loaded), listener) {
+            let owner = if *other == loaded.name { String::new() } else { format!(" of Gateway {other}") };
+            let expected = format!(
+                "another port or hostname because an earlier listener{owner} {reason} listener {name}"
+            );
+            problems.push(loaded.problem("spec.listeners", format!("port {port}"), expected));
+            return false;
+        }
+        self.protocols.insert(*port, *protocol);
+        self.hosts.insert((*port, hostname.clone()), loaded.name.clone());
+        self.all.push(listener.clone());
+        true
+    }
+
+    /// The Gateway whose clients the listener would take, and how.
+    fn owner(
+        &self,
+        (index, loaded): (&Index<'_>, &Loaded),
+        listener: &Listener,
+    ) -> Option<(&ResourceName, &'static str)> {
+        if let Some(other) = self.hosts.get(&(listener.port, listener.hostname.clone())) {
+            return Some((other, "uses the same port and hostname as"));
+        }
+        let is_tenant = index.is_tenant(loaded);
+        let mut same_port = self.all.iter().filter(|earlier| earlier.port == listener.port);
+        if is_tenant && let Some(earlier) = same_port.find(|earlier| listener.would_shadow(earlier)) {
+            return Some((&earlier.gateway, "already serves the port and hostname of"));
+        }
+        // The node's listen address serves the listeners of all ports, but only until one listener has its port.
+        let takes_node_address = loaded.is_from_api_server()
+            && index.settings.client_port == Some(listener.port)
+            && !self.protocols.contains_key(&listener.port);
+        let loses_clients = |earlier: &&Listener| {
+            earlier.protocol == listener.protocol
+                && earlier.gateway.namespace != listener.gateway.namespace
+                && (is_tenant || SERVICE_PORTS.contains(&earlier.port))
+        };
+        let earlier = self.all.iter().filter(|_| takes_node_address).find(loses_clients)?;
+        Some((&earlier.gateway, "gets its clients through the nodes' listen address, which has the port of"))
+    }
+}

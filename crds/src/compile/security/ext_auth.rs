@@ -1,0 +1,173 @@
+//! Compiles `extAuth`, which lets an external service allow or deny each request.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+use std::time::Duration;
+
+use http::uri::PathAndQuery;
+use http::{HeaderName, StatusCode};
+
+use crate::compile::endpoints::UpstreamResolver;
+use crate::compile::index::Index;
+use crate::compile::{certificates, grants};
+use crate::load::Loaded;
+use crate::problem::{FieldError, Problem, excerpt};
+use crate::resources::{ContextExtension, ENVOY_GROUP, ExtAuthService, ExtAuthSpec, HttpBackendRef};
+use crate::snapshot::{Backend, ExtAuth, ExtAuthProtocol, ResourceName, Rule};
+
+/// Envoy Gateway's default.
+const DEFAULT_TIMEOUT: Duration = Duration::from_secs(10);
+
+/// Returns `None` and reports a problem if the check cannot be enforced. `path` is the field of `spec` in `loaded`.
+pub(in crate::compile) fn compile(
+    context: (&Index<'_>, &UpstreamResolver<'_, '_>),
+    (loaded, path): (&Loaded, &str),
+    spec: &ExtAuthSpec,
+    problems: &mut Vec<Problem>,
+) -> Option<Arc<ExtAuth>> {
+    let has_settings =
+        [&spec.grpc, &spec.http].into_iter().flatten().any(|one| one.backend_settings.is_some());
+    let unsupported = [
+        (has_settings, "no backendSettings (the default connection settings apply)"),
+        (spec.include_route_metadata, "no includeRouteMetadata (routes have no Envoy metadata)"),
+    ];
+    problems.extend(
+        unsupported.iter().filter(|(is_set, _)| *is_set).map(|(_, text)| loaded.not_honoured(path, *text)),
+    );
+    let compiled = read(context, loaded, spec, problems);
+    let report = |(field, value, expected): FieldError| {
+        problems.push(loaded.problem(
+            &format!("{path}{field}"),
+            value,
+            format!("{expected}; nothing that it protects is served"),
+        ));
+    };
+    compiled.map(Arc::new).map_err(report).ok()
+}
+
+/// The backends of the authorization services that protect these rules.
+pub(in crate::compile) fn backends(rules: &[Arc<Rule>]) -> impl Iterator<Item = Arc<Backend>> {
+    let checks = rules.iter().filter_map(|rule| rule.access.as_ref()?.external.as_ref());
+    let by_name: BTreeMap<_, _> =
+        checks.flat_map(|check| &check.backends).map(|one| (&one.name, one)).collect();
+    by_name.into_values().cloned()
+}
+
+fn read(
+    (index, upstreams): (&Index<'_>, &UpstreamResolver<'_, '_>),
+    loaded: &Loaded,
+    spec: &ExtAuthSpec,
+    problems: &mut Vec<Problem>,
+) -> Result<ExtAuth, FieldError> {
+    let (field, service, protocol) = match (&spec.grpc, &spec.http) {
+        (Some(grpc), None) => {
+            let context = spec.context_extensions.iter().map(|one| extension(index, loaded, one, problems));
+            (
+                ".grpc",
+                grpc,
+                ExtAuthProtocol::Grpc { context: context.collect::<Result<BTreeMap<_, _>, _>>()? },
+            )
+        }
+        (None, Some(http)) => (".http", http, http_protocol(http)?),
+        (None, None) | (Some(_), Some(_)) => {
+            return Err((String::new(), String::new(), "either grpc or http".to_owned()));
+        }
+    };
+    let references = service.backend_ref.iter().chain(&service.backend_refs).filter(|one| one.weight > 0);
+    let backends = references.enumerate().map(|(number, reference)| {
+        let name = format!("extauth/{}/{}/{number}", loaded.kind.to_ascii_lowercase(), loaded.name.name);
+        let mut backend = backend((index, upstreams), loaded, (reference, name))
+            .map_err(|expected| (format!("{field}.backendRefs"), excerpt(&reference.name), expected))?;
+        if spec.grpc.is_some() {
+            backend.h2 = true;
+            backend.tls.iter_mut().for_each(|tls| tls.offers_h2 = true);
+        }
+        Ok(Arc::new(backend))
+    });
+    let backends = backends.collect::<Result<Vec<_>, FieldError>>()?;
+    if backends.is_empty() {
+        return Err((format!("{field}.backendRefs"), "none".to_owned(), "a Service or Backend".to_owned()));
+    }
+    let timeout = spec.timeout.as_ref().map(crate::resources::GatewayDuration::to_duration);
+    Ok(ExtAuth {
+        backends,
+        protocol,
+        request_headers: header_names(&spec.headers_to_ext_auth),
+        max_body_bytes: spec.body_to_ext_auth.as_ref().map(|body| body.max_request_bytes as usize),
+        timeout: timeout.filter(|timeout| !timeout.is_zero()).unwrap_or(DEFAULT_TIMEOUT),
+        fails_open: spec.fail_open,
+        error_status: spec
+            .status_on_error
+            .and_then(|code| StatusCode::from_u16(code).ok())
+            .unwrap_or(StatusCode::FORBIDDEN),
+        recomputes_route: spec.recompute_route,
+    })
+}
+
+fn http_protocol(service: &ExtAuthService) -> Result<ExtAuthProtocol, FieldError> {
+    let invalid = |path: &str, expected: &str| (".http.path".to_owned(), excerpt(path), expected.to_owned());
+    let path = match (&service.path, &service.path_override) {
+        (Some(path), Some(_)) => return Err(invalid(path, "either path or pathOverride")),
+        (path, other) => path.as_deref().or(other.as_deref()).unwrap_or("/"),
+    };
+    if !path.starts_with('/') || path.parse::<PathAndQuery>().is_err() {
+        return Err(invalid(path, "a URL path that starts with /"));
+    }
+    let appends_path = service.path_override.is_none();
+    let path = if appends_path { path.trim_end_matches('/') } else { path }.to_owned();
+    Ok(ExtAuthProtocol::Http {
+        path,
+        appends_path,
+        response_headers: header_names(&service.headers_to_backend),
+    })
+}
+
+fn backend(
+    (index, upstreams): (&Index<'_>, &UpstreamResolver<'_, '_>),
+    loaded: &Loaded,
+    (reference, name): (&HttpBackendRef, String),
+) -> Result<Backend, String> {
+    let (namespace, kind) = (loaded.name.namespace.as_str(), (&*reference.group, &*reference.kind));
+    let target = ResourceName::new(reference.namespace.as_deref().unwrap_or(namespace), &*reference.name);
+    grants::check(index, (loaded.group(), loaded.kind, namespace), kind, &target)?;
+    let upstream = match kind {
+        ("", "Service") => upstreams.resolve_service(&target, (reference.port, loaded)),
+        (ENVOY_GROUP, "Backend") => upstreams.resolve_backend(&target),
+        _ => Err(format!("a Service of the core group or a Backend of group {ENVOY_GROUP}")),
+    };
+    Ok(upstream?.into_backend(ResourceName::new(namespace, name)))
+}
+
+fn extension(
+    index: &Index<'_>,
+    loaded: &Loaded,
+    ContextExtension { name, source, value, value_ref }: &ContextExtension,
+    problems: &mut Vec<Problem>,
+) -> Result<(String, String), FieldError> {
+    let text = match (value, value_ref.as_ref().map(|reference| &reference.0)) {
+        (Some(value), None) if source.as_deref() != Some("ValueRef") => Ok(value.clone()),
+        (None, Some(reference)) => {
+            let [kind, target, key] =
+                ["kind", "name", "key"].map(|field| reference[field].as_str().unwrap_or_default());
+            let target = ResourceName::new(&*loaded.name.namespace, target);
+            match kind {
+                "Secret" => index
+                    .secret(&target)
+                    .and_then(|one| certificates::text(one, key, problems))
+                    .map(|text| text.expose().to_owned()),
+                "ConfigMap" => index.config_map(&target).and_then(|one| {
+                    let text = one.loaded.json["data"][key].as_str().map(str::to_owned);
+                    text.ok_or_else(|| format!("a ConfigMap with the key {key}"))
+                }),
+                _ => Err("a valueRef to a ConfigMap or Secret".to_owned()),
+            }
+        }
+        _ => Err("either value or valueRef".to_owned()),
+    };
+    text.map(|text| (name.clone(), text))
+        .map_err(|expected| (".contextExtensions".to_owned(), excerpt(name), expected))
+}
+
+fn header_names(names: &[crate::resources::HeaderName]) -> Vec<HeaderName> {
+    names.iter().filter_map(|name| HeaderName::from_bytes(name.as_bytes()).ok()).collect()
+}

@@ -1,0 +1,158 @@
+//! Drops the matches of a tenant's route that would take requests from another namespace on a shared listener.
+//!
+//! Gateway API prefers the more specific match, so a newer route could otherwise take any request. Here the platform's
+//! routes come first, and then the older route.
+
+use std::collections::{HashMap, HashSet};
+
+use super::ROUTE_KINDS;
+use crate::compile::index::Index;
+use crate::load::Loaded;
+use crate::problem::{Problem, excerpt, report_once};
+use crate::snapshot::{
+    Attachment, HeaderMatch, MODEL_HEADER, NewEntry, NewHttpEntry, PathCondition, ResourceName, ValueMatch,
+};
+
+/// One match of one route rule.
+struct Claim<'a> {
+    position: usize,
+    route: &'a Loaded,
+    attachments: &'a [Attachment],
+    subject: Subject<'a>,
+}
+
+/// What a match selects. Its other conditions are ignored, because any client can meet them.
+#[derive(Clone, Copy)]
+enum Subject<'a> {
+    Model(&'a str),
+    /// `None` matches all models.
+    Models(Option<&'a ValueMatch>),
+    Path(&'a PathCondition),
+}
+
+/// Removes the conflicting entries, and reports them on their routes.
+pub(in crate::compile) fn remove_conflicts(
+    index: &Index<'_>,
+    (models, paths): (&mut Vec<NewEntry>, &mut Vec<NewHttpEntry>),
+    problems: &mut Vec<Problem>,
+) {
+    if index.settings.platform_namespaces.is_empty() {
+        return;
+    }
+    let routes = |is_model_route: bool| -> HashMap<&ResourceName, &Loaded> {
+        let all = index.all().filter(|loaded| ROUTE_KINDS.contains(&loaded.kind));
+        let of_kind = all.filter(|loaded| (loaded.kind == "AIGatewayRoute") == is_model_route);
+        of_kind.map(|loaded| (&loaded.name, loaded)).collect()
+    };
+    let (model_routes, path_routes) = (routes(true), routes(false));
+    let claims = models.iter().enumerate().map(|(position, entry)| Claim {
+        position,
+        route: model_routes[&entry.rule.route],
+        attachments: &entry.attachments,
+        subject: Subject::from_headers(&entry.headers),
+    });
+    let conflicting = conflicts(index, claims.collect(), problems);
+    remove(models, &conflicting);
+    let claims = paths.iter().enumerate().map(|(position, (matches, rule, attachments))| Claim {
+        position,
+        route: path_routes[&rule.rule.route],
+        attachments,
+        subject: Subject::Path(&matches.path),
+    });
+    let conflicting = conflicts(index, claims.collect(), problems);
+    remove(paths, &conflicting);
+}
+
+fn remove<T>(entries: &mut Vec<T>, positions: &HashSet<usize>) {
+    let mut next = 0..;
+    entries.retain(|_| next.next().is_some_and(|position| !positions.contains(&position)));
+}
+
+/// The positions of the tenants' claims that overlap an earlier claim of another namespace.
+fn conflicts(index: &Index<'_>, mut claims: Vec<Claim<'_>>, problems: &mut Vec<Problem>) -> HashSet<usize> {
+    claims.sort_by_cached_key(|claim| index.precedence(claim.route));
+    let (mut by_model, mut others): (HashMap<&str, Vec<&Claim<'_>>>, Vec<&Claim<'_>>) = Default::default();
+    let (mut accepted, mut conflicting): (Vec<&Claim<'_>>, _) = (Vec::new(), HashSet::new());
+    for claim in &claims {
+        let overlaps = |earlier: &&&Claim<'_>| claim.overlaps(earlier);
+        let owner = match claim.subject {
+            _ if !index.is_tenant(claim.route) => None,
+            Subject::Model(model) => by_model.get(model).into_iter().flatten().chain(&others).find(overlaps),
+            Subject::Models(_) | Subject::Path(_) => accepted.iter().find(overlaps),
+        };
+        if let Some(owner) = owner {
+            let expected = format!(
+                "a model, path or hostname that {} {} does not serve on the same listener (this match is not served)",
+                owner.route.kind, owner.route.name
+            );
+            report_once(
+                problems,
+                claim.route.problem("spec.rules", excerpt(&claim.subject.text()), expected),
+            );
+            conflicting.insert(claim.position);
+            continue;
+        }
+        accepted.push(claim);
+        match claim.subject {
+            Subject::Model(model) => by_model.entry(model).or_default().push(claim),
+            Subject::Models(_) | Subject::Path(_) => others.push(claim),
+        }
+    }
+    conflicting
+}
+
+impl Claim<'_> {
+    fn overlaps(&self, other: &Self) -> bool {
+        let shares_hosts = |own: &Attachment, other: &Attachment| {
+            let hosts = own.host.as_ref().zip(other.host.as_ref());
+            own.listener_id == other.listener_id
+                && hosts.is_none_or(|(own, other)| own.intersection(other).is_some())
+        };
+        self.route.name.namespace != other.route.name.namespace
+            && self
+                .attachments
+                .iter()
+                .any(|own| other.attachments.iter().any(|other| shares_hosts(own, other)))
+            && self.subject.overlaps(other.subject)
+    }
+}
+
+impl<'a> Subject<'a> {
+    fn from_headers(headers: &'a [HeaderMatch]) -> Self {
+        let pattern =
+            || headers.iter().find(|header| header.name == MODEL_HEADER).map(|header| &header.value);
+        headers.iter().find_map(HeaderMatch::exact_model).map_or_else(|| Self::Models(pattern()), Self::Model)
+    }
+
+    /// Whether a request could match both. Two regular expressions always count as overlapping.
+    fn overlaps(self, other: Self) -> bool {
+        use PathCondition::{Exact, Pattern, Prefix};
+        match (self, other) {
+            (Self::Model(one), Self::Model(other)) => one == other,
+            (Self::Model(model), Self::Models(pattern)) | (Self::Models(pattern), Self::Model(model)) => {
+                pattern.is_none_or(|pattern| pattern.matches(model.as_bytes()))
+            }
+            (Self::Path(Exact(path)), Self::Path(other)) | (Self::Path(other), Self::Path(Exact(path))) => {
+                other.match_path(path).is_some()
+            }
+            (Self::Path(one @ Prefix(first)), Self::Path(other @ Prefix(second))) => {
+                one.match_path(second).or_else(|| other.match_path(first)).is_some()
+            }
+            (Self::Models(_), Self::Models(_))
+            | (Self::Path(Pattern(_)), Self::Path(_))
+            | (Self::Path(_), Self::Path(Pattern(_))) => true,
+            (Self::Path(_), _) | (_, Self::Path(_)) => false,
+        }
+    }
+
+    fn text(self) -> String {
+        match self {
+            Self::Model(model) => model.to_owned(),
+            Self::Models(None) => "any model".to_owned(),
+            Self::Models(Some(pattern)) => format!("models {pattern}"),
+            Self::Path(PathCondition::Exact(path)) => path.clone(),
+            Self::Path(PathCondition::Prefix(prefix)) => format!("{prefix}/"),
+            Self::Path(PathCondition::Pattern(pattern)) => pattern.to_string(),
+        }
+    }
+}

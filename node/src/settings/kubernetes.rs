@@ -1,0 +1,83 @@
+//! The arguments that concern Kubernetes clusters, tenants and pods.
+
+use std::collections::BTreeSet;
+
+use clap::{Args, Subcommand};
+
+use super::QueryArgs;
+
+/// The Kubernetes arguments of `tollgate run`.
+#[derive(Clone, Debug, Args)]
+pub(crate) struct KubernetesArgs {
+    /// Name of this node's Kubernetes cluster, in statuses and `tollgate kubernetes` [default: the region].
+    #[arg(long, value_name = "NAME", value_parser = label)]
+    pub(crate) kubernetes_cluster: Option<String>,
+
+    /// Comma-separated namespaces whose resources affect everybody. Every other namespace then affects only itself.
+    ///
+    /// The value in the config cluster applies to all nodes.
+    #[arg(long, value_name = "NAMESPACES", value_delimiter = ',', value_parser = label)]
+    platform_namespaces: Vec<String>,
+
+    /// The Service through which clients reach the nodes. Its address is written to the status of each Gateway.
+    #[arg(long, value_name = "NAMESPACE/NAME", value_parser = namespaced_name)]
+    pub(crate) gateway_service: Option<String>,
+
+    /// Name of the StatefulSet pod that this node runs in.
+    ///
+    /// The node then leaves the cluster when the StatefulSet is scaled down, joins as a new node if it has left, and
+    /// replaces the pod's previous node if the volume was lost.
+    #[arg(long, value_name = "NAME", requires = "join")]
+    pub(crate) pod: Option<String>,
+
+    /// Kubernetes Secret that holds the admin token under the key `token`. Used if --admin-token is not set.
+    ///
+    /// If the Secret is empty, the node generates the token. The node saves it as `admin-token` in its data directory.
+    #[arg(long, value_name = "SECRET")]
+    pub(crate) admin_token_secret: Option<String>,
+}
+
+/// Subcommands of `tollgate kubernetes`.
+#[derive(Debug, Subcommand)]
+pub(crate) enum KubernetesCommand {
+    /// List the Kubernetes clusters. Global resources come only from the config cluster.
+    List(QueryArgs),
+    /// Show how a standby cluster differs from the config cluster, and with --confirm make it the config cluster.
+    Promote {
+        /// Name of the standby cluster.
+        cluster: String,
+        /// Promote the cluster. Resources that it lacks are deleted.
+        #[arg(long)]
+        confirm: bool,
+        #[command(flatten)]
+        query: QueryArgs,
+    },
+    /// Remove a standby cluster that has no running node, and its endpoints.
+    Forget {
+        /// Name of the standby cluster.
+        cluster: String,
+        #[command(flatten)]
+        query: QueryArgs,
+    },
+}
+
+impl KubernetesArgs {
+    pub(crate) fn platform_namespaces(&self) -> BTreeSet<String> {
+        self.platform_namespaces.iter().cloned().collect()
+    }
+}
+
+/// Parses a DNS label (RFC 1123), as Kubernetes requires for namespaces.
+fn label(text: &str) -> Result<String, String> {
+    let text = text.trim();
+    let is_allowed = |byte: u8| byte.is_ascii_lowercase() || byte.is_ascii_digit() || byte == b'-';
+    let is_valid = (1..=63).contains(&text.len()) && text.bytes().all(is_allowed);
+    is_valid
+        .then(|| text.to_owned())
+        .ok_or_else(|| "expected 1 to 63 lowercase letters, digits or hyphens".to_owned())
+}
+
+fn namespaced_name(text: &str) -> Result<String, String> {
+    let (namespace, name) = text.split_once('/').ok_or("expected NAMESPACE/NAME")?;
+    Ok(format!("{}/{}", label(namespace)?, label(name)?))
+}
