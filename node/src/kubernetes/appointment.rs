@@ -128,7 +128,11 @@ impl Registration {
 
     fn next(&self, view: &StoreView, cluster_id: &str, takes_over: bool) -> Registry {
         let (Shared { member, options, pod, .. }, mut next) = (&*self.shared, view.registry.clone());
-        member.node.replica().with_state(|state| next.remove_nodes(|node| state.nodes().is_forgotten(node)));
+        // This includes the nodes of the cluster that a backup was restored from.
+        member
+            .node
+            .replica()
+            .with_state(|state| next.remove_nodes(|node| state.nodes().node(node).is_none()));
         next.register(&Applicant {
             node: member.node.id(),
             cluster_id,

@@ -8,7 +8,7 @@
 //!
 //! 1. Only a complete list proves that an object is gone. Nothing is deleted until every kind has been listed once,
 //!    so that a route never briefly loses an object that another list is about to deliver.
-//! 2. Nothing is written until every kind is listed or known to be unavailable, so a leader change yields one diff.
+//! 2. Nothing is written until every kind is listed or known to be unavailable, so a watcher change yields one diff.
 //! 3. Resources from other sources (files, the admin API) are never changed. An object of the same name gets a problem.
 //! 4. Secrets, ConfigMaps, Services, EndpointSlices and Pods are stored only while a stored resource refers to them.
 //! 5. A mirror starts empty and lives for one appointment as watcher.

@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 
 use metrics::{Counter, Gauge};
 
-/// The controller's metrics. They change only on the leader.
+/// The controller's metrics. They change only on a watcher.
 pub(crate) struct KubernetesMetrics {
     pub(crate) kinds: BTreeMap<&'static str, KindMetrics>,
     /// 1 while this node watches the API server.

@@ -9,6 +9,7 @@ use serde_json::{Value, json};
 use super::endpoints::{SERVICE, slice};
 use super::{route, started, wait_for_status};
 use tollgate_harness::cluster::Cluster;
+use tollgate_harness::gateway::Settings;
 use tollgate_harness::kubernetes::Kubernetes;
 use tollgate_harness::manifest::GATEWAY;
 use tollgate_harness::{Gateway, Process, Simulator, TestRequest, until};
@@ -150,4 +151,28 @@ async fn the_config_cluster_decides_whichever_region_leads() {
     wait_for_status(&node(&cluster, EU).client, "only-us", 200).await;
     wait_for_status(&node(&cluster, EU).client, "only-eu", 404).await;
     wait_for_server(node(&cluster, EU), &us_server).await;
+    assert_a_restore_drops_the_old_nodes(node(&cluster, EU), &us).await;
+}
+
+async fn assert_a_restore_drops_the_old_nodes(original: &Gateway, config_cluster: &Kubernetes) {
+    let folder = tempfile::tempdir().unwrap();
+    let [backup, data, passphrase] =
+        ["backup", "data", "passphrase"].map(|name| folder.path().join(name).display().to_string());
+    std::fs::write(&passphrase, "a sufficiently long passphrase").unwrap();
+    command(original, &["backup", &backup, "--passphrase-file", &passphrase]).await;
+    let (code, output) =
+        Process::run(&["restore", &backup, "--passphrase-file", &passphrase, "--data", &data], &[]).await;
+    assert_eq!(code, 0, "{output}");
+    let (arguments, kubeconfig) = (&["--kubernetes", "--data", &data], config_cluster.kubeconfig());
+    let restored = Gateway::with(Settings {
+        arguments,
+        variables: &[("KUBECONFIG", &kubeconfig)],
+        ..Settings::default()
+    })
+    .await;
+    until("the restored node to be the only one", async || {
+        let us = restored.admin_json("/v1/kubernetes").await[0].take();
+        (us["role"] == "config" && us["nodes"] == 1 && us["problem"].is_null()).then_some(())
+    })
+    .await;
 }
