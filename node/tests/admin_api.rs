@@ -65,6 +65,10 @@ const CALLS: &[(&str, &str, &str, u16)] = &[
     ("POST /v1/nodes/{id}/promote",  "", "", 200),
     ("POST /v1/nodes/{id}/forget",   "", "", 409), // It is running.
     ("POST /v1/nodes/leave",         "", "", 409), // It is the only voter.
+    ("GET /v1/kubernetes",           "", "", 200),
+    ("GET /v1/kubernetes/{name}/difference",           "/v1/kubernetes/unknown/difference", "", 404),
+    ("POST /v1/kubernetes/{name}/promote",             "/v1/kubernetes/unknown/promote", "", 404),
+    ("POST /v1/kubernetes/{name}/forget",              "/v1/kubernetes/unknown/forget", "", 404),
     ("GET /v1/regions",              "", "", 200),
     ("POST /v1/regions/release",     "/v1/regions/release?region=a", "", 409), // No region is lost.
     ("POST /v1/cluster/recover",     "", "", 409), // No majority is lost.
