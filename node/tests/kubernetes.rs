@@ -138,11 +138,11 @@ async fn manifests_serve_from_kubectl_apply_to_kubectl_delete() {
     kubernetes.condition(("aigatewayroute", "all"), ("Accepted", "True")).await;
     kubernetes.condition(("gateway", "tollgate"), ("Programmed", "True")).await;
     kubernetes.condition(("mcproute", "tools-of-tollgate"), ("Accepted", "True")).await;
-    until("its route on the listener", async || {
+    until("the AIGatewayRoute and the MCPRoute on the listener", async || {
         let listener = kubernetes.object("gateway", "tollgate")["status"]["listeners"][0].take();
         let holds = |one: &Value| one["status"] == "True";
         let all = listener["conditions"].as_array()?.iter().filter(|one| holds(one)).count();
-        (listener["name"] == "http" && listener["attachedRoutes"] == 1 && all == 3).then_some(())
+        (listener["name"] == "http" && listener["attachedRoutes"] == 2 && all == 3).then_some(())
     })
     .await;
 
