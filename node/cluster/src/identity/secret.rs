@@ -25,6 +25,8 @@ pub enum Purpose {
     Sessions,
     /// The state in a backup. The secret is the backup's key.
     Backup,
+    /// The tags that bind MCP task IDs to their owners.
+    Tasks,
 }
 
 /// The first byte of encrypted data. It is followed by a random nonce, the ciphertext and the tag.
@@ -112,6 +114,7 @@ impl Purpose {
             Self::Resources => "tollgate resources v1",
             Self::Sessions => "tollgate sessions v1",
             Self::Backup => "tollgate backup v1",
+            Self::Tasks => "tollgate tasks v1",
         }
     }
 }

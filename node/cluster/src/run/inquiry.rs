@@ -6,16 +6,20 @@ use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
 use bytes::Bytes;
-use futures_util::{StreamExt as _, stream};
+use futures_util::StreamExt as _;
+use futures_util::stream::{self, BoxStream};
 
 use crate::consensus::clock_check;
 use crate::raft::replica::Replica;
+use crate::transport::handlers::Messages;
 use crate::transport::{CallError, Handlers, Lane, Method, Peers, Refusal, Target};
 
 /// Maximum size of a response.
 const MAX_RESPONSE_BYTES: usize = 1 << 20;
 /// Maximum number of nodes that are queried concurrently.
 const MAX_CONCURRENT: usize = 32;
+/// The number of connections to one node that carry relayed requests.
+const RELAY_CONNECTIONS: u8 = 4;
 /// Asks for the newest data format that a node accepts; the response is a decimal number. Released versions send and expect
 /// exactly these bytes.
 pub(super) const FORMAT_QUERY: &[u8] = br#"ledger:"Format""#;
@@ -23,12 +27,16 @@ pub(super) const FORMAT_QUERY: &[u8] = br#"ledger:"Format""#;
 /// Computes this node's response to a query.
 pub type InquiryHandler = Arc<dyn Fn(&[u8]) -> Vec<u8> + Send + Sync>;
 
+/// Serves a relayed request with a stream of responses. The stream is dropped when the caller disconnects.
+pub type RelayHandler = Arc<dyn Fn(Bytes) -> BoxStream<'static, Bytes> + Send + Sync>;
+
 /// Sends queries to other nodes and serves theirs.
 #[derive(Clone)]
 pub struct Inquiry {
     peers: Peers,
     replica: Replica,
     handler: Arc<OnceLock<InquiryHandler>>,
+    relay_handler: Arc<OnceLock<RelayHandler>>,
 }
 
 /// The result of querying one node.
@@ -45,7 +53,7 @@ pub struct InquiryResult {
 impl Inquiry {
     /// Creates an instance without a handler. It refuses queries until `set_handler` is called.
     pub fn new(peers: Peers, replica: Replica) -> Self {
-        Self { peers, replica, handler: Arc::default() }
+        Self { peers, replica, handler: Arc::default(), relay_handler: Arc::default() }
     }
 
     /// Registers the RPC that serves queries. `format` is the newest data format that this node accepts.
@@ -68,6 +76,33 @@ impl Inquiry {
                 None => Err(Refusal::busy("this node is starting")),
             }
         });
+        let handler = Arc::clone(&self.relay_handler);
+        handlers.streaming_with(Method::Relay, handler, |handler, _caller, mut messages| async move {
+            let request = messages.next().await.ok_or_else(|| Refusal::failed("expected a request"))??;
+            let handler = handler.get().ok_or_else(|| Refusal::busy("this node is starting"))?;
+            Ok(Box::pin(handler(request).map(Ok)) as Messages)
+        });
+    }
+
+    /// Sets the handler for relayed requests. Later calls are ignored.
+    pub fn set_relay_handler(&self, handler: RelayHandler) {
+        _ = self.relay_handler.set(handler);
+    }
+
+    /// Relays a request to one node and returns its responses. `within` applies only to opening the stream.
+    pub async fn relay(
+        &self,
+        node: u64,
+        request: Bytes,
+        within: Duration,
+    ) -> Result<BoxStream<'static, Result<Bytes, CallError>>, CallError> {
+        let address = self.replica.with_state(|state| {
+            state.nodes().all().find(|(id, _)| *id == node).map(|(_, known)| known.member.address.clone())
+        });
+        let reason = || format!("node {node} is not a member");
+        let address = address.ok_or_else(|| CallError::Unreachable { reason: reason() })?;
+        let target = Target { node, address, lane: Lane::Relay(rand::random_range(0..RELAY_CONNECTIONS)) };
+        self.peers.stream(&target, Method::Relay, stream::iter([request]), within).await
     }
 
     /// Sets the handler for queries from other nodes. Later calls are ignored.

@@ -32,7 +32,7 @@ use tokio::time::sleep;
 use tollgate_ratelimit::ledger::command::NodeId;
 use tollgate_ratelimit::ledger::regions::{Group, Phase, Rules};
 
-pub use self::inquiry::{Inquiry, InquiryHandler, InquiryResult};
+pub use self::inquiry::{Inquiry, InquiryHandler, InquiryResult, RelayHandler};
 pub use self::settings::{ClusterListener, MissingAdvertiseAddress, Settings};
 pub use self::start::StartError;
 pub use self::wallets::Wallets;

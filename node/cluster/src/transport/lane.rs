@@ -12,6 +12,8 @@ pub enum Lane {
     Snapshot,
     /// Proposals, reads and wallets.
     Control,
+    /// Client requests that another node serves. Several connections share them, because each can stay open for long.
+    Relay(u8),
 }
 
 /// A node to call.

@@ -37,6 +37,8 @@ pub enum Method {
     Offer,
     /// Downloads a snapshot, starting at a given chunk.
     Fetch,
+    /// A client's request that this node must serve, with a stream of responses.
+    Relay,
 }
 
 /// The path of the join RPC, the only one that needs no client certificate.
@@ -52,7 +54,7 @@ const MIB: usize = 1 << 20;
 const FRAMING_BYTES: usize = 64 * KIB;
 
 impl Method {
-    pub(crate) const ALL: [Self; 14] = [
+    pub(crate) const ALL: [Self; 15] = [
         Self::Append,
         Self::AppendOnce,
         Self::Vote,
@@ -67,6 +69,7 @@ impl Method {
         Self::Ping,
         Self::Offer,
         Self::Fetch,
+        Self::Relay,
     ];
 
     /// Returns the method with this gRPC path.
@@ -116,6 +119,7 @@ impl Method {
             Self::Ping => ("/tollgate.Node/Ping", 4 * KIB, 10),
             Self::Offer => ("/tollgate.Raft/Offer", 2 * MIB, 10),
             Self::Fetch => ("/tollgate.Raft/Fetch", 2 * MIB, 30),
+            Self::Relay => ("/tollgate.Node/Relay", 64 * MIB, 30),
         }
     }
 }

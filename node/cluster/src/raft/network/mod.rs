@@ -152,7 +152,7 @@ impl RaftNetworkV2<Types> for RaftClient {
         match self.target.lane {
             // A heartbeat stream has a single message, so a unary call is cheaper.
             Lane::Heartbeat => stream_append_sequential(self, input, option),
-            Lane::Log | Lane::Snapshot | Lane::Control => {
+            Lane::Log | Lane::Snapshot | Lane::Control | Lane::Relay(_) => {
                 let responses = append::stream(self, input, option.hard_ttl());
                 Box::pin(std::future::ready(Ok(responses)))
             }
