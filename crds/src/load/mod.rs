@@ -11,6 +11,7 @@ mod lines;
 mod object;
 mod placeholder;
 mod scalar;
+mod secret_variables;
 mod shorthand;
 mod source;
 mod split;
@@ -93,7 +94,10 @@ fn read_document(mut source: ResourceSource, variables: Variables<'_>) -> (Vec<L
         Some(value)
     };
     let read = yaml::read(&source.text, source.line, variables.is_some().then_some(&recording_lookup));
-    let (tree, errors) = read.unwrap_or_else(|error| (None, vec![error]));
+    let (mut tree, errors) = read.unwrap_or_else(|error| (None, vec![error]));
+    let secret = tree.as_mut().filter(|_| variables.is_some());
+    let warnings =
+        secret.map(|tree| secret_variables::substitute(tree, &recording_lookup)).unwrap_or_default();
     source.variables = variables.is_some().then(|| used.into_inner());
     let is_complete = errors.is_empty() && source.item.is_none_or(|item| item.sound);
     let problem = |error: yaml::DocumentError| Problem {
@@ -105,6 +109,8 @@ fn read_document(mut source: ResourceSource, variables: Variables<'_>) -> (Vec<L
         location: Some(SourceLocation { file: source.file.clone(), line: error.line }),
     };
     let mut problems: Vec<Problem> = errors.into_iter().map(problem).collect();
+    let warning = |error| Problem { severity: Severity::NotHonoured, ..problem(error) };
+    problems.extend(warnings.into_iter().map(warning));
     let mut loaded = Vec::new();
     let origin = object::Origin { label: source.label.clone(), is_complete, source: &source };
     match tree {
