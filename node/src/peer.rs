@@ -29,6 +29,16 @@ pub(crate) enum PeerRequest {
     /// Asks a watcher what promoting its Kubernetes cluster would change.
     #[serde(rename = "kubernetes_difference")]
     KubernetesDifference,
+    /// The receiving node replies `true` if the notice concerned it.
+    #[serde(rename = "mcp_notice")]
+    McpNotice(McpNotice),
+}
+
+/// Something that an MCP client did, and that any node may need to know.
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub(crate) enum McpNotice {
+    Cancelled { session: String, request: String },
+    SessionEnded(String),
 }
 
 impl PeerRequest {
@@ -43,7 +53,11 @@ impl PeerRequest {
     pub(crate) fn encode(&self) -> Bytes {
         match self {
             Self::Ledger(query) => query.encode(),
-            Self::McpResponse(_) | Self::Refusals(_) | Self::Revocation(_) | Self::KubernetesDifference => {
+            Self::McpResponse(_)
+            | Self::McpNotice(_)
+            | Self::Refusals(_)
+            | Self::Revocation(_)
+            | Self::KubernetesDifference => {
                 serde_json::to_vec(self).expect("these variants are plain JSON").into()
             }
         }

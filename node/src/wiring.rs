@@ -35,8 +35,7 @@ use crate::peer::PeerRequest;
 use crate::request::accept::body_memory::BodyMemory;
 use crate::request::admit::LargeReservations;
 use crate::request::gateway::{Gateway, Limits};
-use crate::request::mcp::McpState;
-use crate::request::mcp::stdio;
+use crate::request::mcp::{self, McpState};
 use crate::settings::Run;
 use crate::shared_health;
 use crate::startup;
@@ -142,7 +141,7 @@ impl BoundListeners {
 /// A running node.
 struct Node {
     tasks: Tasks,
-    slots: Arc<Slots>,
+    gateway: Arc<Gateway>,
     workers: Workers,
     telemetry: Arc<Telemetry>,
     drain: watch::Sender<bool>,
@@ -195,7 +194,7 @@ impl Node {
         let history = Arc::new(History::start(settings, &member, config.clone())?);
         let telemetry =
             Telemetry::new(metrics, access_log(settings, &gauges)?, Arc::clone(&history.incidents))?;
-        let mcp = McpState::new(&member);
+        let mcp = McpState::new(&member, settings.files());
         let gateway = Arc::new(Gateway {
             config: config.clone(),
             member,
@@ -208,7 +207,7 @@ impl Node {
             mcp,
             started,
         });
-        spawn_background_tasks(settings, &gateway, breakers);
+        spawn_background_tasks(&gateway, breakers);
         gateway.member.node.inquiry().set_handler(peer_handler(&gateway, differences.clone()));
         let (drain, draining) = watch::channel(false);
         let admin_state = Admin {
@@ -226,11 +225,15 @@ impl Node {
         serve_admin(admin_listener, admin_state)?;
         let reloader = setup.start()?;
         require_usable_config(settings, &config)?;
-        let slots = Arc::clone(&gateway.slots);
-        let context =
-            ListenerContext::new(gateway, workers.clone(), tasks.spawner(), draining, files::raise_limit());
+        let context = ListenerContext::new(
+            Arc::clone(&gateway),
+            workers.clone(),
+            tasks.spawner(),
+            draining,
+            files::raise_limit(),
+        );
         serve_clients(settings, listener, context)?;
-        Ok(Self { tasks, slots, workers, telemetry, drain, _reloader: reloader, _background: background })
+        Ok(Self { tasks, gateway, workers, telemetry, drain, _reloader: reloader, _background: background })
     }
 
     /// Stops accepting requests and waits up to `limit` for those in flight. Aborted requests are still settled.
@@ -240,26 +243,29 @@ impl Node {
             "draining: finishing in-flight requests and accepting no new ones"
         );
         let _receivers_may_be_gone = self.drain.send(true);
+        self.gateway.mcp.start_drain();
         let finished = async {
             self.tasks.wait_for_all().await;
             // A request can outlive its connection, for example to read the usage of an abandoned response.
-            while self.slots.held() > 0 {
+            while self.gateway.slots.held() > 0 || self.gateway.mcp.pool.serves_peers() {
                 tokio::time::sleep(DRAIN_POLL_INTERVAL).await;
             }
         };
         if tokio::time::timeout(limit, finished).await.is_err() {
             tracing::warn!("drain timeout expired; aborting the remaining requests");
         }
+        self.gateway.mcp.pool.shut_down().await;
         self.workers.stop();
         self.telemetry.flush();
     }
 }
 
-fn spawn_background_tasks(settings: &Run, gateway: &Arc<Gateway>, breakers: tollgate_upstream::Breakers) {
+fn spawn_background_tasks(gateway: &Arc<Gateway>, breakers: tollgate_upstream::Breakers) {
     let Gateway { config, member, .. } = &**gateway;
     member.runtime().spawn(config::budgets::reconcile(config.clone(), Arc::clone(member)));
     member.runtime().spawn(config::expiry::log_warnings(config.clone()));
-    member.runtime().spawn(stdio::run(settings.files()));
+    member.runtime().spawn(mcp::connection::maintain(Arc::clone(gateway)));
+    member.node.inquiry().set_relay_handler(mcp::connection::relay_handler(Arc::clone(gateway)));
     member.runtime().spawn(shared_health::run(Arc::clone(gateway), breakers));
 }
 
@@ -326,12 +332,17 @@ fn require_usable_config(settings: &Run, config: &Config) -> Result<(), String> 
 }
 
 /// Handles the requests of other nodes.
-fn peer_handler(gateway: &Gateway, differences: DifferenceRequests) -> InquiryHandler {
-    let (pending_calls, history) = (gateway.mcp.pending_calls.clone(), Arc::clone(&gateway.history));
-    let config = gateway.config.clone();
+fn peer_handler(gateway: &Arc<Gateway>, differences: DifferenceRequests) -> InquiryHandler {
+    let (history, config, gateway) =
+        (Arc::clone(&gateway.history), gateway.config.clone(), Arc::clone(gateway));
     Arc::new(move |request: &[u8]| match PeerRequest::decode(request) {
         Ok(PeerRequest::Ledger(query)) => history.respond(query),
-        Ok(PeerRequest::McpResponse(response)) => pending_calls.deliver_from_peer(&response),
+        Ok(PeerRequest::McpResponse(response)) => {
+            mcp::connection::deliver_response(&gateway, &response).to_string().into_bytes()
+        }
+        Ok(PeerRequest::McpNotice(notice)) => {
+            mcp::connection::apply_notice(&gateway, notice).to_string().into_bytes()
+        }
         Ok(PeerRequest::Refusals(consumer)) => {
             admin::refusals::for_older_peer(&history.incidents, consumer.as_deref())
         }

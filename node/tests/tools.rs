@@ -1,6 +1,12 @@
 //! MCP servers behind one path: tool routing, authorization, billing, and failures of servers, nodes and child
 //! processes.
 
+mod fixture;
+mod isolation;
+mod protocol;
+mod recovery;
+mod stdio;
+
 use std::time::Duration;
 
 use serde_json::{Value, json};

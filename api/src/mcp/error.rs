@@ -12,9 +12,26 @@ const PARSE_ERROR: i64 = -32_700;
 const INVALID_REQUEST: i64 = -32_600;
 const INVALID_PARAMS: i64 = -32_602;
 /// A header does not match the body (MCP 2026-07-28).
-const HEADER_MISMATCH: i64 = -32_020;
+pub const HEADER_MISMATCH: i64 = -32_020;
+/// The client has not declared a capability that the request needs (MCP 2026-07-28).
+const MISSING_CAPABILITY: i64 = -32_021;
 /// The protocol version is not supported (MCP 2026-07-28).
 const UNSUPPORTED_VERSION: i64 = -32_022;
+
+/// Whether an error code means that the server rejected a request without running it.
+pub(super) fn is_rejection(code: i64) -> bool {
+    [PARSE_ERROR, INVALID_REQUEST, UNKNOWN_METHOD, INVALID_PARAMS].contains(&code)
+        || stateless_status(code) != StatusCode::OK
+}
+
+/// The HTTP status that the stateless protocol requires for an error code.
+pub fn stateless_status(code: i64) -> StatusCode {
+    match code {
+        UNKNOWN_METHOD => StatusCode::NOT_FOUND,
+        HEADER_MISMATCH | MISSING_CAPABILITY | UNSUPPORTED_VERSION => StatusCode::BAD_REQUEST,
+        _ => StatusCode::OK,
+    }
+}
 
 /// A JSON-RPC error with its HTTP status.
 #[derive(Clone, Debug, PartialEq)]

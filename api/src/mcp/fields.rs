@@ -83,6 +83,16 @@ impl Fields {
         }
     }
 
+    /// Edits each member that is an object.
+    pub fn edit_objects(&mut self, change: impl Fn(&mut Self)) {
+        for (_, value) in &mut self.0 {
+            if let Some(mut object) = Self::read(value) {
+                change(&mut object);
+                *value = raw(&object);
+            }
+        }
+    }
+
     /// Edits an object member, if present.
     pub fn edit(&mut self, name: &str, change: impl FnOnce(&mut Self)) {
         if let Some(mut object) = self.object(name) {
@@ -128,13 +138,14 @@ impl<'de> Visitor<'de> for FieldsVisitor {
 
     fn visit_map<A: MapAccess<'de>>(self, mut map: A) -> Result<Fields, A::Error> {
         let mut members: Vec<(String, Box<RawValue>)> = Vec::new();
-        while let Some((name, value)) = map.next_entry::<String, Box<RawValue>>()? {
-            // Parsers disagree on which duplicate wins, so the server could see a different value than the gateway
-            // checked.
-            if members.iter().any(|(existing, _)| *existing == name) {
-                return Err(de::Error::custom(format_args!("`{name}` is given twice")));
-            }
-            members.push((name, value));
+        while let Some(member) = map.next_entry()? {
+            members.push(member);
+        }
+        // Parsers disagree on which duplicate wins, so the server could see a different value than the gateway checked.
+        let mut names: Vec<&str> = members.iter().map(|(name, _)| name.as_str()).collect();
+        names.sort_unstable();
+        if let Some([name, _]) = names.windows(2).find(|pair| pair[0] == pair[1]) {
+            return Err(de::Error::custom(format_args!("`{name}` is given twice")));
         }
         Ok(Fields(members))
     }

@@ -63,13 +63,10 @@ pub fn merge_pages(method: &str, pages: Vec<Page>, (is_stateless, is_complete): 
     result
 }
 
-/// Adds the members that the stateless protocol requires in a result.
-pub(super) fn add_stateless_fields(method: &str, result: &mut Fields) {
-    result.set("resultType", "complete");
-    if list_member(method).is_some() || method == "resources/read" {
-        result.set("ttlMs", &0);
-        result.set("cacheScope", "private");
-    }
+/// Removes a capability that the gateway does not offer. A server would list the tasks of all users who share its
+/// credential.
+pub fn remove_task_list(result: &mut Fields) {
+    result.edit("capabilities", |capabilities| capabilities.edit("tasks", |tasks| tasks.remove("list")));
 }
 
 /// Merges the servers' `initialize` results into the result for the client.
@@ -100,12 +97,20 @@ fn server_info() -> impl Serialize {
     json!({"name": "tollgate", "version": env!("CARGO_PKG_VERSION")})
 }
 
-/// The union of the servers' capabilities.
+/// The union of the servers' capabilities. Every list can change, because servers fail and return.
 fn capabilities(results: &[(&str, Fields)]) -> Value {
     let mut all = json!({});
     for (_, result) in results {
         let other = result.get("capabilities").and_then(|other| serde_json::from_str(other.get()).ok());
         merge_capabilities(&mut all, other.unwrap_or_default());
+    }
+    for list in ["tools", "prompts", "resources"] {
+        if let Some(Value::Object(capability)) = all.get_mut(list) {
+            capability.insert("listChanged".to_owned(), true.into());
+        }
+    }
+    if let Some(Value::Object(tasks)) = all.get_mut("tasks") {
+        tasks.remove("list");
     }
     all
 }
@@ -159,11 +164,12 @@ mod tests {
                 "b",
                 fields(r#"{"capabilities":{"tools":{"listChanged":true},"resources":{"subscribe":true}}}"#),
             ),
-            ("c", fields("{}")),
+            ("c", fields(r#"{"capabilities":{"tasks":{"list":{},"cancel":{}}}}"#)),
         ];
         let result = initialize_result("2025-11-25", &results);
         let value: Value = serde_json::to_value(&result).unwrap();
-        let want = json!({"tools": {"listChanged": true}, "logging": {}, "resources": {"subscribe": true}});
+        let resources = json!({"subscribe": true, "listChanged": true});
+        let want = json!({"tools": {"listChanged": true}, "logging": {}, "resources": resources, "tasks": {"cancel": {}}});
         assert_eq!(value["capabilities"], want);
         assert_eq!(value["instructions"], "# a\nBe kind");
     }

@@ -1,11 +1,13 @@
 //! JSON-RPC 2.0 messages, with the restrictions that MCP adds.
 
-use bytes::Bytes;
-use serde::Serialize;
+use serde::{Deserialize, Deserializer, Serialize, Serializer, de};
 use serde_json::value::RawValue;
 
 use super::error::JsonRpcError;
 use super::fields::{Fields, raw};
+
+/// The max number of messages in a batch.
+const MAX_BATCH_MESSAGES: usize = 64;
 
 /// A validated JSON-RPC message. Unknown members are preserved.
 #[derive(Clone, Debug)]
@@ -34,11 +36,6 @@ pub enum Kind {
 impl Message {
     /// Parses and validates a message.
     pub fn read(body: &[u8]) -> Result<Self, JsonRpcError> {
-        if body.trim_ascii_start().first() == Some(&b'[') {
-            return Err(JsonRpcError::invalid(
-                "JSON-RPC batches are not supported; send one message per request",
-            ));
-        }
         let fields: Fields = serde_json::from_slice(body).map_err(|error| {
             if error.is_data() {
                 JsonRpcError::invalid(format!("a message must be a JSON object: {error}"))
@@ -46,6 +43,26 @@ impl Message {
                 JsonRpcError::parse_error(format!("Parse error: {error}"))
             }
         })?;
+        Self::from_fields(fields)
+    }
+
+    /// Parses and validates a batch. Returns `None` if `body` is not a JSON array.
+    pub fn read_batch(body: &[u8]) -> Option<Result<Vec<Self>, JsonRpcError>> {
+        if body.trim_ascii_start().first() != Some(&b'[') {
+            return None;
+        }
+        Some(match serde_json::from_slice::<Vec<&RawValue>>(body) {
+            Ok(batch) if (1..=MAX_BATCH_MESSAGES).contains(&batch.len()) => {
+                batch.into_iter().map(|message| Self::read(message.get().as_bytes())).collect()
+            }
+            Ok(_) => {
+                Err(JsonRpcError::invalid(format!("a batch must have 1 to {MAX_BATCH_MESSAGES} messages")))
+            }
+            Err(error) => Err(JsonRpcError::parse_error(format!("Parse error: {error}"))),
+        })
+    }
+
+    fn from_fields(fields: Fields) -> Result<Self, JsonRpcError> {
         if fields.text("jsonrpc").as_deref() != Some("2.0") {
             return Err(JsonRpcError::invalid("`jsonrpc` must be \"2.0\""));
         }
@@ -80,14 +97,36 @@ impl Message {
         Ok(Self { fields, kind })
     }
 
-    /// Encodes a success response.
-    pub fn result(id: &RawValue, result: &(impl Serialize + ?Sized)) -> Vec<u8> {
-        format!(r#"{{"jsonrpc":"2.0","id":{id},"result":{}}}"#, raw(result)).into_bytes()
+    /// A success response.
+    pub fn result(id: &RawValue, result: &(impl Serialize + ?Sized)) -> Self {
+        Self::new(Kind::Response, [("id", raw(id)), ("result", raw(result))])
     }
 
-    /// Encodes a request that the gateway originates.
-    pub fn request(id: u64, method: &str, params: &(impl Serialize + ?Sized)) -> Bytes {
-        format!(r#"{{"jsonrpc":"2.0","id":{id},"method":{},"params":{}}}"#, raw(method), raw(params)).into()
+    /// An error response.
+    pub fn failure(id: &RawValue, code: i64, message: &str) -> Self {
+        let error = serde_json::json!({"code": code, "message": message});
+        Self::new(Kind::Response, [("id", raw(id)), ("error", raw(&error))])
+    }
+
+    /// A request.
+    pub fn request(id: &(impl Serialize + ?Sized), method: &str, params: &(impl Serialize + ?Sized)) -> Self {
+        let kind = Kind::Request { method: method.to_owned() };
+        Self::new(kind, [("id", raw(id)), ("method", raw(method)), ("params", raw(params))])
+    }
+
+    /// A notification.
+    pub fn notification(method: &str, params: &(impl Serialize + ?Sized)) -> Self {
+        let kind = Kind::Notification { method: method.to_owned() };
+        Self::new(kind, [("method", raw(method)), ("params", raw(params))])
+    }
+
+    fn new<const N: usize>(kind: Kind, members: [(&str, Box<RawValue>); N]) -> Self {
+        let mut fields = Fields::default();
+        fields.set("jsonrpc", "2.0");
+        for (name, value) in members {
+            fields.set(name, &value);
+        }
+        Self { fields, kind }
     }
 
     /// The type of the message.
@@ -108,8 +147,13 @@ impl Message {
         self.fields.get("id")
     }
 
+    /// The ID, or JSON `null` if the message has none.
+    pub fn id_or_null(&self) -> &RawValue {
+        self.id().unwrap_or(RawValue::NULL)
+    }
+
     /// Replaces the ID.
-    pub fn set_id(&mut self, id: &RawValue) {
+    pub fn set_id(&mut self, id: &(impl Serialize + ?Sized)) {
         self.fields.set("id", id);
     }
 
@@ -128,6 +172,25 @@ impl Message {
         self.fields.set("params", params);
     }
 
+    /// The `_meta` object of `params`, or an empty object if there is none.
+    pub fn meta(&self) -> Fields {
+        self.params().object("_meta").unwrap_or_default()
+    }
+
+    /// Edits the `_meta` object of `params`. It is added if needed, and removed if it becomes empty.
+    pub fn edit_meta(&mut self, change: impl FnOnce(&mut Fields)) {
+        let mut params = self.params();
+        let before = params.object("_meta");
+        let mut meta = before.clone().unwrap_or_default();
+        change(&mut meta);
+        match (meta.is_empty(), before) {
+            (true, None) => return,
+            (true, Some(_)) => params.remove("_meta"),
+            (false, _) => params.set("_meta", &meta),
+        }
+        self.set_params(&params);
+    }
+
     /// The `result` of a success response.
     pub fn result_fields(&self) -> Option<Fields> {
         self.fields.object("result")
@@ -143,16 +206,40 @@ impl Message {
         self.fields.object("error")
     }
 
+    /// The code of an error response.
+    pub fn error_code(&self) -> Option<i64> {
+        self.error()?.get("code")?.get().parse().ok()
+    }
+
+    /// The result, if it asks the client to repeat the request with more input (MCP 2026-07-28).
+    pub fn input_required(&self) -> Option<Fields> {
+        self.result_fields().filter(|result| result.text("resultType").as_deref() == Some("input_required"))
+    }
+
     /// Serializes the message.
     pub fn to_json(&self) -> Vec<u8> {
         Box::<str>::from(raw(&self.fields)).into_string().into_bytes()
     }
 }
 
+impl Serialize for Message {
+    fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
+        self.fields.serialize(serializer)
+    }
+}
+
+impl<'de> Deserialize<'de> for Message {
+    fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
+        Self::from_fields(Fields::deserialize(deserializer)?)
+            .map_err(|error| de::Error::custom(error.message))
+    }
+}
+
 /// Whether `name` differs only in case from a member that the gateway inspects. Some servers match names
 /// case-insensitively, and could see a different value than the gateway checked.
 fn has_wrong_case(name: &str) -> bool {
-    const INSPECTED: [&str; 8] = ["id", "method", "params", "name", "uri", "ref", "taskId", "_meta"];
+    const INSPECTED: [&str; 10] =
+        ["id", "method", "params", "name", "uri", "ref", "taskId", "_meta", "arguments", "notifications"];
     INSPECTED.iter().any(|known| known.eq_ignore_ascii_case(name) && *known != name)
 }
 

@@ -10,8 +10,6 @@ use super::message::{Kind, Message};
 const SEPARATOR: &str = "__";
 /// The URI scheme of MCP Apps resources. It must be preserved, because hosts recognize these resources by it.
 const UI_SCHEME: &str = "ui://";
-/// The `_meta` key that identifies the task to which a message belongs.
-const TASK_META: &str = "io.modelcontextprotocol/related-task";
 
 /// The object that a request refers to, which determines the server that receives the request.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -51,7 +49,10 @@ impl Subject {
             }
             "completion/complete" => {
                 let reference = params.object("ref")?;
-                reference.text("uri").map(Self::Resource).or_else(|| reference.text("name").map(Self::Prompt))
+                match reference.text("type").as_deref() {
+                    Some("ref/prompt") => reference.text("name").map(Self::Prompt),
+                    _ => reference.text("uri").map(Self::Resource),
+                }
             }
             "tasks/get" | "tasks/result" | "tasks/cancel" | "tasks/update" => {
                 params.text("taskId").map(Self::Task)
@@ -62,7 +63,24 @@ impl Subject {
 
     /// Whether requests with this method must have a subject.
     pub fn is_required(method: &str) -> bool {
-        matches!(method, "tools/call" | "prompts/get" | "resources/read")
+        matches!(
+            method,
+            "tools/call" | "prompts/get" | "resources/read" | "resources/subscribe" | "completion/complete"
+        ) || method.starts_with("tasks/")
+    }
+
+    /// Replaces the subject of a request.
+    pub fn write_to(&self, message: &mut Message) {
+        let member = match self {
+            Self::Tool(_) | Self::Prompt(_) => "name",
+            Self::Resource(_) => "uri",
+            Self::Task(_) => "taskId",
+        };
+        if message.method() == "completion/complete" {
+            message.edit_params(|params| params.edit("ref", |reference| reference.set(member, self.text())));
+        } else {
+            message.edit_params(|params| params.set(member, self.text()));
+        }
     }
 
     /// The name, URI or ID.
@@ -96,26 +114,8 @@ impl Naming {
         }
     }
 
-    /// Replaces the subject of a request with the server's form of it.
-    pub fn rewrite_for_server(&self, message: &mut Message, subject: &Subject) {
-        if self.is_passthrough {
-            return;
-        }
-        let member = match subject {
-            Subject::Tool(_) | Subject::Prompt(_) => "name",
-            Subject::Resource(_) => "uri",
-            Subject::Task(_) => "taskId",
-        };
-        if message.method() == "completion/complete" {
-            message
-                .edit_params(|params| params.edit("ref", |reference| reference.set(member, subject.text())));
-        } else {
-            message.edit_params(|params| params.set(member, subject.text()));
-        }
-    }
-
-    /// Rewrites a server's message to use client-facing names and IDs. For a response, `request_method` is the method
-    /// of its request.
+    /// Rewrites a server's message to use client-facing names and request IDs. For a response, `request_method` is the
+    /// method of its request, or empty if that is unknown.
     pub fn rewrite_for_client(&self, message: &mut Message, request_method: &str) {
         if self.is_passthrough {
             return;
@@ -131,7 +131,6 @@ impl Naming {
                         if let Some(token) = meta.get("progressToken").map(|token| self.client_id(token)) {
                             meta.set("progressToken", &token);
                         }
-                        self.rewrite_related_task(meta);
                     });
                 });
             }
@@ -139,9 +138,7 @@ impl Naming {
                 "notifications/resources/updated" => {
                     message.edit_params(|params| params.edit_text("uri", |uri| self.client_uri(uri)));
                 }
-                "notifications/tasks/status" | "notifications/tasks" => {
-                    message.edit_params(|params| params.edit_text("taskId", |id| self.client_task_id(id)));
-                }
+                "notifications/tasks" => message.edit_params(|task| self.rewrite_result("tasks/get", task)),
                 "notifications/cancelled" => message.edit_params(|params| {
                     if let Some(id) = params.get("requestId").map(|id| self.client_id(id)) {
                         params.set("requestId", &id);
@@ -189,16 +186,17 @@ impl Naming {
         Some((index.parse().ok()?, id))
     }
 
+    /// Adds the server's name to a task ID.
+    pub fn client_task_id(&self, id: &str) -> String {
+        if self.is_passthrough { id.to_owned() } else { format!("{}{SEPARATOR}{id}", self.server) }
+    }
+
     fn client_id(&self, id: &RawValue) -> Box<RawValue> {
         raw(&format!("{}:{id}", self.index))
     }
 
     fn client_name(&self, name: &str) -> String {
         if self.is_prefixed { format!("{}{SEPARATOR}{name}", self.server) } else { name.to_owned() }
-    }
-
-    fn client_task_id(&self, id: &str) -> String {
-        format!("{}{SEPARATOR}{id}", self.server)
     }
 
     fn client_uri(&self, uri: &str) -> String {
@@ -209,25 +207,16 @@ impl Naming {
     }
 
     fn rewrite_result(&self, request_method: &str, result: &mut Fields) {
-        result.edit("_meta", |meta| self.rewrite_related_task(meta));
         if let Some(member) = list_member(request_method) {
             return result.edit_each(member, |entry| self.rewrite_entry(request_method, entry));
         }
-        match request_method {
-            "tools/call" | "tasks/result" => {
-                result.edit_each("content", |block| self.rewrite_block(block));
-                result.edit("task", |task| task.edit_text("taskId", |id| self.client_task_id(id)));
-                result.edit_text("taskId", |id| self.client_task_id(id));
-            }
-            "tasks/get" | "tasks/cancel" => result.edit_text("taskId", |id| self.client_task_id(id)),
-            "prompts/get" => result.edit_each("messages", |message| {
-                message.edit_each("content", |block| self.rewrite_block(block));
-            }),
-            "resources/read" => {
-                result
-                    .edit_each("contents", |contents| contents.edit_text("uri", |uri| self.client_uri(uri)));
-            }
-            _ => {}
+        // The members identify the kind of result. A resumed stream does not name the method.
+        result.edit_each("content", |block| self.rewrite_block(block));
+        result
+            .edit_each("messages", |message| message.edit_each("content", |block| self.rewrite_block(block)));
+        result.edit_each("contents", |contents| contents.edit_text("uri", |uri| self.client_uri(uri)));
+        if result.get("taskId").is_some() {
+            result.edit("result", |result| result.edit_each("content", |block| self.rewrite_block(block)));
         }
     }
 
@@ -235,10 +224,6 @@ impl Naming {
     fn rewrite_block(&self, block: &mut Fields) {
         block.edit_text("uri", |uri| self.client_uri(uri));
         block.edit("resource", |resource| resource.edit_text("uri", |uri| self.client_uri(uri)));
-    }
-
-    fn rewrite_related_task(&self, meta: &mut Fields) {
-        meta.edit(TASK_META, |task| task.edit_text("taskId", |id| self.client_task_id(id)));
     }
 }
 

@@ -2,10 +2,13 @@
 
 use std::io::Write as _;
 
+use memchr::memmem;
+
+use super::error::is_rejection;
 use super::event_cursor::EventCursor;
-use super::merge::add_stateless_fields;
 use super::message::{Kind, Message};
 use super::naming::Naming;
+use super::tasks::rewrite_task_ids;
 use crate::error::Malformed;
 use crate::framing::sse::{self, Splitter};
 use serde_json::value::RawValue;
@@ -14,6 +17,9 @@ use serde_json::value::RawValue;
 pub const LISTEN: &str = "subscriptions/listen";
 /// The first notification of a subscription.
 pub const ACKNOWLEDGED: &str = "notifications/subscriptions/acknowledged";
+
+/// The `_meta` key that identifies the subscription to which a notification belongs.
+pub const SUBSCRIPTION_META: &str = "io.modelcontextprotocol/subscriptionId";
 
 /// One event.
 #[derive(Debug, Default, PartialEq, Eq)]
@@ -82,55 +88,61 @@ impl Reader {
     }
 }
 
+/// How far a server has got with a request, according to its messages.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub enum Outcome {
+    /// The server has sent no message.
+    #[default]
+    Pending,
+    /// The server has sent a message other than the response.
+    Running,
+    /// The server ran the request, successfully or not.
+    Completed,
+    /// The server rejected the request without running it.
+    Rejected,
+    /// The client must repeat the request with more input and this `requestState`.
+    InputRequired(Option<String>),
+}
+
+/// Converts a server's task ID to the client's.
+pub type TaskIdMapper = Box<dyn Fn(&str) -> String + Send + Sync>;
+
 /// Rewrites one MCP server's stream for a client.
-#[derive(Debug)]
 pub struct Relay {
     reader: Reader,
     naming: Naming,
-    /// The method and ID of the request that the stream responds to, or `None` for a server-initiated stream.
-    request: Option<(String, Box<RawValue>)>,
-    /// Whether the client is stateless while the server uses sessions, so that results must be converted.
-    becomes_stateless: bool,
-    /// The client wants the server's log notifications.
-    wants_logs: bool,
-    /// The ID of a stateless client's subscription.
-    subscription: Option<Box<RawValue>>,
+    /// The method of the request that the stream responds to. Empty if there is none, or if it is unknown.
+    method: String,
+    task_ids: TaskIdMapper,
+    /// The ID of a stateless client's subscription, which is added to every notification.
+    pub subscription: Option<Box<RawValue>>,
+    /// Results may differ between clients, so they must not be marked `public`.
+    pub is_private: bool,
+    /// The IDs of the server's requests are already unique among the route's servers.
+    pub has_unique_ids: bool,
     /// The server has sent a `list_changed` notification.
     pub list_changed: bool,
     /// The number of progress notifications received.
     pub progress: u64,
+    /// The state of the request.
+    pub outcome: Outcome,
 }
 
 impl Relay {
     /// Creates a relay for one stream.
-    pub fn new(naming: Naming, request: Option<(String, Box<RawValue>)>) -> Self {
+    pub fn new(naming: Naming, method: &str, task_ids: TaskIdMapper) -> Self {
         Self {
             reader: Reader::default(),
             naming,
-            request,
-            becomes_stateless: false,
-            wants_logs: false,
+            method: method.to_owned(),
+            task_ids,
             subscription: None,
-            progress: 0,
+            is_private: false,
+            has_unique_ids: false,
             list_changed: false,
+            progress: 0,
+            outcome: Outcome::Pending,
         }
-    }
-
-    /// Configures conversion from a server with sessions to a stateless client.
-    #[must_use]
-    pub fn with_stateless_client(self, becomes_stateless: bool, wants_logs: bool) -> Self {
-        Self { becomes_stateless, wants_logs, ..self }
-    }
-
-    /// Sets the subscription ID, which is the ID of a stateless client's listen request to a server with sessions.
-    #[must_use]
-    pub fn with_subscription(self, id: Box<RawValue>) -> Self {
-        Self { subscription: Some(id), ..self }
-    }
-
-    /// Whether all messages are forwarded unchanged.
-    pub fn is_passthrough(&self) -> bool {
-        self.naming.is_passthrough && !self.becomes_stateless && self.subscription.is_none()
     }
 
     /// Processes a chunk and appends the output for the client to `out`.
@@ -140,52 +152,70 @@ impl Relay {
         cursor: &mut EventCursor,
         out: &mut Vec<u8>,
     ) -> Result<(), Malformed> {
-        for Block { id, retry, data } in self.reader.feed(chunk)? {
-            let id = id.map(|id| {
-                if self.naming.is_passthrough {
-                    return id;
-                }
-                cursor.last_ids.insert(self.naming.index, id);
-                cursor.encode()
-            });
-            let data = if data.is_empty() { Some(data) } else { self.message(data) };
-            if let Some(data) = data {
-                Block { id, retry, data }.write(out);
-            }
+        for block in self.reader.feed(chunk)? {
+            self.block(block, cursor, out);
         }
         Ok(())
+    }
+
+    /// Processes an event and appends the output for the client to `out`.
+    pub fn block(&mut self, Block { id, retry, data }: Block, cursor: &mut EventCursor, out: &mut Vec<u8>) {
+        let id = id.map(|id| {
+            cursor.last_ids.insert(self.naming.index, id.clone());
+            if self.naming.is_passthrough { id } else { cursor.encode() }
+        });
+        let data = if data.is_empty() { Some(data) } else { self.message(data) };
+        if let Some(data) = data {
+            Block { id, retry, data }.write(out);
+        }
     }
 
     /// Rewrites one message for the client, or returns `None` to drop it. An unparsable message is forwarded unchanged.
     pub fn message(&mut self, data: Vec<u8>) -> Option<Vec<u8>> {
         let Ok(mut message) = Message::read(&data) else { return Some(data) };
-        let request_method = self.request.as_ref().map_or("", |(method, _)| method);
-        self.list_changed |= message.method().ends_with("/list_changed");
-        self.progress += u64::from(message.method() == "notifications/progress");
-        if self.is_passthrough() {
-            return Some(data);
-        }
-        if request_method == LISTEN && (*message.kind() == Kind::Response || message.method() == ACKNOWLEDGED)
-        {
+        self.observe(&message);
+        let is_response = *message.kind() == Kind::Response;
+        if self.subscription.is_some() && (is_response || message.method() == ACKNOWLEDGED) {
             // The subscription spans several servers. The gateway has already acknowledged it, and it outlives this
             // stream.
             return None;
         }
-        if self.becomes_stateless && !self.wants_logs && message.method() == "notifications/message" {
-            return None;
+        let contains = |member: &str| memmem::find(&data, member.as_bytes()).is_some();
+        let (has_tasks, hides_scope) = (contains("\"taskId"), self.is_private && contains("\"cacheScope\""));
+        if self.naming.is_passthrough && self.subscription.is_none() && !has_tasks && !hides_scope {
+            return Some(data);
         }
-        self.naming.rewrite_for_client(&mut message, request_method);
+        let names_request =
+            matches!(message.kind(), Kind::Request { .. }) || message.method() == "notifications/cancelled";
+        if !(names_request && self.has_unique_ids) {
+            self.naming.rewrite_for_client(&mut message, &self.method);
+        }
+        if has_tasks {
+            rewrite_task_ids(&mut message, &|id| self.naming.client_task_id(&(self.task_ids)(id)));
+        }
+        if hides_scope {
+            message.edit_result(|result| result.edit_text("cacheScope", |_| "private".to_owned()));
+        }
         if let Some(id) = &self.subscription {
-            let mut params = message.params();
-            let mut meta = params.object("_meta").unwrap_or_default();
-            meta.set("io.modelcontextprotocol/subscriptionId", id);
-            params.set("_meta", &meta);
-            message.set_params(&params);
-        }
-        if self.becomes_stateless {
-            message.edit_result(|result| add_stateless_fields(request_method, result));
+            message.edit_meta(|meta| meta.set(SUBSCRIPTION_META, id));
         }
         Some(message.to_json())
+    }
+
+    fn observe(&mut self, message: &Message) {
+        self.list_changed |= message.method().ends_with("/list_changed");
+        self.progress += u64::from(message.method() == "notifications/progress");
+        if *message.kind() != Kind::Response {
+            if self.outcome == Outcome::Pending {
+                self.outcome = Outcome::Running;
+            }
+        } else if let Some(result) = message.input_required() {
+            self.outcome = Outcome::InputRequired(result.text("requestState"));
+        } else if message.error_code().is_some_and(is_rejection) {
+            self.outcome = Outcome::Rejected;
+        } else {
+            self.outcome = Outcome::Completed;
+        }
     }
 }
 
@@ -208,14 +238,34 @@ mod tests {
         );
         let naming = Naming { server: "x".to_owned(), index: 2, is_prefixed: true, is_passthrough: false };
         for size in [1, 2, 7, stream.len()] {
-            let id = RawValue::from_string("\"a\"".to_owned()).unwrap();
-            let mut relay = Relay::new(naming.clone(), Some(("tools/call".to_owned(), id)));
+            let mut relay = Relay::new(naming.clone(), "tools/call", Box::new(str::to_owned));
             let (mut out, mut cursor) =
                 (Vec::new(), EventCursor { is_response: true, ..EventCursor::default() });
             for chunk in stream.as_bytes().chunks(size) {
                 relay.feed(chunk, &mut cursor, &mut out).unwrap();
             }
             assert_eq!(String::from_utf8(out).unwrap(), want, "in pieces of {size}");
+        }
+    }
+
+    #[test]
+    fn the_outcome_tells_whether_the_request_ran() {
+        #[rustfmt::skip]
+        let rows = [
+            (r#""method":"notifications/progress""#,                                  Outcome::Running),
+            (r#""id":1,"result":{"isError":true}"#,                                   Outcome::Completed),
+            (r#""id":1,"error":{"code":-32603}"#,                                     Outcome::Completed),
+            (r#""id":1,"error":{"code":-32602}"#,                                     Outcome::Rejected),
+            (r#""id":1,"error":{"code":-32020}"#,                                     Outcome::Rejected),
+            (r#""id":1,"result":{"resultType":"input_required","requestState":"s"}"#, Outcome::InputRequired(Some("s".to_owned()))),
+        ];
+        for (members, want) in rows {
+            let naming =
+                Naming { server: "x".to_owned(), index: 0, is_prefixed: false, is_passthrough: true };
+            let mut relay = Relay::new(naming, "tools/call", Box::new(str::to_owned));
+            let message = format!(r#"{{"jsonrpc":"2.0", {members}}}"#).into_bytes();
+            assert_eq!(relay.message(message.clone()), Some(message), "it passes unchanged");
+            assert_eq!(relay.outcome, want, "{members}");
         }
     }
 }

@@ -1,7 +1,6 @@
 //! Fuzzes the MCP messages that are relayed between clients and MCP servers.
 
 use serde_json::Value;
-use serde_json::value::RawValue;
 use tollgate_api::mcp::{EventCursor, Kind, Message, Naming, Page, Relay, Subject, list_member};
 
 use super::mutate;
@@ -63,7 +62,7 @@ fn messages() {
         let naming = naming(rng.below(2) == 0);
         if let Some(inner) = Subject::of(&message).and_then(|subject| naming.server_subject(&subject)) {
             let mut for_server = message.clone();
-            naming.rewrite_for_server(&mut for_server, &inner);
+            inner.write_to(&mut for_server);
             assert_eq!(Subject::of(&for_server), Some(inner), "the server receives its own names");
         }
         if let (Some(_), Some(result)) = (list_member(method), message.result_fields()) {
@@ -92,8 +91,7 @@ fn streams_of_messages() {
         let stream = stream.concat();
         let stream = mutate::events(rng, &stream);
         let read = |size: usize| {
-            let id = RawValue::from_string("1".to_owned()).unwrap();
-            let mut relay = Relay::new(naming(true), Some(("tools/call".to_owned(), id)));
+            let mut relay = Relay::new(naming(true), "tools/call", Box::new(str::to_owned));
             let (mut out, mut cursor) = (Vec::new(), EventCursor::default());
             for chunk in stream.chunks(size) {
                 relay.feed(chunk, &mut cursor, &mut out).unwrap();

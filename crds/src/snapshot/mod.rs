@@ -47,8 +47,8 @@ pub use http_table::{
 pub use listener_table::{InboundPort, ListenerId, ListenerTable};
 pub use locality::{Distance, Locality};
 pub use mcp::{
-    Actor, McpCaller, McpEndpoint, McpKey, McpKeyLocation, McpOperation, McpRoute, McpServer, NameFilter,
-    Permissions, TokenExchange, Verdict,
+    Actor, MCP_HEADERS_ANNOTATION, MCP_TRANSPORT_ANNOTATION, McpCaller, McpEndpoint, McpKey, McpKeyLocation,
+    McpOperation, McpRoute, McpServer, McpTransport, NameFilter, Permissions, TokenExchange, Verdict,
 };
 pub use model_override::ModelOverride;
 pub use quota::{

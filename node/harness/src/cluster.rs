@@ -44,6 +44,13 @@ impl Cluster {
         cluster
     }
 
+    /// Starts three nodes with these arguments and no manifest.
+    pub async fn with_arguments(arguments: Vec<&'static str>) -> Self {
+        let mut cluster = Self { arguments, ..Self::empty(3, "") };
+        cluster.grow(3).await;
+        cluster
+    }
+
     /// Starts three nodes with another `tollgate` binary.
     pub async fn with_binary(binary: PathBuf, manifest: &str) -> Self {
         let mut cluster = Self { binary, ..Self::empty(3, manifest) };

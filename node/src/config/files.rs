@@ -5,7 +5,9 @@ use std::path::{Path, PathBuf};
 use std::time::{Duration, UNIX_EPOCH};
 use std::{fs, io};
 
-use super::mcp_servers;
+use tollgate_crds::Problem;
+
+use super::mcp_servers::{self, Converter};
 
 /// A larger file is assumed to be a mistake.
 const MAX_FILE_BYTES: u64 = 64 * 1024 * 1024;
@@ -17,14 +19,36 @@ const MIN_STABLE_AGE: Duration = Duration::from_secs(2);
 pub(crate) struct File {
     pub(crate) path: PathBuf,
     pub(crate) text: Result<String, String>,
+    /// The invalid entries of an `mcpServers` file.
+    pub(crate) problems: Vec<Problem>,
 }
 
 /// Reads the files in `paths`. A directory expands to its `.yaml`, `.yml` and `.json` files, sorted by name. An
 /// unreadable path does not affect the others. An `mcpServers` file is converted to manifests.
 pub(crate) fn read(paths: &[PathBuf]) -> Vec<File> {
-    let convert = |text: String| mcp_servers::manifests(&text).unwrap_or(Ok(text));
-    let files = read_as_is(paths).into_iter();
-    files.map(|File { path, text }| File { path, text: text.and_then(convert) }).collect()
+    let (mut files, mut converter) = (read_as_is(paths), Converter::default());
+    let mut lists = Vec::new();
+    for file in &mut files {
+        let Some(parsed) = file.text.as_ref().ok().and_then(|text| mcp_servers::parse(&file.path, text))
+        else {
+            continue;
+        };
+        file.text = parsed.map(|parsed| {
+            let text;
+            (text, file.problems) = converter.add(parsed);
+            text
+        });
+        lists.push(file);
+    }
+    // The files share one route, so all keep their last valid version if one is invalid.
+    if let Some(invalid) = lists.iter().find(|file| file.text.is_err()).map(|file| file.path.clone()) {
+        for file in lists.into_iter().filter(|file| file.text.is_ok()) {
+            file.text = Err(format!("an MCP route that also needs {}", invalid.display()));
+        }
+    } else if let Some(Ok(text)) = lists.first_mut().map(|file| &mut file.text) {
+        *text += &converter.finish();
+    }
+    files
 }
 
 /// Like `read`, but does not convert `mcpServers` files.
@@ -32,8 +56,14 @@ pub(crate) fn read_as_is(paths: &[PathBuf]) -> Vec<File> {
     let mut files = Vec::new();
     for path in paths {
         match expand(path) {
-            Ok(found) => files.extend(found.into_iter().map(|path| File { text: read_text(&path), path })),
-            Err(error) => files.push(File { path: path.clone(), text: Err(error.to_string()) }),
+            Ok(found) => files.extend(found.into_iter().map(|path| File {
+                text: read_text(&path),
+                path,
+                problems: Vec::new(),
+            })),
+            Err(error) => {
+                files.push(File { path: path.clone(), text: Err(error.to_string()), problems: Vec::new() })
+            }
         }
     }
     files
@@ -83,7 +113,7 @@ fn expand(path: &Path) -> io::Result<Vec<PathBuf>> {
     Ok(found)
 }
 
-fn read_text(path: &Path) -> Result<String, String> {
+pub(super) fn read_text(path: &Path) -> Result<String, String> {
     let length = fs::metadata(path).map_err(|error| error.to_string())?.len();
     if length > MAX_FILE_BYTES {
         return Err(format!("expected at most {MAX_FILE_BYTES} bytes, got {length}"));

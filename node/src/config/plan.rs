@@ -22,6 +22,8 @@ const UNREADABLE_PLACEHOLDER: &str = "unread";
 pub(crate) struct FileText {
     pub(crate) name: String,
     pub(crate) text: Result<String, String>,
+    /// Problems with parts of the file that `text` leaves out.
+    pub(crate) problems: Vec<Problem>,
 }
 
 /// A change to one resource in the store.
@@ -176,7 +178,7 @@ impl DesiredState {
             self.unreadable_files.insert(file.name.clone());
         }
         self.rejected_resources.extend(rejected);
-        self.problems.extend(found);
+        self.problems.extend(found.into_iter().chain(file.problems.iter().cloned()));
         for resource in loaded {
             self.add(resource, resources);
         }

@@ -160,7 +160,13 @@ impl FileSource {
     /// Reads the current contents of the files.
     pub(super) fn read(&self) -> Vec<FileText> {
         let files = files::read(&self.paths).into_iter();
-        files.map(|file| FileText { name: file.path.display().to_string(), text: file.text }).collect()
+        files
+            .map(|file| FileText {
+                name: file.path.display().to_string(),
+                text: file.text,
+                problems: file.problems,
+            })
+            .collect()
     }
 
     /// Reads the files once they stop changing. They may be half written even at startup.

@@ -26,7 +26,7 @@ mod translate;
 
 use std::sync::Arc;
 
-use http::Response;
+use http::{Response, header};
 
 use crate::telemetry::context::RequestContext;
 use accept::classify::{self, Classified, Target, UpstreamTarget};
@@ -55,12 +55,16 @@ pub(crate) async fn handle(gateway: &Arc<Gateway>, mut incoming: Incoming) -> Re
         Ok(Target::Preflight(response)) => Ok(response.map(|()| ResponseBody::from_chunks(Vec::new()))),
         Err(refusal) => Err(refusal),
     };
+    let is_mcp = mcp_errors.is_some();
     let mut response = result.unwrap_or_else(|refusal| match mcp_errors {
         Some(format) => format.render(refusal, &mut context).map(ResponseBody::from_bytes),
         None => refusal.into_response(dialect, &mut context),
     });
     if let Some(cors) = cors {
         cors.write_headers(response.headers_mut());
+        if is_mcp {
+            response.headers_mut().append(header::ACCESS_CONTROL_EXPOSE_HEADERS, mcp::EXPOSED_HEADERS);
+        }
     }
     context.finish(response)
 }
@@ -89,7 +93,8 @@ async fn serve(
             let proxy = forward::proxy::Proxy { routed, route: &route };
             Box::pin(proxy.forward(unread_body, &mut admission, context)).await
         }
-        Destination::Mcp(request) => Box::pin(request.forward(routed, &mut admission, context)).await,
+        Destination::Mcp(request) => Box::pin(request.forward(&mut admission, context)).await,
+        Destination::McpBatch(batch) => Ok(Box::pin(batch.forward(plan, accepted, context)).await),
     };
     settle::unmetered(unmetered, admission, context)
 }

@@ -151,6 +151,15 @@ impl RequestContext {
         std::mem::replace(self, placeholder)
     }
 
+    /// Creates the context of one message in a batch, which is recorded like a request of its own.
+    pub(crate) fn for_part(&self) -> Self {
+        let mut part = Self::empty(self.dialect, self.peer);
+        (part.telemetry, part.request_id) = (self.telemetry.clone(), new_request_id());
+        (part.path, part.rule) = (self.path.clone(), self.rule.clone());
+        (part.consumer, part.api_key) = (self.consumer.clone(), self.api_key.clone());
+        part
+    }
+
     /// The ID that identifies this request in logs.
     pub(crate) fn request_id(&self) -> &str {
         &self.request_id

@@ -1,6 +1,7 @@
 //! Compiles MCPRoutes, which serve several MCP servers at one path. Each server gets its own rule for budgets, prices
 //! and the ledger.
 
+mod annotations;
 mod exchange;
 mod permissions;
 mod servers;
@@ -141,6 +142,7 @@ fn add_entries(
         selector: selector.clone(),
         authorization: authorization.clone(),
         resource_metadata: oauth.map(|_| format!("{RESOURCE_METADATA}{path}")),
+        audience_is_url: oauth.is_some_and(|oauth| security::oauth::audiences(oauth).is_empty()),
         scopes: scopes.unwrap_or_default(),
     }));
     let mut entries = vec![(path.clone(), rule(all, None, access), served)];

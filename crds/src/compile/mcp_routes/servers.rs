@@ -3,7 +3,7 @@
 use http::HeaderName;
 use regex::Regex;
 
-use super::exchange;
+use super::{annotations, exchange};
 use crate::compile::http_routes::{Context, HttpTableBuilder};
 use crate::compile::index::Index;
 use crate::compile::{certificates, grants};
@@ -99,7 +99,12 @@ fn read_server(
     let key = key.map(|key| read_key(context.index, loaded, key));
     let exchange = security_policy.as_ref().and_then(|policy| policy.token_exchange.as_ref());
     let exchange = exchange.map(|exchange| exchange::read(context.index, (loaded, spec), exchange));
+    let backend = context.index.backends.find(&target).filter(|_| kind == "Backend");
+    let backend = backend.map(|backend| backend.loaded);
+    let invalid = |expected| (".name".to_owned(), excerpt(name), expected);
     let server = McpServer {
+        transport: annotations::transport(backend).map_err(invalid)?,
+        headers: annotations::headers(context.index, backend).map_err(invalid)?,
         name: name.to_string(),
         path: path.clone().unwrap_or_else(|| DEFAULT_PATH.to_owned()),
         is_prefixed: prefix_mode == PrefixMode::Always,

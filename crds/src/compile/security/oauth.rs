@@ -51,7 +51,7 @@ fn issuer(
 ) -> Option<Issuer> {
     let McpOauth {
         issuer,
-        audiences,
+        audiences: _,
         jwks,
         authorization_server_metadata_url: _,
         protected_resource_metadata: _,
@@ -77,12 +77,23 @@ fn issuer(
     Some(Issuer {
         name: format!("{}/oauth", loaded.name),
         issuer: Some(issuer.clone()),
-        audiences: audiences.clone(),
+        audiences: audiences(oauth),
         jwks,
         claims: claims.ok()?,
         // MCP requires the token in the `Authorization` header and forbids it in the query.
         sources: tokens::default_sources().into_iter().take(1).collect(),
     })
+}
+
+/// The accepted audiences. Without `audiences`, a token must name the resource (MCP, "Authorization", "Token handling").
+pub(in crate::compile) fn audiences(oauth: &McpOauth) -> Vec<String> {
+    match &oauth.protected_resource_metadata.resource {
+        Some(resource) if oauth.audiences.is_empty() => {
+            let resource = resource.trim_end_matches('/');
+            vec![resource.to_owned(), format!("{resource}/")]
+        }
+        Some(_) | None => oauth.audiences.clone(),
+    }
 }
 
 /// A key set that is discovered through the issuer's metadata.

@@ -5,8 +5,9 @@ mod permission;
 use std::sync::Arc;
 use std::time::Duration;
 
-use http::HeaderName;
+use http::{HeaderName, HeaderValue};
 use regex::Regex;
+use serde::{Deserialize, Serialize};
 use tollgate_api::mcp::Naming;
 
 use super::{Jwks, ResourceName, Rule, Sensitive};
@@ -42,6 +43,8 @@ pub struct McpRoute {
     pub authorization: Option<Arc<Permissions>>,
     /// The path of the protected resource metadata, relative to the request's host.
     pub resource_metadata: Option<String>,
+    /// The route's OAuth settings name no audience and no resource, so a token's audience must be the request's URL.
+    pub audience_is_url: bool,
     /// Scopes that a token may need.
     pub scopes: Vec<String>,
 }
@@ -53,6 +56,10 @@ pub struct McpServer {
     pub name: String,
     /// The HTTP path of the server's MCP endpoint.
     pub path: String,
+    /// How messages reach the server.
+    pub transport: McpTransport,
+    /// Headers that every request to the server carries.
+    pub headers: Vec<(HeaderName, HeaderValue)>,
     /// Whether tool and prompt names are prefixed with the server's name.
     pub is_prefixed: bool,
     /// Selects the tools to expose.
@@ -65,6 +72,22 @@ pub struct McpServer {
     pub exchange: Option<TokenExchange>,
     /// The client headers to forward, as pairs of client-side and server-side name.
     pub forward_headers: Vec<(HeaderName, HeaderName)>,
+}
+
+/// The Backend annotation that selects the transport of an MCP server: `sse` or `stdio`.
+pub const MCP_TRANSPORT_ANNOTATION: &str = "tollgate.dev/mcp-transport";
+/// The Backend annotation that names a Secret whose keys and values are sent to an MCP server as headers.
+pub const MCP_HEADERS_ANNOTATION: &str = "tollgate.dev/mcp-headers";
+
+/// An MCP transport.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub enum McpTransport {
+    /// Streamable HTTP. If the server rejects it, the legacy transport is tried.
+    Http,
+    /// The legacy HTTP+SSE transport (MCP 2024-11-05).
+    Sse,
+    /// A child process. Its command is in a node's `mcpServers` file, under the server's name.
+    Stdio,
 }
 
 /// The settings for OAuth token exchange (RFC 8693).

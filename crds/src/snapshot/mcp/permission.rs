@@ -85,19 +85,21 @@ pub struct McpOperation<'a> {
 impl Permissions {
     /// Returns the decision of the first matching rule, or the default.
     pub fn verdict(&self, caller: &McpCaller<'_>, operation: &McpOperation<'_>) -> Verdict {
-        self.rule_verdict(caller, operation).unwrap_or(self.default_verdict)
-    }
-
-    /// Returns the decision of the first matching rule, if there is one.
-    pub fn rule_verdict(&self, caller: &McpCaller<'_>, operation: &McpOperation<'_>) -> Option<Verdict> {
         for rule in &self.rules {
             match rule.matches(caller, operation) {
-                Ok(true) => return Some(rule.verdict),
+                Ok(true) => return rule.verdict,
                 Ok(false) => {}
-                Err(_) => return Some(Verdict::Deny),
+                Err(_) => return Verdict::Deny,
             }
         }
-        None
+        self.default_verdict
+    }
+
+    /// The decision for an operation that MCP cannot work without: it is allowed unless a rule matches and denies it.
+    /// An expression that fails does not match, because it is usually written for the arguments of a tool call.
+    pub fn lenient_verdict(&self, caller: &McpCaller<'_>, operation: &McpOperation<'_>) -> Verdict {
+        let rule = self.rules.iter().find(|rule| rule.matches(caller, operation) == Ok(true));
+        rule.map_or(Verdict::Allow, |rule| rule.verdict)
     }
 
     /// Whether the operation could be allowed for some parameters. An expression that reads the parameters cannot be

@@ -139,18 +139,23 @@ impl Accepted {
     pub(crate) fn with_body(&self, endpoint: Endpoint, body: Bytes, gateway: &Gateway) -> Option<Self> {
         let mut permit = gateway.limits.body_memory.empty_permit();
         permit.grow(body.len()).ok()?;
-        Some(Self {
-            kind: Kind::Model(endpoint),
+        let peek = tollgate_api::peek::peek(endpoint, &body).ok()?;
+        Some(Self { kind: Kind::Model(endpoint), peek, body, _permit: permit, ..self.without_body(gateway) })
+    }
+
+    /// Copies the request line and the headers.
+    pub(crate) fn without_body(&self, gateway: &Gateway) -> Self {
+        Self {
             method: self.method.clone(),
             headers: self.headers.clone(),
             uri: self.uri.clone(),
             host: self.host.clone(),
-            peek: tollgate_api::peek::peek(endpoint, &body).ok()?,
-            body,
+            peek: Peek::default(),
+            body: Bytes::new(),
             unread_body: None,
-            _permit: permit,
+            _permit: gateway.limits.body_memory.empty_permit(),
             ..*self
-        })
+        }
     }
 }
 

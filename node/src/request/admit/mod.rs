@@ -365,6 +365,15 @@ impl Admission {
         self.settle(&mut counted, &ResponseStats::default(), OutputTiming::default())
     }
 
+    /// Settles a request without tokens. It costs nothing unless the upstream received it.
+    pub(crate) fn settle_unmetered(&mut self) -> Option<Amount> {
+        if self.was_received() {
+            return self.settle_with(MeteredUsage::no_tokens());
+        }
+        self.end_attempt(FinalAttempt::Yes);
+        None
+    }
+
     /// Charges the usage to all budgets and records it in the ledger.
     fn charge(
         &mut self,

@@ -3,6 +3,7 @@
 //! Each rule defines its own authentication, so the rule is looked up here and passed to the route step. The client's
 //! credentials are removed from the request, so that they never reach an upstream.
 
+mod caller;
 pub(super) mod external;
 
 use std::collections::BTreeMap;
@@ -13,7 +14,7 @@ use serde_json::Value;
 use smallvec::SmallVec;
 use tollgate_crds::{
     Access, Allowlist, ApiKeyAccess, ClaimHeader, ConsumerTable, Issuer, JwtAccess, KeyRecord, KeyRejection,
-    KeySource, RequestScope, ResourceName, Rule, TenantTable,
+    KeySource, RequestScope, ResourceName, TenantTable,
 };
 use tollgate_runtime::clock;
 use tollgate_upstream::ext_auth::CheckedRequest;
@@ -29,41 +30,7 @@ use crate::identity::key_sets::{Freshness, KeySetCache};
 use crate::identity::token::{Token, TokenError};
 use crate::telemetry::context::RequestContext;
 
-/// A client that passed authentication.
-pub(crate) struct Caller {
-    pub(crate) consumer: Consumer,
-    /// The name of the API key that was used, never the secret itself.
-    pub(crate) api_key: Option<Arc<str>>,
-    /// The key's own allowlist, if it restricts the consumer's access further.
-    allowed: Option<Arc<Allowlist>>,
-    /// The claims of the client's JWT, or null without one.
-    pub(crate) claims: Value,
-    /// The client's JWT, or empty without one.
-    pub(crate) token: String,
-    /// The rule that the client was authenticated for. None if no rule matches the request.
-    pub(crate) rule: Option<Matched>,
-}
-
-impl Caller {
-    /// Checks that the consumer and its key are both allowed to use `model` through `rule`.
-    pub(super) fn authorize(&self, rule: &Rule, model: &str) -> Result<(), Refusal> {
-        let forbidden = self.allowlists().find_map(|allowed| allowed.check(rule, model).err());
-        let name = || self.api_key.as_deref().unwrap_or_else(|| self.consumer.name()).to_owned();
-        forbidden.map_or(Ok(()), |reason| {
-            Err(Refusal::Forbidden { caller: name(), scope: reason, model: model.to_owned() })
-        })
-    }
-
-    /// Whether the consumer or its key may use only some models.
-    pub(super) fn limits_models(&self) -> bool {
-        self.allowlists().any(Allowlist::limits_models)
-    }
-
-    fn allowlists(&self) -> impl Iterator<Item = &Allowlist> {
-        let of_consumer = self.consumer.authenticated().map(|consumer| &consumer.allowlist);
-        of_consumer.into_iter().chain(self.allowed.as_deref())
-    }
-}
+pub(crate) use caller::Caller;
 
 /// The result of authenticating a request.
 #[derive(Default)]
@@ -85,6 +52,56 @@ pub(crate) async fn caller(
     accepted: &mut Accepted,
     context: &mut RequestContext,
 ) -> Result<Caller, Refusal> {
+    let original = (accepted.kind == Kind::Mcp).then(|| Box::new(accepted.without_body(gateway)));
+    let (auth, mut rule) = authenticate_for_rule(gateway, config, accepted).await?;
+    let external = rule.as_ref().and_then(Matched::access).and_then(|access| access.external.clone());
+    let changes = match &external {
+        Some(settings) => Some(Box::pin(external::authorize((gateway, config), settings, accepted)).await?),
+        None => None,
+    };
+    let Accepted { headers, uri, .. } = accepted;
+    auth.sources.iter().for_each(|source| remove_credential(source, (&mut *headers, &mut *uri)));
+    remove_other_keys(&config.snapshot.quota.consumers, headers, uri);
+    changes.inspect(|changes| changes.apply(headers));
+    if let Some(settings) = external.filter(|settings| settings.recomputes_route) {
+        let (before, after) = (rule.take(), route::find(config, accepted));
+        let scope = |rule: &Matched| (rule.access().map(Arc::as_ptr), rule.route().namespace.clone());
+        if after.as_ref().is_some_and(|after| before.as_ref().map(scope) != Some(scope(after))) {
+            tracing::warn!("extAuth.recomputeRoute selected a route of another SecurityPolicy or namespace");
+            return Err(Refusal::ExternalAuthFailed { status: settings.error_status });
+        }
+        rule = after;
+    }
+    let mut caller = Caller::new(auth, rule);
+    context.consumer = Some(caller.consumer.clone());
+    context.api_key.clone_from(&caller.api_key);
+    (caller.consumer, caller.original) = (with_end_user(config, accepted, caller.consumer), original);
+    Ok(caller)
+}
+
+/// Authenticates an MCP client again, without external authorization. Returns `None` if no rule matches any more.
+pub(crate) async fn again(
+    gateway: &Gateway,
+    config: &ActiveConfig,
+    caller: &Caller,
+) -> Result<Option<Caller>, Refusal> {
+    let Some(mut accepted) = caller.original.as_ref().map(|original| original.without_body(gateway)) else {
+        return Ok(None);
+    };
+    accepted.listener = config.snapshot.find_listener(accepted.inbound_port, &accepted.host);
+    if route::find(config, &accepted).is_none() {
+        return Ok(None);
+    }
+    let (auth, rule) = authenticate_for_rule(gateway, config, &mut accepted).await?;
+    Ok(Some(Caller::new(auth, rule)))
+}
+
+/// Finds the request's rule and applies its authentication.
+async fn authenticate_for_rule(
+    gateway: &Gateway,
+    config: &ActiveConfig,
+    accepted: &mut Accepted,
+) -> Result<(Authentication, Option<Matched>), Refusal> {
     let (key_sets, mut rule) = (&gateway.key_sets, route::find(config, accepted));
     let access = rule.as_ref().and_then(Matched::access);
     let scope = RequestScope { listener: accepted.listener, route: rule.as_ref().map(Matched::route) };
@@ -105,33 +122,7 @@ pub(crate) async fn caller(
         }
         rule = rematched;
     }
-    let external = rule.as_ref().and_then(Matched::access).and_then(|access| access.external.clone());
-    let changes = match &external {
-        Some(settings) => Some(Box::pin(external::authorize((gateway, config), settings, accepted)).await?),
-        None => None,
-    };
-    let Accepted { headers, uri, .. } = accepted;
-    auth.sources.iter().for_each(|source| remove_credential(source, (&mut *headers, &mut *uri)));
-    remove_other_keys(&config.snapshot.quota.consumers, headers, uri);
-    changes.inspect(|changes| changes.apply(headers));
-    if let Some(settings) = external.filter(|settings| settings.recomputes_route) {
-        let (before, after) = (rule.take(), route::find(config, accepted));
-        let scope = |rule: &Matched| (rule.access().map(Arc::as_ptr), rule.route().namespace.clone());
-        if after.as_ref().is_some_and(|after| before.as_ref().map(scope) != Some(scope(after))) {
-            tracing::warn!("extAuth.recomputeRoute selected a route of another SecurityPolicy or namespace");
-            return Err(Refusal::ExternalAuthFailed { status: settings.error_status });
-        }
-        rule = after;
-    }
-    let (consumer, api_key, allowed) = match auth.identity {
-        Some(record) => (Consumer::Authenticated(record.consumer), Some(record.key), record.allowlist),
-        None => (Consumer::Anonymous, None, None),
-    };
-    let api_key = api_key.filter(|key| !key.is_empty());
-    context.consumer = Some(consumer.clone());
-    context.api_key.clone_from(&api_key);
-    let consumer = with_end_user(config, accepted, consumer);
-    Ok(Caller { consumer, api_key, allowed, claims: auth.claims, token: auth.token, rule })
+    Ok((auth, rule))
 }
 
 /// Adds the end user that the body names, if the consumer is trusted to act for end users. The body is only searched if

@@ -4,16 +4,19 @@ use std::net::IpAddr;
 
 use bytes::Bytes;
 use http::uri::Authority;
-use http::{HeaderValue, Method, Response, StatusCode, Uri, header};
+use http::{HeaderMap, HeaderValue, Method, Response, StatusCode, Uri, header};
 use serde_json::Value;
 use tollgate_api::mcp::JsonRpcError;
-use tollgate_crds::{Jwks, Protocol};
+use tollgate_crds::{InboundPort, Jwks, Protocol};
 
-use super::context::header_str;
+use super::transport::header_str;
 use crate::request::accept::{self, Incoming};
 use crate::request::gateway::Gateway;
 use crate::request::refusal::Refusal;
 use crate::request::stream::ResponseBody;
+
+/// The response headers that a browser's MCP client must be able to read.
+pub(crate) const EXPOSED_HEADERS: HeaderValue = HeaderValue::from_static("mcp-session-id, www-authenticate");
 
 /// A public document that tells clients how to get a token.
 pub(crate) enum MetadataDocument {
@@ -28,7 +31,9 @@ impl MetadataDocument {
     pub(crate) fn resource(json: &str, incoming: &Incoming) -> Self {
         let mut document: Value = serde_json::from_str(json).unwrap_or_default();
         if let Some(path) = document["resource"].as_str().filter(|resource| resource.starts_with('/')) {
-            document["resource"] = public_url(incoming, path).into();
+            document["resource"] =
+                public_url((incoming.request.uri(), incoming.request.headers()), incoming.inbound_port, path)
+                    .into();
         }
         Self::Resource(document.to_string().into())
     }
@@ -54,13 +59,12 @@ impl MetadataDocument {
 }
 
 /// The URL of `path` at the scheme and host that the client used.
-pub(super) fn public_url(incoming: &Incoming, path: &str) -> String {
-    let headers = incoming.request.headers();
-    let host = incoming.request.uri().authority().map(Authority::as_str);
+pub(super) fn public_url((uri, headers): (&Uri, &HeaderMap), port: InboundPort, path: &str) -> String {
+    let host = uri.authority().map(Authority::as_str);
     let host = host.or_else(|| header_str(headers, "host")).unwrap_or_default();
     let forwarded =
         header_str(headers, "x-forwarded-proto").filter(|scheme| ["http", "https"].contains(scheme));
-    let inbound_scheme = if incoming.inbound_port.protocol == Protocol::Https { "https" } else { "http" };
+    let inbound_scheme = if port.protocol == Protocol::Https { "https" } else { "http" };
     format!("{}://{host}{path}", forwarded.unwrap_or(inbound_scheme))
 }
 

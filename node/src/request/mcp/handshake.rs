@@ -1,188 +1,200 @@
-//! Protocol negotiation with MCP servers, which are either session-based or stateless (MCP 2026-07-28 and later).
-//!
-//! Either kind of client can use either kind of server. If only the client is stateless, the gateway keeps its own
-//! session with the server (a *gateway-owned* session). If only the server is stateless, the gateway adds the
-//! information from the client's session to every request.
+//! Handles `initialize` and `server/discover`: asks every server to describe itself, and merges the results.
 
-use serde_json::{Value, json};
-use tollgate_api::mcp::{Fields, Message, SESSION_VERSIONS, STATELESS};
+use std::sync::Arc;
+use std::time::Duration;
 
-use super::context::{McpContext, SESSION_HEADER, VERSION_HEADER, header_str};
-use super::response::id_of;
-use super::server_request::{self, FAN_OUT_TIMEOUT};
-use super::state::{BackendSession, SessionKey};
-use crate::request::forward::send::PermitBody;
+use futures_util::StreamExt as _;
+use http::{HeaderValue, Response};
+use serde_json::json;
+use tokio::sync::oneshot;
+use tollgate_api::mcp::{
+    Fields, Message, SESSION_VERSIONS, STATELESS, discover_result, initialize_result, remove_task_list,
+};
+use tollgate_crds::McpTransport;
+
+use super::connection::{Action, Event};
+use super::context::McpContext;
+use super::health::gather;
+use super::link::Link;
+use super::response::{json_response, result_response};
+use super::session::{BackendSession, ClientSession};
+use super::transport::negotiate::{self, Negotiated};
+use super::transport::{Failure, Outgoing, SESSION_HEADER, SHORT_TIMEOUT};
 use crate::request::refusal::Refusal;
+use crate::request::stream::relay::Unmetered;
+use crate::telemetry::context::RequestContext;
 
-/// The session and the server's description of itself.
-pub(super) type HandshakeResult = Result<(BackendSession, Fields), HandshakeError>;
+/// How long a server is awaited once another has responded. A later one is connected when it is first used.
+const PATIENCE: Duration = Duration::from_secs(5);
 
-/// The reason that no session was established.
-#[derive(Debug)]
-pub(super) enum HandshakeError {
-    /// The server was unreachable or sent an invalid response.
-    Refused(Refusal),
-    /// The server returned a JSON-RPC error.
-    JsonRpc(Message),
-}
+/// The client and server capabilities that are counted in metrics.
+const CAPABILITIES: [&str; 10] = [
+    "completions",
+    "elicitation",
+    "experimental",
+    "logging",
+    "prompts",
+    "resources",
+    "roots",
+    "sampling",
+    "tasks",
+    "tools",
+];
 
-impl McpContext<'_> {
-    /// Returns the session to use with a server, and opens one if needed. `None` means that the client's protocol is
-    /// used unchanged.
-    pub(super) async fn resolve_session(
-        &self,
-        server_index: usize,
-    ) -> Result<Option<BackendSession>, Refusal> {
-        if let Some(session) = self.backend_session(server_index) {
-            return Ok(Some(session.clone()));
-        }
-        if !self.client.is_stateless && self.client.session.is_none() {
-            return Ok(None);
-        }
-        // The client is stateless, or the server was unavailable when the client's session started.
-        let state = &self.gateway.mcp;
-        let server_key = self.server_key(server_index);
-        let is_stateless = match state.is_stateless(&server_key) {
-            Some(cached) => cached,
-            None => self.discover(server_index).await?.is_some(),
-        };
-        if is_stateless {
-            return Ok((!self.client.is_stateless).then(|| BackendSession::stateless(server_key)));
-        }
-        if let Some(session) = state.gateway_session(&self.session_key(server_index)) {
-            return Ok(Some(session));
-        }
-        match self.open_gateway_session(server_index).await {
-            Ok((session, _)) => Ok(Some(session)),
-            Err(HandshakeError::Refused(refusal)) => Err(refusal),
-            Err(HandshakeError::JsonRpc(_)) => {
-                Err(self.invalid_response(server_index, "it rejected `initialize`"))
-            }
-        }
-    }
-
-    /// Opens and caches a gateway-owned session for a client that has none with this server. The session declares the
-    /// client's capabilities.
-    pub(super) async fn open_gateway_session(&self, server_index: usize) -> HandshakeResult {
-        let capabilities: Value =
-            serde_json::from_str(&self.client.capabilities).unwrap_or_else(|_| json!({}));
-        let params = json!({
-            "protocolVersion": SESSION_VERSIONS[0],
-            "capabilities": capabilities,
-            "clientInfo": {"name": "tollgate", "version": env!("CARGO_PKG_VERSION")},
-        });
-        let request = gateway_request("initialize", &params);
-        let (session, result) = self.send_initialize(server_index, &request).await?;
-        let initialized = br#"{"jsonrpc":"2.0","method":"notifications/initialized"}"#;
-        let target = ("notifications/initialized", None);
-        let outgoing = self.post_request(server_index, initialized.to_vec().into(), Some(&session), target);
-        self.send(server_index, outgoing, FAN_OUT_TIMEOUT).await.map_err(HandshakeError::Refused)?;
-        self.gateway.mcp.set_gateway_session(self.session_key(server_index), Some(session.clone()));
-        Ok((session, result))
-    }
-
-    /// Initializes a server. If `initialize` is rejected, tries `server/discover` in case the server is stateless.
-    pub(super) async fn handshake(&self, server_index: usize, request: &Message) -> HandshakeResult {
-        let error = match self.send_initialize(server_index, request).await {
-            Err(HandshakeError::JsonRpc(error)) => error,
-            outcome @ (Ok(_) | Err(HandshakeError::Refused(_))) => return outcome,
-        };
-        match self.discover(server_index).await {
-            Ok(Some(mut result)) => {
-                // A stateless server cannot remember a client's resource subscriptions.
-                result.edit("capabilities", |capabilities| {
-                    capabilities.edit("resources", |resources| resources.remove("subscribe"));
-                });
-                Ok((BackendSession::stateless(self.route.servers[server_index].name.clone()), result))
-            }
-            Ok(None) | Err(_) => Err(HandshakeError::JsonRpc(error)),
-        }
-    }
-
-    async fn send_initialize(&self, server_index: usize, request: &Message) -> HandshakeResult {
-        let server = self.route.servers[server_index].name.clone();
-        let initial = BackendSession { server, ..BackendSession::default() };
-        let mut outgoing = self.post_message(server_index, request, Some(&initial));
-        outgoing.headers.remove(VERSION_HEADER); // No version has been negotiated yet.
-        let (response, address) =
-            self.send(server_index, outgoing, FAN_OUT_TIMEOUT).await.map_err(HandshakeError::Refused)?;
-        let id = header_str(response.headers(), SESSION_HEADER).map(str::to_owned);
-        let message =
-            self.read_response(server_index, response, request).await.map_err(HandshakeError::Refused)?;
-        let Some(result) = message.result_fields() else { return Err(HandshakeError::JsonRpc(message)) };
-        Ok((BackendSession { id, version: result.text("protocolVersion"), address, ..initial }, result))
-    }
-
-    /// Sends `server/discover` and caches whether the server is stateless. Returns `None` if it is not.
-    pub(super) async fn discover(&self, server_index: usize) -> Result<Option<Fields>, Refusal> {
-        let mut request = gateway_request("server/discover", &json!({}));
-        server_request::add_stateless_meta(&mut request, "");
-        let outgoing =
-            self.post_message(server_index, &request, Some(&BackendSession::stateless(String::new())));
-        let send = async || {
-            let (response, _) = self.send(server_index, outgoing.clone(), FAN_OUT_TIMEOUT).await?;
-            Ok::<_, Refusal>(self.read_response(server_index, response, &request).await.ok())
-        };
-        let lists_stateless = |result: &Fields, member: &str| {
-            let versions = result.list(member).unwrap_or_default();
-            versions.iter().any(|version| version.get().trim_matches('"') == STATELESS)
-        };
-        let mut message = send().await?;
-        // Retry once if the error lists the stateless version as supported.
-        let data = message.as_ref().and_then(Message::error).and_then(|error| error.object("data"));
-        if data.is_some_and(|data| lists_stateless(&data, "supported")) {
-            message = send().await?;
-        }
-        let result = message
-            .and_then(|message| message.result_fields())
-            .filter(|result| lists_stateless(result, "supportedVersions"));
-        self.gateway.mcp.record_protocol(self.server_key(server_index), result.is_some());
-        Ok(result)
-    }
-
-    /// Reads the response to `request`, within `FAN_OUT_TIMEOUT`.
-    pub(super) async fn read_response(
-        &self,
-        server_index: usize,
-        response: http::Response<PermitBody>,
+impl McpContext {
+    /// Initializes all servers and combines their sessions into one client session.
+    pub(super) async fn initialize(
+        self: &Arc<Self>,
         request: &Message,
-    ) -> Result<Message, Refusal> {
-        let id = id_of(request);
-        match tokio::time::timeout(FAN_OUT_TIMEOUT, server_request::read_response(response, &id)).await {
-            Ok(Ok(message)) => Ok(message),
-            Ok(Err(reason)) => Err(self.invalid_response(server_index, &reason)),
-            Err(_) => Err(self.fan_out_timeout(server_index)),
+        context: &mut RequestContext,
+    ) -> Result<Response<Unmetered>, Refusal> {
+        let links = self.links(request);
+        let outcomes = gather(&links, PATIENCE, |link| initialize_detached(link, request.clone())).await;
+        if !outcomes.iter().any(Result::is_ok) {
+            return self.first_failure(&links, outcomes, request);
         }
+        let legs: Vec<BackendSession> =
+            outcomes.iter().flatten().map(|server| server.session.clone()).collect();
+        let infos = infos(&links, outcomes.into_iter().map(|outcome| outcome.map(|server| server.info)));
+        let requested = request.params().text("protocolVersion");
+        let version = requested
+            .as_deref()
+            .filter(|version| SESSION_VERSIONS.contains(version))
+            .unwrap_or(SESSION_VERSIONS[0]);
+        let result = match &infos[..] {
+            [(_, info)] if self.namings.len() == 1 && info.get("protocolVersion").is_some() => {
+                let mut info = info.clone();
+                if legs[0].version.is_none() {
+                    info.set("protocolVersion", version); // The connection has negotiated its own.
+                }
+                remove_task_list(&mut info);
+                info
+            }
+            _ => initialize_result(version, &infos),
+        };
+        if let Some(info) = &mut context.mcp {
+            for (side, fields) in [("client", &request.params()), ("server", &result)] {
+                let declared = fields.object("capabilities").unwrap_or_default();
+                let names = CAPABILITIES.into_iter().filter(|name| declared.get(name).is_some());
+                info.capabilities.extend(names.map(|name| (side, name.to_owned())));
+            }
+        }
+        let session = ClientSession { legs, ..self.client.session.clone().unwrap_or_default() };
+        let id = self.gateway.mcp.cipher.encrypt(&self.route.name.to_string(), &session);
+        let mut response = result_response(request, &result);
+        response
+            .headers_mut()
+            .insert(SESSION_HEADER, HeaderValue::from_str(&id).expect("base64 is a valid header value"));
+        Ok(response)
     }
 
-    pub(super) fn invalid_response(&self, server_index: usize, reason: &str) -> Refusal {
-        Refusal::InvalidResponse { backend: self.backend_name(server_index), reason: reason.to_owned() }
+    /// Handles `server/discover`.
+    pub(super) async fn discover(
+        self: &Arc<Self>,
+        request: &Message,
+    ) -> Result<Response<Unmetered>, Refusal> {
+        let links = self.links(request);
+        let outcomes = gather(&links, PATIENCE, |link| async move { link.discover().await }).await;
+        if !outcomes.iter().any(Result::is_ok) {
+            return self.first_failure(&links, outcomes, request);
+        }
+        let versions: Vec<String> =
+            [STATELESS].into_iter().chain(SESSION_VERSIONS).map(str::to_owned).collect();
+        Ok(result_response(request, &discover_result(&versions, &infos(&links, outcomes.into_iter()))))
     }
 
-    pub(super) fn unreachable(&self, server_index: usize, reason: &'static str) -> Refusal {
-        Refusal::Unreachable { backend: self.backend_name(server_index), reason }
-    }
-
-    pub(super) fn fan_out_timeout(&self, server_index: usize) -> Refusal {
-        Refusal::UpstreamTimeout { backend: self.backend_name(server_index), timeout: FAN_OUT_TIMEOUT }
-    }
-
-    pub(super) fn backend_name(&self, server_index: usize) -> String {
-        self.route.rules[server_index].candidates[0].backend.name.to_string()
-    }
-
-    /// The key of a gateway-owned session. Clients with the same consumer and capabilities share one.
-    pub(super) fn session_key(&self, server_index: usize) -> SessionKey {
-        (self.server_key(server_index), format!("{} {}", self.client.consumer, self.client.capabilities))
-    }
-
-    /// The key that identifies a server in this node's caches, independent of the route.
-    pub(super) fn server_key(&self, server_index: usize) -> String {
-        format!("{}{}", self.backend_name(server_index), self.route.servers[server_index].path)
+    /// The response to a request for which no server has a result.
+    pub(super) fn first_failure<T>(
+        &self,
+        links: &[Link],
+        outcomes: Vec<Result<T, Failure>>,
+        request: &Message,
+    ) -> Result<Response<Unmetered>, Refusal> {
+        match links.iter().zip(outcomes).find_map(|(link, outcome)| Some((link, outcome.err()?))) {
+            Some((_, Failure::Rejected(mut response))) => {
+                response.set_id(request.id_or_null());
+                Ok(json_response(response.to_json()))
+            }
+            Some((link, failure)) => Err(link.refusal(failure)),
+            None if self.route.servers.is_empty() => {
+                Err(Refusal::NoBackend { route: self.route.name.to_string() })
+            }
+            None => Err(Refusal::McpForbidden {
+                message: "not authorized to use any MCP server of this route".to_owned(),
+                scopes: Vec::new(),
+            }),
+        }
     }
 }
 
-/// A request that the gateway itself sends to a server.
-pub(super) fn gateway_request(method: &str, params: &Value) -> Message {
-    Message::read(&Message::request(1, method, params)).expect("a generated request is valid")
+/// Each server's name and description. A server that has not responded may later have any kind of list.
+fn infos(links: &[Link], outcomes: impl Iterator<Item = Result<Fields, Failure>>) -> Vec<(&str, Fields)> {
+    let mut unknown = Fields::default();
+    unknown.set("capabilities", &json!({"tools": {}, "prompts": {}, "resources": {}}));
+    let names = links.iter().map(|link| link.server().name.as_str());
+    names.zip(outcomes.map(|outcome| outcome.unwrap_or_else(|_| unknown.clone()))).collect()
+}
+
+/// Initializes a server in its own task, which ends the session if it comes too late.
+async fn initialize_detached(link: Link, request: Message) -> Result<Negotiated, Failure> {
+    let (sender, receiver) = oneshot::channel();
+    tokio::spawn(async move {
+        if let Err(Ok(Negotiated { session, .. })) = sender.send(link.initialize(&request).await)
+            && session.id.is_some()
+        {
+            link.delete(&session).await;
+        }
+    });
+    receiver.await.unwrap_or(Err(Failure::SessionLost))
+}
+
+impl Link {
+    async fn initialize(&self, request: &Message) -> Result<Negotiated, Failure> {
+        let (gateway, server) = (&*self.context.gateway, self.server().name.clone());
+        if self.server().transport == McpTransport::Http {
+            let initialize = |target| async move { negotiate::initialize(gateway, &target, request).await };
+            match self.with_target(initialize).await {
+                Ok(Negotiated { session, info }) => {
+                    // Without a session, the client's own notification is not forwarded.
+                    if session.id.is_none() && !session.is_stateless() {
+                        let initialized = Outgoing::post(&negotiate::initialized(), &session);
+                        self.send((&session, &initialized), SHORT_TIMEOUT).await?;
+                    }
+                    let principal = session.id.as_ref().map(|_| self.principal.clone());
+                    return Ok(Negotiated { session: BackendSession { server, principal, ..session }, info });
+                }
+                Err(Failure::Status(400 | 404 | 405)) => {} // The connection tries the legacy transport.
+                Err(failure) => return Err(failure),
+            }
+        }
+        let (info, node) = self.describe().await?;
+        let node = node.filter(|node| *node != gateway.member.node.id());
+        Ok(Negotiated { session: BackendSession { server, node, ..BackendSession::default() }, info })
+    }
+
+    async fn discover(&self) -> Result<Fields, Failure> {
+        let gateway = &*self.context.gateway;
+        let may_be_stateless = gateway.mcp.protocols.get(&self.server_key()) != Some(false);
+        if self.server().transport == McpTransport::Http
+            && may_be_stateless
+            && let Some(info) =
+                self.with_target(|target| async move { negotiate::discover(gateway, &target).await }).await?
+        {
+            return Ok(info);
+        }
+        self.describe().await.map(|(info, _)| info)
+    }
+
+    /// Opens the principal's connection. Returns the server's description and the connection's node.
+    async fn describe(&self) -> Result<(Fields, Option<u64>), Failure> {
+        let (mut events, mut node) = (self.connect(Action::Connect, None), None);
+        loop {
+            match events.next().await {
+                Some(Event::Ready(ready)) => node = Some(ready),
+                Some(Event::Info(info)) => return Ok((info, node)),
+                Some(Event::Failed(failure)) => return Err(failure),
+                Some(Event::Message(_)) | None => return Err(Failure::SessionLost),
+            }
+        }
+    }
 }

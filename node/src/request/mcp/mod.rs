@@ -1,38 +1,45 @@
 //! The MCP proxy: several MCP servers behind one path (Model Context Protocol, Streamable HTTP).
 //!
 //! ```text
-//! route step    request    parses the message, decrypts the session, finds the server that owns the tool
-//! admit step               applies to tool calls only
-//! forward step  dispatch ┬ fan_out        sends initialize, lists and notifications to every server
-//!                        └ single_server  sends a call to one server; `interactive` handles requests for input
+//! route step    request     parses the message, decrypts the session, authorizes, finds the server that owns the tool
+//! admit step                applies to tool calls only
+//! forward step  dispatch ┬  handshake, lists, listen, notify    go to every server; `health` skips slow ones
+//!                        └  call                                goes to one server
 //!
-//! shared        context          selects servers and authorizes the client
-//!               handshake        negotiates the protocol with each server
-//!               server_request   builds and sends the HTTP request
-//!               response_stream  relays the response to the client
+//! link ┬ transport    directly, if the client has its own session with the server, or both are stateless
+//!      └ connection   otherwise, through a connection that the gateway owns
 //! ```
 //!
-//! A client's session is stored entirely in its session ID (see `state`), so any node can serve it. `stdio` runs local
-//! servers. `tollgate_api::mcp` parses and serializes the messages.
+//! Whatever the gateway keeps or issues for a client belongs to one *principal* (see `link`). A client's session is
+//! stored in its session ID (see `session`), so any node can serve it. `tollgate_api::mcp` parses and rewrites messages.
 
+mod authorization;
+mod batch;
+mod call;
+pub(crate) mod connection;
 mod context;
+mod credentials;
 mod dispatch;
 mod endpoint;
-mod fan_out;
 mod handshake;
-mod interactive;
+mod health;
+mod link;
 mod list_cache;
-mod pending_calls;
+mod listen;
+mod lists;
+mod notify;
+mod relayed;
 mod request;
 mod response;
 mod response_stream;
-mod server_request;
-mod single_server;
+mod session;
 mod state;
-pub(crate) mod stdio;
+mod transport;
+mod watchdog;
 
-pub(crate) use endpoint::{MetadataDocument, check_origin};
-pub(crate) use request::McpRequest;
+pub(crate) use batch::Batch;
+pub(crate) use endpoint::{EXPOSED_HEADERS, MetadataDocument, check_origin};
+pub(crate) use request::{McpRequest, read};
 pub(crate) use response::ErrorFormat;
-pub(crate) use response_stream::McpStream;
+pub(crate) use response_stream::{Charge, McpStream};
 pub(crate) use state::McpState;

@@ -4,7 +4,6 @@ use bytes::Bytes;
 use http::{HeaderMap, HeaderValue, Response, StatusCode, header};
 use serde::Serialize;
 use serde_json::json;
-use serde_json::value::RawValue;
 use tollgate_api::mcp::{Block, JsonRpcError, Message, REFUSED};
 use tollgate_crds::McpRoute;
 
@@ -15,14 +14,20 @@ use crate::request::stream::relay::Unmetered;
 use crate::telemetry::context::RequestContext;
 
 /// Renders the refusals of one MCP endpoint.
+#[derive(Default)]
 pub(crate) struct ErrorFormat {
     /// The URL of the route's protected resource metadata, at the host that the client used.
     metadata_url: Option<String>,
+    /// The scopes that a client should request.
+    scopes: Vec<String>,
 }
 
 impl ErrorFormat {
     pub(crate) fn new(route: &McpRoute, incoming: &Incoming) -> Self {
-        Self { metadata_url: route.resource_metadata.as_ref().map(|path| public_url(incoming, path)) }
+        let request = (incoming.request.uri(), incoming.request.headers());
+        let metadata_url =
+            route.resource_metadata.as_ref().map(|path| public_url(request, incoming.inbound_port, path));
+        Self { metadata_url, scopes: route.scopes.clone() }
     }
 
     /// Builds the error response. A refused tool call becomes a tool result with `isError`, because clients rarely show
@@ -31,6 +36,8 @@ impl ErrorFormat {
         refusal.record(context);
         let id = context.mcp.as_ref().and_then(|message| message.id.as_deref());
         let is_call = context.mcp.as_ref().is_some_and(|message| message.method == "tools/call");
+        let is_invalid =
+            matches!(refusal, Refusal::BadToken { .. } | Refusal::UnknownKey | Refusal::ExpiredKey { .. });
         let (rpc_error, scopes) = if let Refusal::Mcp(rpc_error) = refusal {
             (*rpc_error, Vec::new())
         } else if let Refusal::ExternalAuthDenied { status, headers, body } = refusal {
@@ -54,26 +61,29 @@ impl ErrorFormat {
                     "resultType": "complete", // Stateless clients require it; others ignore it.
                     "_meta": {"tollgate/refusal": details},
                 });
-                return with_json(StatusCode::OK, Message::result(id, &result));
+                return with_json(StatusCode::OK, Message::result(id, &result).to_json());
             }
             let status = if id.is_none() || keeps_status { error.status } else { StatusCode::OK };
             let rpc_error = JsonRpcError::new(status, REFUSED, error.message);
             (JsonRpcError { data: Some(details), ..rpc_error }, Vec::new())
         };
         let mut response = with_json(rpc_error.status, rpc_error.to_json(id));
-        if let Some(challenge) = self.challenge(rpc_error.status, &scopes) {
+        let challenge = match rpc_error.status {
+            StatusCode::UNAUTHORIZED => self.challenge(is_invalid.then_some("invalid_token"), &self.scopes),
+            StatusCode::FORBIDDEN if !scopes.is_empty() => {
+                self.challenge(Some("insufficient_scope"), &scopes)
+            }
+            _ => None,
+        };
+        if let Some(challenge) = challenge {
             response.headers_mut().insert(header::WWW_AUTHENTICATE, challenge);
         }
         response
     }
 
-    /// The `WWW-Authenticate` header, if `status` needs one (RFC 6750, section 3, and RFC 9728, section 5.1).
-    fn challenge(&self, status: StatusCode, scopes: &[String]) -> Option<HeaderValue> {
-        let mut parts = match status {
-            StatusCode::UNAUTHORIZED => Vec::new(),
-            StatusCode::FORBIDDEN if !scopes.is_empty() => vec!["error=\"insufficient_scope\"".to_owned()],
-            _ => return None,
-        };
+    /// The `WWW-Authenticate` header (RFC 6750, section 3, and RFC 9728, section 5.1).
+    fn challenge(&self, error: Option<&str>, scopes: &[String]) -> Option<HeaderValue> {
+        let mut parts: Vec<String> = error.map(|error| format!("error=\"{error}\"")).into_iter().collect();
         if !scopes.is_empty() {
             parts.push(format!("scope=\"{}\"", scopes.join(" ")));
         }
@@ -84,7 +94,7 @@ impl ErrorFormat {
 
 /// A response with the result of `request`.
 pub(super) fn result_response(request: &Message, result: &impl Serialize) -> Response<Unmetered> {
-    json_response(Message::result(&id_of(request), result))
+    json_response(Message::result(request.id_or_null(), result).to_json())
 }
 
 /// A 200 response with one JSON-RPC message.
@@ -124,9 +134,4 @@ pub(super) fn empty_response(status: StatusCode) -> Response<Unmetered> {
     let mut response = Response::new(Unmetered::Complete(Bytes::new()));
     *response.status_mut() = status;
     response
-}
-
-/// The message's ID, or JSON `null` if it has none.
-pub(super) fn id_of(message: &Message) -> Box<RawValue> {
-    message.id().map_or_else(|| RawValue::NULL.to_owned(), ToOwned::to_owned)
 }

@@ -1,176 +1,115 @@
-//! A node's MCP state: the cipher for session IDs, and caches of server protocols, sessions and tokens. A client's
-//! session is stored only in its session ID, so any node can serve it.
+//! A node's MCP state: its connections to servers, and bounded caches.
 
-use std::sync::{Arc, Mutex, PoisonError};
+use std::hash::Hash;
+use std::path::PathBuf;
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::{Duration, Instant};
 
-use base64::Engine;
-use base64::prelude::BASE64_URL_SAFE_NO_PAD as BASE64;
-use hashbrown::HashMap;
-use ring::digest::{SHA256, digest};
-use serde::de::DeserializeOwned;
-use serde::{Deserialize, Serialize};
-use tokio::sync::{OwnedSemaphorePermit, Semaphore};
-use tollgate_cluster::identity::ClusterId;
-use tollgate_cluster::identity::secret::{ClusterSecret, Purpose};
-use tollgate_crds::TokenExchange;
+use lru::LruCache;
+use tokio::sync::Semaphore;
 
+use super::connection::{Pool, Waiters};
+use super::health::Health;
 use super::list_cache::ListCache;
-use super::pending_calls::PendingCalls;
+use super::session::StateCipher;
 use crate::member::Member;
 
 /// The max number of open streams for server-initiated messages.
 const MAX_STREAMS: usize = 10_000;
-/// How long a server's protocol is cached. The server may later be replaced by a different version.
-const PROTOCOL_CACHE_TTL: Duration = Duration::from_mins(5);
-/// The max size of each cache. A full protocol or session cache is cleared; a full token cache drops expired tokens.
+/// The max size of each cache. The least recently used entry is evicted.
 const MAX_CACHE_ENTRIES: usize = 10_000;
-/// A token is treated as expired this long before its real expiry.
-const TOKEN_EXPIRY_MARGIN: Duration = Duration::from_secs(30);
-/// The max length of a session ID. The gateway never issues a longer one.
-const MAX_ID_BYTES: usize = 64 * 1024;
-
-/// Identifies a session that the gateway opened itself: the server, then the consumer and its client capabilities.
-pub(super) type SessionKey = (String, String);
-
-/// Encrypts and authenticates the state that clients store for the gateway.
-#[derive(Clone)]
-pub(super) struct StateCipher {
-    secret: ClusterSecret,
-    cluster: ClusterId,
-}
+/// How long a fact about a server is cached. The server may later be replaced by a different version.
+const SERVER_TTL: Duration = Duration::from_mins(5);
+/// How long a session is remembered as ended or lost.
+const SESSION_TTL: Duration = Duration::from_hours(24);
 
 /// The MCP state that all requests on a node share.
 pub(crate) struct McpState {
     pub(super) cipher: StateCipher,
-    /// The calls that are waiting for a client's response, for example to an elicitation.
-    pub(crate) pending_calls: PendingCalls,
+    pub(crate) pool: Pool,
+    pub(super) waiters: Waiters,
+    pub(super) health: Health,
     pub(super) list_cache: ListCache,
-    streams: Arc<Semaphore>,
-    /// For each server: whether it is stateless, and when that was cached.
-    stateless: Mutex<HashMap<String, (bool, Instant)>>,
-    /// The sessions that the gateway opened itself, for clients that have none with the server.
-    sessions: Mutex<HashMap<SessionKey, BackendSession>>,
-    /// Exchanged access tokens and their expiry, keyed by a hash of the exchange settings and the user's token.
-    tokens: Mutex<HashMap<Vec<u8>, (String, Instant)>>,
-}
-
-/// A client's session, which is encrypted into its session ID.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub(super) struct ClientSession {
-    /// The consumer that opened the session. No other consumer may use it.
-    pub(super) subject: String,
-    /// The client's session with each server that initialized successfully.
-    pub(super) legs: Vec<BackendSession>,
-    /// The client's capabilities, as JSON.
-    #[serde(default)]
-    pub(super) capabilities: String,
-}
-
-/// A session with one server.
-#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-pub(super) struct BackendSession {
-    /// The server's name.
-    pub(super) server: String,
-    /// The server's session ID. `None` if the server issued none.
-    pub(super) id: Option<String>,
-    /// The negotiated protocol version. `None` means the client's version.
-    pub(super) version: Option<String>,
-    /// The address of the endpoint that opened the session. Other replicas of the server do not know the session.
-    pub(super) address: String,
-}
-
-impl StateCipher {
-    /// Encrypts a session or a call's `requestState`. The result is valid only for `scope`, which includes the route.
-    pub(super) fn encrypt(&self, scope: &str, value: &impl Serialize) -> String {
-        let plaintext = serde_json::to_vec(value).expect("serializing to JSON cannot fail");
-        BASE64.encode(self.secret.encrypt_named(self.cluster, Purpose::Sessions, (&plaintext, scope)))
-    }
-
-    /// Decrypts a value. Returns `None` if it is malformed or was encrypted by another cluster or for another scope.
-    pub(super) fn decrypt<T: DeserializeOwned>(&self, scope: &str, id: &str) -> Option<T> {
-        let ciphertext = BASE64.decode(id).ok().filter(|_| id.len() <= MAX_ID_BYTES)?;
-        let plaintext =
-            self.secret.decrypt_named(self.cluster, Purpose::Sessions, (&ciphertext, scope)).ok()?;
-        serde_json::from_slice(&plaintext).ok()
-    }
+    pub(super) streams: Arc<Semaphore>,
+    /// For each server, whether it is stateless.
+    pub(super) protocols: Cache<String, bool>,
+    /// For each server, the path to which it redirects.
+    pub(super) redirects: Cache<String, String>,
+    /// Exchanged access tokens, by a hash of the exchange settings and the user's token.
+    pub(super) tokens: Cache<String, String>,
+    /// The sessions that their clients have ended.
+    pub(super) ended_sessions: Cache<String, ()>,
+    /// The sessions that their servers have forgotten, by client session and server.
+    pub(super) lost_sessions: Cache<(String, String), ()>,
+    is_draining: AtomicBool,
 }
 
 impl McpState {
-    pub(crate) fn new(member: &Member) -> Self {
+    /// `files` may define stdio servers.
+    pub(crate) fn new(member: &Member, files: Vec<PathBuf>) -> Self {
         let identity = member.node.identity();
         Self {
-            cipher: StateCipher { secret: identity.secret().clone(), cluster: identity.name().cluster },
-            pending_calls: PendingCalls::default(),
-            list_cache: ListCache::default(),
+            cipher: StateCipher::new(identity.secret().clone(), identity.name().cluster),
+            pool: Pool::new(files),
+            waiters: Waiters::default(),
+            health: Health::new(),
+            list_cache: ListCache::new(),
             streams: Arc::new(Semaphore::new(MAX_STREAMS)),
-            stateless: Mutex::default(),
-            sessions: Mutex::default(),
-            tokens: Mutex::default(),
+            protocols: Cache::new(SERVER_TTL),
+            redirects: Cache::new(SERVER_TTL),
+            tokens: Cache::new(Duration::ZERO),
+            ended_sessions: Cache::new(SESSION_TTL),
+            lost_sessions: Cache::new(SESSION_TTL),
+            is_draining: AtomicBool::new(false),
         }
     }
 
-    /// Exchanges a user's token for an access token to a server (RFC 8693), and caches the result.
-    pub(super) async fn exchange_token(
-        &self,
-        exchange: &TokenExchange,
-        token: &str,
-    ) -> Result<String, String> {
-        let TokenExchange { endpoint, client, fields, .. } = exchange;
-        let client = client.as_ref().map_or("", |(id, _)| id);
-        let key =
-            digest(&SHA256, format!("{endpoint} {client} {fields:?} {token}").as_bytes()).as_ref().to_vec();
-        let now = Instant::now();
-        let cache = || self.tokens.lock().unwrap_or_else(PoisonError::into_inner);
-        if let Some((token, _)) = cache().get(&key).filter(|(_, expires_at)| *expires_at > now) {
-            return Ok(token.clone());
-        }
-        let (token, lifetime) = tollgate_upstream::exchange_token(exchange, token).await?;
-        let mut cache = cache();
-        if cache.len() >= MAX_CACHE_ENTRIES {
-            cache.retain(|_, (_, expires_at)| *expires_at > now);
-        }
-        if cache.len() < MAX_CACHE_ENTRIES {
-            cache.insert(key, (token.clone(), now + lifetime.saturating_sub(TOKEN_EXPIRY_MARGIN)));
-        }
-        Ok(token)
+    /// Ends the streams of server-initiated messages, and declines new work from other nodes.
+    pub(crate) fn start_drain(&self) {
+        self.is_draining.store(true, Ordering::Relaxed);
     }
 
-    /// Returns a permit for one more open stream, or `None` at the limit.
-    pub(super) fn try_acquire_stream(&self) -> Option<OwnedSemaphorePermit> {
-        Arc::clone(&self.streams).try_acquire_owned().ok()
+    pub(super) fn is_draining(&self) -> bool {
+        self.is_draining.load(Ordering::Relaxed)
+    }
+}
+
+/// A bounded map whose entries expire.
+pub(super) struct Cache<K, V> {
+    entries: Mutex<LruCache<K, (V, Instant, Duration)>>,
+    ttl: Duration,
+}
+
+impl<K: Hash + Eq, V: Clone> Cache<K, V> {
+    pub(super) fn new(ttl: Duration) -> Self {
+        Self { entries: Mutex::new(LruCache::unbounded()), ttl }
     }
 
-    /// Whether a server is stateless, or `None` if that is not cached.
-    pub(super) fn is_stateless(&self, server: &str) -> Option<bool> {
-        let cache = self.stateless.lock().unwrap_or_else(PoisonError::into_inner);
-        let (is_stateless, cached_at) = cache.get(server)?;
-        (cached_at.elapsed() < PROTOCOL_CACHE_TTL).then_some(*is_stateless)
+    pub(super) fn get(&self, key: &K) -> Option<V> {
+        let mut entries = lock(&self.entries);
+        let (value, inserted, ttl) = entries.get(key)?;
+        (inserted.elapsed() < *ttl).then(|| value.clone())
     }
 
-    /// Caches whether a server is stateless.
-    pub(super) fn record_protocol(&self, server: String, is_stateless: bool) {
-        let mut cache = self.stateless.lock().unwrap_or_else(PoisonError::into_inner);
-        if cache.len() >= MAX_CACHE_ENTRIES {
-            cache.clear();
+    pub(super) fn insert(&self, key: K, value: V) {
+        self.insert_for(key, value, self.ttl);
+    }
+
+    pub(super) fn insert_for(&self, key: K, value: V, ttl: Duration) {
+        let mut entries = lock(&self.entries);
+        entries.put(key, (value, Instant::now(), ttl));
+        if entries.len() > MAX_CACHE_ENTRIES {
+            entries.pop_lru();
         }
-        cache.insert(server, (is_stateless, Instant::now()));
     }
 
-    /// Returns the cached gateway-owned session with a server.
-    pub(super) fn gateway_session(&self, key: &SessionKey) -> Option<BackendSession> {
-        self.sessions.lock().unwrap_or_else(PoisonError::into_inner).get(key).cloned()
+    pub(super) fn remove(&self, key: &K) {
+        lock(&self.entries).pop(key);
     }
+}
 
-    /// Caches a gateway-owned session, or removes it if `session` is `None`.
-    pub(super) fn set_gateway_session(&self, key: SessionKey, session: Option<BackendSession>) {
-        let mut sessions = self.sessions.lock().unwrap_or_else(PoisonError::into_inner);
-        if sessions.len() >= MAX_CACHE_ENTRIES {
-            sessions.clear();
-        }
-        match session {
-            Some(session) => sessions.insert(key, session),
-            None => sessions.remove(&key),
-        };
-    }
+/// Locks a mutex whose data stays consistent even if a holder panics.
+pub(super) fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
+    mutex.lock().unwrap_or_else(PoisonError::into_inner)
 }

@@ -85,6 +85,8 @@ pub(crate) enum Refusal {
     BodyMemoryFull { limit: usize },
     #[error("backend {backend} could not be reached: {reason}")]
     Unreachable { backend: String, reason: &'static str },
+    #[error("backend {backend} could not be reached: {reason}")]
+    McpUnreachable { backend: String, reason: String },
     #[error("backend {backend} rejected the gateway's credential; contact the gateway operator")]
     CredentialRejected { backend: String },
     #[error("backend {backend} has no ready endpoint; try again")]
@@ -207,7 +209,7 @@ impl Refusal {
             Self::Budget(refusal) => refusal.name(),
             Self::Busy { .. } => "busy",
             Self::BodyMemoryFull { .. } => "no_room",
-            Self::Unreachable { .. } => "unreachable",
+            Self::Unreachable { .. } | Self::McpUnreachable { .. } => "unreachable",
             Self::CredentialRejected { .. } => "credential_not_taken",
             Self::NoEndpoint { .. } => "no_endpoint",
             Self::UpstreamTimeout { .. } => "upstream_timeout",
@@ -274,7 +276,7 @@ impl Refusal {
                 let (status, kind) = refusal.status_and_kind();
                 (status, kind, refusal.retry_after().map_or(Never, After))
             }
-            Self::Unreachable { .. } | Self::InvalidResponse { .. } => {
+            Self::Unreachable { .. } | Self::McpUnreachable { .. } | Self::InvalidResponse { .. } => {
                 (Code::BAD_GATEWAY, Kind::Upstream, ByStatus)
             }
             Self::CredentialRejected { .. } => (Code::BAD_GATEWAY, Kind::Upstream, Never),

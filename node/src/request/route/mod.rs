@@ -12,7 +12,7 @@ use tollgate_crds::{Access, HttpMatchInput, HttpRule, MatchedHttpRule, McpEndpoi
 use super::accept::{Accepted, Ingress, Kind, path};
 use super::gateway::Gateway;
 use super::identify::Caller;
-use super::mcp::McpRequest;
+use super::mcp::{self, McpRequest};
 use super::refusal::Refusal;
 use crate::config::ActiveConfig;
 use crate::telemetry::context::RequestContext;
@@ -33,6 +33,7 @@ pub(crate) enum Destination {
     Model(Endpoint),
     Http(MatchedHttpRule),
     Mcp(Box<McpRequest>),
+    McpBatch(Box<mcp::Batch>),
 }
 
 /// A request with its plan: the input of the admit and forward steps.
@@ -104,7 +105,11 @@ pub(crate) async fn plan(
     let matched = caller.rule.take().ok_or_else(|| not_found(accepted))?;
     let rule = Arc::clone(matched.rule());
     context.set_rule(&rule);
-    caller.authorize(&rule, &accepted.peek.model)?;
+    if accepted.kind == Kind::Mcp {
+        caller.authorize_route(&rule)?; // The tool is not known yet.
+    } else {
+        caller.authorize(&rule, &accepted.peek.model)?;
+    }
     if let (Kind::Model(endpoint), true) = (accepted.kind, caller.limits_models()) {
         let request = bound::bound_peeked(endpoint, &accepted.peek, &accepted.body, ImageRule::UNKNOWN);
         request.other_models().try_for_each(|model| caller.authorize(&rule, model))?;
@@ -117,9 +122,9 @@ pub(crate) async fn plan(
         Matched::Http(found) if accepted.kind == Kind::Mcp => {
             // Claims that authentication added as headers can select a rule of another kind.
             let Some(McpEndpoint::Servers(route)) = &found.rule.mcp else { return Err(not_found(accepted)) };
-            let request =
-                Box::pin(McpRequest::read(ingress.gateway, route, &mut plan, accepted, context)).await?;
-            return Ok((plan, Destination::Mcp(Box::new(request))));
+            let destination =
+                Box::pin(mcp::read((ingress.gateway, route), &mut plan, accepted, context)).await?;
+            return Ok((plan, destination));
         }
         Matched::Http(found) => {
             plan.is_free = found.rule.redirect.is_some();

@@ -13,9 +13,10 @@ use super::admit::Funds;
 use super::admit::{Admission, AttemptState};
 use super::forward::Content;
 use super::gateway::Gateway;
-use super::meter::{Metered, MeteredUsage};
+use super::mcp::Charge;
+use super::meter::Metered;
 use super::refusal::Refusal;
-use super::stream::relay::{Relay, Unmetered};
+use super::stream::relay::{Relay, Source, Unmetered};
 use super::stream::{ModelStream, ResponseBody};
 use super::translate::hop;
 use crate::telemetry::context::{EndReason, RequestContext};
@@ -88,12 +89,11 @@ pub(crate) fn unmetered(
         }
     })?;
     context.status = response.status();
-    // The cost is final now. Charge it at once, so that other requests do not wait for this stream to release quota
-    // before an exhausted budget refuses them.
-    if !admission.limits_concurrency() {
-        context.cost_nano_usd = admission.settle_with(MeteredUsage::no_tokens());
-    }
     let mut settlement = SettlementGuard { admission: Some(admission), context: context.take() };
+    // An MCP stream decides later whether its call ran.
+    if !matches!(response.body(), Unmetered::Stream(Source::Mcp(_))) {
+        settlement.decide(Charge::Due);
+    }
     Ok(response.map(|body| match body {
         Unmetered::Complete(body) => {
             let context = settlement.context();
@@ -119,8 +119,19 @@ impl SettlementGuard {
     /// Settles a request that has no tokens. Later calls do nothing.
     pub(crate) fn finish_unmetered(&mut self) {
         if let Some(mut admission) = self.admission.take() {
-            let cost = admission.settle_with(MeteredUsage::no_tokens());
-            self.context.cost_nano_usd = cost.or(self.context.cost_nano_usd);
+            self.context.cost_nano_usd = admission.settle_unmetered().or(self.context.cost_nano_usd);
+        }
+    }
+
+    /// Charges a request without tokens as soon as its cost is final, so that other requests do not wait for its stream
+    /// to release quota before an exhausted budget refuses them.
+    pub(crate) fn decide(&mut self, charge: Charge) {
+        let Some(admission) = &mut self.admission else { return };
+        if let Charge::Waived(state) = charge {
+            admission.fail_attempt(state);
+        }
+        if !admission.limits_concurrency() {
+            self.context.cost_nano_usd = admission.settle_unmetered().or(self.context.cost_nano_usd);
         }
     }
 

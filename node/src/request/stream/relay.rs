@@ -62,7 +62,11 @@ impl Relay {
     ) -> Poll<Option<Result<Frame<Bytes>, ResponseAborted>>> {
         let frame = ready!(match &mut self.source {
             Source::Http(body) => body.poll(cx),
-            Source::Mcp(stream) => stream.poll(cx),
+            Source::Mcp(stream) => {
+                let frame = stream.poll(cx);
+                stream.take_charge().inspect(|charge| self.settlement.decide(*charge));
+                frame
+            }
         });
         match &frame {
             Some(Ok(frame)) => {
@@ -80,14 +84,14 @@ impl Relay {
     pub(super) fn is_end_stream(&self) -> bool {
         match &self.source {
             Source::Http(body) => body.upstream.is_end_stream(),
-            Source::Mcp(stream) => stream.is_end_stream(),
+            Source::Mcp(_) => false,
         }
     }
 
     pub(super) fn size_hint(&self) -> SizeHint {
         match &self.source {
             Source::Http(body) => body.upstream.size_hint(),
-            Source::Mcp(stream) => stream.size_hint(),
+            Source::Mcp(_) => SizeHint::default(),
         }
     }
 
@@ -100,8 +104,9 @@ impl Relay {
     fn finish(&mut self, end: EndReason) {
         let context = self.settlement.context();
         context.end = end;
-        if let (Source::Mcp(stream), Some(message)) = (&self.source, &mut context.mcp) {
-            message.progress = stream.progress_notifications();
+        if let Source::Mcp(stream) = &self.source {
+            context.end = stream.end;
+            context.mcp.iter_mut().for_each(|message| message.progress = stream.progress);
         }
         self.settlement.finish_unmetered();
     }

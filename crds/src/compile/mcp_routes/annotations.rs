@@ -1,0 +1,42 @@
+//! Reads the annotations of an MCP server's Backend. They hold the settings of an `mcpServers` file for which Envoy AI
+//! Gateway's MCPRoute has no field.
+
+use http::{HeaderName, HeaderValue};
+
+use crate::compile::certificates;
+use crate::compile::index::Index;
+use crate::load::Loaded;
+use crate::snapshot::{MCP_HEADERS_ANNOTATION, MCP_TRANSPORT_ANNOTATION, McpTransport, ResourceName};
+
+/// The server's transport. A Kubernetes object cannot select a node's child processes.
+pub(super) fn transport(backend: Option<&Loaded>) -> Result<McpTransport, String> {
+    let Some(backend) = backend else { return Ok(McpTransport::Http) };
+    match backend.metadata.annotations.get(MCP_TRANSPORT_ANNOTATION).map(String::as_str) {
+        None => Ok(McpTransport::Http),
+        Some("sse") => Ok(McpTransport::Sse),
+        Some("stdio") if !backend.is_from_api_server() => Ok(McpTransport::Stdio),
+        Some(_) => Err(format!("a Backend whose annotation {MCP_TRANSPORT_ANNOTATION} is sse, if set")),
+    }
+}
+
+/// The headers in the Secret that the Backend names.
+pub(super) fn headers(
+    index: &Index<'_>,
+    backend: Option<&Loaded>,
+) -> Result<Vec<(HeaderName, HeaderValue)>, String> {
+    let name = backend.and_then(|backend| {
+        let name = backend.metadata.annotations.get(MCP_HEADERS_ANNOTATION)?;
+        Some(ResourceName::new(backend.name.namespace.as_str(), name.as_str()))
+    });
+    let Some(name) = name else { return Ok(Vec::new()) };
+    let secret = index.secret(&name)?;
+    let header = |key: &str| {
+        let text = certificates::text(secret, key, &mut Vec::new())?;
+        let header = HeaderName::try_from(key).ok().zip(HeaderValue::from_str(text.expose()).ok());
+        let (header, mut value) =
+            header.ok_or_else(|| format!("a valid header in key {key} of Secret {name}"))?;
+        value.set_sensitive(true);
+        Ok((header, value))
+    };
+    secret.spec.keys().into_iter().map(header).collect()
+}

@@ -1,0 +1,172 @@
+//! The life of stdio servers: one process per principal, started on demand, limited, supervised and stopped.
+
+use std::time::Duration;
+
+use futures_util::future::join_all;
+use serde_json::{Value, json};
+use tollgate_harness::cluster::Cluster;
+use tollgate_harness::{until, until_within};
+
+use super::fixture::{SESSIONS, STATELESS, User, files, has_python, program, start, write_servers};
+
+async fn exits(pid: &Value) {
+    let is_running =
+        || std::fs::read_to_string(format!("/proc/{pid}/stat")).is_ok_and(|stat| !stat.contains(") Z "));
+    until(&format!("process {pid} to exit"), async || (!is_running()).then_some(())).await;
+}
+
+#[tokio::test]
+async fn each_principal_has_a_process_within_the_limit() {
+    if !has_python("stdio::each_principal_has_a_process_within_the_limit") {
+        return;
+    }
+    let servers = json!({
+        "own": program(&[], json!({"maxProcesses": 2})),
+        "shared": program(&[], json!({"shared": true})),
+        "brief": program(&[], json!({"idleTimeoutSeconds": 1})),
+    });
+    let (gateway, _folder) = start(&servers, "").await;
+    assert!(!gateway.process.output().contains("server started"), "processes start on demand");
+    let [ann, bob, cyd] =
+        ["ann", "bob", "cyd"].map(|name| User::unconnected(vec![gateway.client], name, STATELESS));
+    let pid = async |user: &User, server| user.state(server).await["pid"].take();
+    let (first, second) = (pid(&ann, "own").await, pid(&bob, "own").await);
+    assert_ne!(first, second);
+    assert_eq!(
+        pid(&User::new(&gateway, "bob", "2025-03-26").await, "own").await,
+        second,
+        "another client of bob"
+    );
+    assert_eq!(pid(&ann, "shared").await, pid(&bob, "shared").await);
+
+    pid(&cyd, "own").await;
+    exits(&first).await;
+    let mut calls = Vec::new();
+    for user in [&bob, &cyd] {
+        calls.push(gateway.client.open(&user.request("tools/call", json!({"name": "own__wait"}))).await);
+        until("the call", async || (user.state("own").await["waiting"] == 1).then_some(())).await;
+    }
+    let refused = ann.call("own__echo", json!({})).await;
+    assert!(refused.contains("maxProcesses"), "{refused}");
+    drop(calls);
+    until("a cancellation", async || (bob.state("own").await["cancelled"] == 1).then_some(())).await;
+
+    let _listener = ann.listen(json!({"toolsListChanged": true})).await;
+    exits(&pid(&ann, "brief").await).await;
+    assert_eq!(ann.call("brief__echo", json!({"marker": "back"})).await, "back");
+}
+
+#[tokio::test]
+async fn a_process_is_stopped_gracefully_with_its_children() {
+    if !has_python("stdio::a_process_is_stopped_gracefully_with_its_children") {
+        return;
+    }
+    let saved = tempfile::tempdir().unwrap();
+    let entry = program(&[], json!({"env": {"SAVE_TO": saved.path()}}));
+    let (mut gateway, folder) = start(&json!({"removed": entry, "kept": entry}), "").await;
+    let ann = User::new(&gateway, "ann", SESSIONS).await;
+    let pids = async |server: &str| {
+        let child: Value = ann.call(&format!("{server}__child"), json!({})).await.parse().unwrap();
+        (ann.state(server).await["pid"].take(), child)
+    };
+    let (removed, kept) = (pids("removed").await, pids("kept").await);
+    std::fs::write(folder.path().join("mcp.json"), "{\"mcpServers\": {").unwrap();
+    until("the problem", async || gateway.process.output().contains("invalid JSON").then_some(())).await;
+    assert_eq!(ann.state("removed").await["pid"], removed.0, "a typo stops nothing");
+
+    write_servers(folder.path(), &json!({"kept": entry, "bad": {"command": "${NOT_SET}"}}));
+    exits(&removed.1).await;
+    assert_eq!(ann.state("kept").await["pid"], kept.0, "a bad entry leaves the others running");
+    until("the problem", async || gateway.process.output().contains("NOT_SET").then_some(())).await;
+    gateway.process.terminate();
+    gateway.process.exited().await;
+    for (pid, child) in [removed, kept] {
+        exits(&child).await;
+        assert!(saved.path().join(pid.to_string()).exists(), "stdin was closed first");
+    }
+}
+
+#[tokio::test]
+async fn a_crash_answers_every_call_and_a_hung_process_is_replaced() {
+    if !has_python("stdio::a_crash_answers_every_call_and_a_hung_process_is_replaced") {
+        return;
+    }
+    let (gateway, _folder) = start(&json!({"a": program(&[], json!({}))}), "").await;
+    let ann = User::new(&gateway, "ann", STATELESS).await;
+    ann.call("a__child", json!({})).await; // It keeps stdout open.
+    let crash = async {
+        until("both calls", async || (ann.state("a").await["waiting"] == 2).then_some(())).await;
+        ann.call("a__restart", json!({})).await
+    };
+    let (waiting, crashed) = tokio::join!(join_all([(); 2].map(|()| ann.call("a__wait", json!({})))), crash);
+    for response in waiting.iter().chain([&crashed]) {
+        assert!(response.contains("exited before responding"), "{response}");
+    }
+    assert_eq!(ann.call("a__echo", json!({"marker": "next"})).await, "next");
+
+    let hung = ann.state("a").await["pid"].take();
+    drop(gateway.client.open(&ann.request("tools/call", json!({"name": "a__hang"}))).await);
+    let is_replaced = async || gateway.process.output().contains("does not respond").then_some(());
+    until_within(Duration::from_mins(2), "the failed ping", is_replaced).await;
+    assert_ne!(ann.state("a").await["pid"], hung);
+    exits(&hung).await;
+}
+
+#[tokio::test]
+async fn roots_only_narrow_the_directories_in_the_arguments() {
+    if !has_python("stdio::roots_only_narrow_the_directories_in_the_arguments") {
+        return;
+    }
+    let allowed = tempfile::tempdir().unwrap();
+    let directory = allowed.path().to_str().unwrap();
+    let servers = json!({"confined": program(&[directory], json!({})), "open": program(&[directory], json!({"anyRoots": true}))});
+    let (gateway, _folder) = start(&servers, "").await;
+    for version in [SESSIONS, STATELESS] {
+        let mut ann = User::new(&gateway, "ann", version).await;
+        ann.roots = json!([{"uri": "file:///"}, {"uri": format!("file://{directory}")}]);
+        for (server, count) in [("confined", 1), ("open", 2)] {
+            let response: Value = ann.call(&format!("{server}__roots"), json!({})).await.parse().unwrap();
+            assert_eq!(
+                response["result"]["roots"].as_array().map(Vec::len),
+                Some(count),
+                "{version}: {response}"
+            );
+        }
+    }
+}
+
+#[tokio::test]
+async fn a_session_keeps_its_process_on_every_node() {
+    if !has_python("stdio::a_session_keeps_its_process_on_every_node") {
+        return;
+    }
+    let folder = files(&json!({"a": program(&[], json!({}))}), "");
+    let mut cluster =
+        Cluster::with_arguments(vec!["-f", folder.path().to_str().unwrap().to_owned().leak()]).await;
+    cluster.arguments.clear();
+    cluster.add().await;
+    let nodes: Vec<_> = cluster.running().map(|node| node.client).collect();
+    let ann = User::unconnected(nodes.clone(), "ann", SESSIONS).connect().await;
+    let pids = async |user: &User| {
+        join_all([(); 4].map(async |()| user.state("a").await["pid"].as_u64().unwrap())).await
+    };
+    let distinct = |pids: Vec<u64>| pids.into_iter().collect::<std::collections::BTreeSet<_>>().len();
+    assert_eq!(distinct(pids(&ann).await), 1);
+    assert_eq!(distinct(pids(&User::unconnected(nodes, "bob", STATELESS)).await), 3, "one node has no file");
+
+    let cancel = async {
+        until("the call", async || (ann.state("a").await["waiting"] == 1).then_some(())).await;
+        let elsewhere = User::unconnected(vec![ann.nodes[2]], "ann", SESSIONS);
+        User { headers: ann.headers.clone(), ..elsewhere }
+            .notify("notifications/cancelled", json!({"requestId": "long"}))
+            .await;
+    };
+    let call = json!({"jsonrpc": "2.0", "id": "long", "method": "tools/call", "params": {"name": "a__wait"}});
+    let (node, call) = (ann.nodes[1], ann.post(&call));
+    tokio::join!(node.send(&call), cancel);
+    until("the cancellation", async || (ann.state("a").await["cancelled"] == 1).then_some(())).await;
+
+    cluster.stop(0).await;
+    let ann = User { nodes: cluster.running().map(|node| node.client).collect(), ..ann };
+    assert_eq!(ann.call("a__echo", json!({"marker": "moved"})).await, "moved");
+}
