@@ -194,9 +194,9 @@ impl Node {
         let history = Arc::new(History::start(settings, &member, config.clone())?);
         let telemetry =
             Telemetry::new(metrics, access_log(settings, &gauges)?, Arc::clone(&history.incidents))?;
-        let mcp = McpState::new(&member, settings.files());
         let gateway = Arc::new(Gateway {
             config: config.clone(),
+            mcp: McpState::new(&member, settings.files()),
             member,
             history,
             slots: Slots::new(settings.max_running),
@@ -204,11 +204,9 @@ impl Node {
             retries: RetryBudget::default(),
             limits: limits(settings)?,
             key_sets: KeySetCache::default(),
-            mcp,
             started,
         });
-        spawn_background_tasks(&gateway, breakers);
-        gateway.member.node.inquiry().set_handler(peer_handler(&gateway, differences.clone()));
+        spawn_background_tasks(&gateway, breakers, differences.clone());
         let (drain, draining) = watch::channel(false);
         let admin_state = Admin {
             gateway: Arc::clone(&gateway),
@@ -225,13 +223,9 @@ impl Node {
         serve_admin(admin_listener, admin_state)?;
         let reloader = setup.start()?;
         require_usable_config(settings, &config)?;
-        let context = ListenerContext::new(
-            Arc::clone(&gateway),
-            workers.clone(),
-            tasks.spawner(),
-            draining,
-            files::raise_limit(),
-        );
+        let (spawner, max_files) = (tasks.spawner(), files::raise_limit());
+        let context =
+            ListenerContext::new(Arc::clone(&gateway), workers.clone(), spawner, draining, max_files);
         serve_clients(settings, listener, context)?;
         Ok(Self { tasks, gateway, workers, telemetry, drain, _reloader: reloader, _background: background })
     }
@@ -260,13 +254,18 @@ impl Node {
     }
 }
 
-fn spawn_background_tasks(gateway: &Arc<Gateway>, breakers: tollgate_upstream::Breakers) {
+fn spawn_background_tasks(
+    gateway: &Arc<Gateway>,
+    breakers: tollgate_upstream::Breakers,
+    differences: DifferenceRequests,
+) {
     let Gateway { config, member, .. } = &**gateway;
     member.runtime().spawn(config::budgets::reconcile(config.clone(), Arc::clone(member)));
     member.runtime().spawn(config::expiry::log_warnings(config.clone()));
     member.runtime().spawn(mcp::connection::maintain(Arc::clone(gateway)));
     member.node.inquiry().set_relay_handler(mcp::connection::relay_handler(Arc::clone(gateway)));
     member.runtime().spawn(shared_health::run(Arc::clone(gateway), breakers));
+    member.node.inquiry().set_handler(peer_handler(gateway, differences));
 }
 
 /// Makes the node leave the cluster if its pod will not be restarted.

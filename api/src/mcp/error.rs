@@ -4,6 +4,9 @@ use http::StatusCode;
 use serde_json::value::RawValue;
 use serde_json::{Value, json};
 
+use super::fields::Fields;
+use super::message::Message;
+
 /// The gateway refused the request. JSON-RPC reserves -32000 to -32099 for server errors.
 pub const REFUSED: i64 = -32_000;
 /// The method is not known.
@@ -18,10 +21,25 @@ const MISSING_CAPABILITY: i64 = -32_021;
 /// The protocol version is not supported (MCP 2026-07-28).
 const UNSUPPORTED_VERSION: i64 = -32_022;
 
-/// Whether an error code means that the server rejected a request without running it.
-pub(super) fn is_rejection(code: i64) -> bool {
-    [PARSE_ERROR, INVALID_REQUEST, UNKNOWN_METHOD, INVALID_PARAMS].contains(&code)
-        || stateless_status(code) != StatusCode::OK
+/// Whether a response means that the server rejected the request without running it.
+pub(super) fn is_rejection(response: &Message) -> bool {
+    if let Some(code) = response.error_code() {
+        return [PARSE_ERROR, INVALID_REQUEST, UNKNOWN_METHOD, INVALID_PARAMS].contains(&code)
+            || stateless_status(code) != StatusCode::OK;
+    }
+    // The official SDKs report these as tool results: `McpServer` in `@modelcontextprotocol/sdk`, and `ToolManager` and
+    // `Server.call_tool` in the Python package `mcp`.
+    let result = response
+        .result_fields()
+        .filter(|result| result.get("isError").is_some_and(|flag| flag.get() == "true"));
+    let text = result.and_then(|result| Fields::read(result.list("content")?.first()?)?.text("text"));
+    text.is_some_and(|text| {
+        let text = text.strip_prefix("MCP error -32602: ").unwrap_or(&text);
+        text.starts_with("Unknown tool: ")
+            || text.starts_with("MCP error -32601: Tool ")
+            || text.starts_with("Input validation error: ")
+            || text.starts_with("Tool ") && (text.ends_with(" not found") || text.ends_with(" disabled"))
+    })
 }
 
 /// The HTTP status that the stateless protocol requires for an error code.

@@ -211,7 +211,7 @@ impl Relay {
             }
         } else if let Some(result) = message.input_required() {
             self.outcome = Outcome::InputRequired(result.text("requestState"));
-        } else if message.error_code().is_some_and(is_rejection) {
+        } else if is_rejection(message) {
             self.outcome = Outcome::Rejected;
         } else {
             self.outcome = Outcome::Completed;
@@ -256,6 +256,9 @@ mod tests {
             (r#""id":1,"result":{"isError":true}"#,                                   Outcome::Completed),
             (r#""id":1,"error":{"code":-32603}"#,                                     Outcome::Completed),
             (r#""id":1,"error":{"code":-32602}"#,                                     Outcome::Rejected),
+            (r#""id":1,"result":{"isError":true,"content":[{"text":"Unknown tool: a"}]}"#, Outcome::Rejected),
+            (r#""id":1,"result":{"isError":true,"content":[{"text":"MCP error -32602: Tool a not found"}]}"#, Outcome::Rejected),
+            (r#""id":1,"result":{"content":[{"text":"Unknown tool: a"}]}"#,           Outcome::Completed),
             (r#""id":1,"error":{"code":-32020}"#,                                     Outcome::Rejected),
             (r#""id":1,"result":{"resultType":"input_required","requestState":"s"}"#, Outcome::InputRequired(Some("s".to_owned()))),
         ];

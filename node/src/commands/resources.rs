@@ -98,7 +98,7 @@ fn read(files: &[PathBuf]) -> Result<Vec<Loaded>, String> {
         let text = file.text.map_err(|reason| format!("{name}: {reason}"))?;
         let (of_file, problems) = tollgate_crds::parse(&name, &text, &|name| std::env::var(name).ok());
         loaded.extend(of_file);
-        for problem in problems.into_iter().chain(file.problems) {
+        for problem in problems.into_iter().chain(file.server_list.into_iter().flatten()) {
             match problem.severity {
                 Severity::Rejected => rejected.push(format!("\n{problem}")),
                 Severity::NotHonoured => eprintln!("{problem}"),

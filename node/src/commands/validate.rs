@@ -14,7 +14,7 @@ pub(crate) fn run(settings: &Validate) -> ExitCode {
     let mut problems = Vec::new();
     for file in config::read_files(&settings.files) {
         let name = file.path.display().to_string();
-        problems.extend(file.problems);
+        problems.extend(file.server_list.into_iter().flatten());
         match file.text {
             Ok(text) => {
                 let variable = |name: &str| std::env::var(name).ok();

@@ -63,7 +63,7 @@ mod tests {
     use super::*;
 
     fn texts(text: &str) -> Vec<FileText> {
-        vec![FileText { name: "a.yaml".to_owned(), text: Ok(text.to_owned()), problems: Vec::new() }]
+        vec![FileText { name: "a.yaml".to_owned(), text: Ok(text.to_owned()), server_list: None }]
     }
 
     #[test]

@@ -200,7 +200,7 @@ mod tests {
     #[test]
     fn nodes_without_the_key_use_the_copy_of_another() {
         let text = |text: &str| {
-            [FileText { name: "a.yaml".to_owned(), text: Ok(text.to_owned()), problems: Vec::new() }]
+            [FileText { name: "a.yaml".to_owned(), text: Ok(text.to_owned()), server_list: None }]
         };
         let read = |stored: &mut ResourceMap, content: &str, offered: &ResourceMap| {
             let known = CompileContext { defaults: offered, ..CompileContext::EMPTY };

@@ -19,8 +19,8 @@ const MIN_STABLE_AGE: Duration = Duration::from_secs(2);
 pub(crate) struct File {
     pub(crate) path: PathBuf,
     pub(crate) text: Result<String, String>,
-    /// The invalid entries of an `mcpServers` file.
-    pub(crate) problems: Vec<Problem>,
+    /// Set for an `mcpServers` file: the problems of its invalid entries.
+    pub(crate) server_list: Option<Vec<Problem>>,
 }
 
 /// Reads the files in `paths`. A directory expands to its `.yaml`, `.yml` and `.json` files, sorted by name. An
@@ -33,11 +33,9 @@ pub(crate) fn read(paths: &[PathBuf]) -> Vec<File> {
         else {
             continue;
         };
-        file.text = parsed.map(|parsed| {
-            let text;
-            (text, file.problems) = converter.add(parsed);
-            text
-        });
+        let added = parsed.map(|parsed| converter.add(parsed));
+        file.server_list = Some(added.as_ref().map(|(_, problems)| problems.clone()).unwrap_or_default());
+        file.text = added.map(|(text, _)| text);
         lists.push(file);
     }
     // The files share one route, so all keep their last valid version if one is invalid.
@@ -59,10 +57,10 @@ pub(crate) fn read_as_is(paths: &[PathBuf]) -> Vec<File> {
             Ok(found) => files.extend(found.into_iter().map(|path| File {
                 text: read_text(&path),
                 path,
-                problems: Vec::new(),
+                server_list: None,
             })),
             Err(error) => {
-                files.push(File { path: path.clone(), text: Err(error.to_string()), problems: Vec::new() })
+                files.push(File { path: path.clone(), text: Err(error.to_string()), server_list: None });
             }
         }
     }

@@ -22,8 +22,8 @@ const UNREADABLE_PLACEHOLDER: &str = "unread";
 pub(crate) struct FileText {
     pub(crate) name: String,
     pub(crate) text: Result<String, String>,
-    /// Problems with parts of the file that `text` leaves out.
-    pub(crate) problems: Vec<Problem>,
+    /// Set for an `mcpServers` file: the problems of the entries that `text` leaves out.
+    pub(crate) server_list: Option<Vec<Problem>>,
 }
 
 /// A change to one resource in the store.
@@ -178,7 +178,7 @@ impl DesiredState {
             self.unreadable_files.insert(file.name.clone());
         }
         self.rejected_resources.extend(rejected);
-        self.problems.extend(found.into_iter().chain(file.problems.iter().cloned()));
+        self.problems.extend(found.into_iter().chain(file.server_list.iter().flatten().cloned()));
         for resource in loaded {
             self.add(resource, resources);
         }

@@ -7,7 +7,7 @@
 //!
 //! The threads are separate so that stored changes still take effect while a write waits for a leader.
 
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::sync::mpsc::{self, SyncSender};
 use std::time::{Duration, Instant};
@@ -164,7 +164,7 @@ impl FileSource {
             .map(|file| FileText {
                 name: file.path.display().to_string(),
                 text: file.text,
-                problems: file.problems,
+                server_list: file.server_list,
             })
             .collect()
     }
@@ -219,11 +219,26 @@ impl FileSource {
 
     fn plan(&self) -> Plan {
         let view = self.store.view();
-        self.store.with_context(&view, |context| {
+        let mut plan = self.store.with_context(&view, |context| {
             let written_at_s = files::written_at_s(&self.paths).unwrap_or_default();
             let variable = &|name: &str| std::env::var(name).ok();
             plan(&view.resources, &PlanInput { texts: &self.loaded, variable, written_at_s, context })
-        })
+        });
+        // Every node that runs stdio servers needs their file. That alone must not delete another node's manifests.
+        let is_server_list =
+            |path: &PathBuf| self.loaded.iter().any(|file| file.server_list.is_some() && *path == file.name);
+        if self.paths.iter().all(is_server_list) {
+            let is_own =
+                |file: &str| self.paths.iter().any(|path| path.file_name() == Path::new(file).file_name());
+            plan.changes.retain(|change| {
+                change.entry.is_some()
+                    || view
+                        .resources
+                        .get(&change.key)
+                        .is_some_and(|stored| is_own(&stored.entry.written.file))
+            });
+        }
+        plan
     }
 
     fn report(&mut self, plan: Plan, error: Option<&StoreWriteError>) {

@@ -66,7 +66,7 @@ type File = (&'static str, Result<String, String>);
 fn apply_files(resources: &mut ResourceMap, files: &[File]) -> Plan {
     let texts: Vec<FileText> = files
         .iter()
-        .map(|(name, text)| FileText { name: (*name).to_owned(), text: text.clone(), problems: Vec::new() })
+        .map(|(name, text)| FileText { name: (*name).to_owned(), text: text.clone(), server_list: None })
         .collect();
     let files =
         PlanInput { texts: &texts, variable: &|_| None, written_at_s: 0, context: CompileContext::EMPTY };
@@ -317,11 +317,7 @@ fn changing_a_budget_unit_keeps_the_previous_version() {
     let budget = |unit: &str| {
         let spec = format!("{{unit: {unit}, limit: 10, window: {{lifetime: true}}}}");
         let head = "apiVersion: tollgate.dev/v1alpha1\nkind: Budget\nmetadata: {name: acme}\nspec: ";
-        vec![FileText {
-            name: "a.yaml".to_owned(),
-            text: Ok(format!("{head}{spec}\n")),
-            problems: Vec::new(),
-        }]
+        vec![FileText { name: "a.yaml".to_owned(), text: Ok(format!("{head}{spec}\n")), server_list: None }]
     };
     // The ledger has recorded this budget with the unit `requests`.
     let known = |kept: &CompiledBudget| {

@@ -32,7 +32,7 @@ tasks = {}
 
 class Session:
     def __init__(self, send=None):
-        self.outbox = queue.Queue()
+        self.outbox, self.roots = queue.Queue(), None
         self.send = send or self.outbox.put
         self.streams, self.answers, self.cancellations, self.subscribed = {}, {}, {}, set()
 
@@ -71,8 +71,10 @@ class Call:
         return {"resultType": "input_required", "inputRequests": {"q": question}, "requestState": json.dumps(answers)}
 
     def roots(self):
+        """Keeps the roots until it is told that they have changed."""
         self.send = self.session.send
-        return json.dumps(self.request("roots/list", {}))
+        self.session.roots = self.session.roots or self.request("roots/list", {})
+        return json.dumps(self.session.roots)
 
     def task(self):
         task = {"taskId": str(next(numbers)), "status": "working", "statusMessage": self.marker}
@@ -127,6 +129,10 @@ def result_of(session, message, send, headers):
     if method == "tools/list":
         tools = [{"name": name, "inputSchema": REGION} for name in ("echo", "region")]
         return {"tools": tools, "ttlMs": 0, "cacheScope": "public"}
+    if method == "prompts/list":
+        return {"prompts": [{"name": f"prompt-of-{options.transport}"}, {"name": "common"}]}
+    if method == "prompts/get":
+        return {"description": options.transport}
     if method == "resources/subscribe":
         session.subscribed.add(params["uri"])
     if method == "tasks/result":
@@ -143,6 +149,8 @@ def handle(session, message, send, headers):
         session.answers[message["id"]].put(message)
     elif message["method"] == "notifications/cancelled":
         session.cancellations.get(message["params"]["requestId"], threading.Event()).set()
+    elif message["method"] == "notifications/roots/list_changed":
+        session.roots = Call(session, {"id": None, "params": {}}, session.send, {}).request("roots/list", {})
     elif "id" in message:
         session.streams[message["id"]] = send
         result = result_of(session, message, send, headers)

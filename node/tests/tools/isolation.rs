@@ -46,7 +46,9 @@ async fn no_marker_reaches_another_user() {
             let node = rng.random_range(0..3);
             cluster.kill(node);
             cluster.restart(node).await;
-            users.iter_mut().for_each(|user| user.nodes = nodes(&cluster));
+            for user in &mut users {
+                user.nodes = nodes(&cluster);
+            }
         } else if round > 0 {
             let server = SERVERS[rng.random_range(0..SERVERS.len())];
             users[rng.random_range(0..users.len())].call(&format!("{server}__restart"), json!({})).await;

@@ -153,3 +153,26 @@ async fn a_resumed_response_has_the_clients_names() {
     let resumed = gateway.send(&ann.bodyless(http::Method::GET).header("last-event-id", id)).await;
     assert_eq!(resumed.events()[0].json()["result"]["content"][0]["uri"], "a+file:///a");
 }
+
+#[tokio::test]
+async fn an_unprefixed_name_is_listed_once_and_reaches_the_server_that_has_it() {
+    if !has_python("protocol::an_unprefixed_name_is_listed_once_and_reaches_the_server_that_has_it") {
+        return;
+    }
+    let servers = [http_server(&["http"]), http_server(&["sse"])];
+    let backends = backend("a", servers[0].url(0)) + &backend("b", servers[1].url(0));
+    let route = route(", prefixMode: Never", &["name: a", "name: b, toolSelector: {include: [echo]}"]);
+    let gateway = Gateway::start(&(GATEWAY.to_owned() + &backends + &route)).await;
+    for version in [SESSIONS, STATELESS] {
+        let ann = User::new(&gateway, "ann", version).await;
+        assert_eq!(ann.tools().await, ["region", "echo"]);
+        let prompts = ann.send("prompts/list", json!({})).await["result"]["prompts"].take();
+        assert_eq!(
+            prompts,
+            json!([{"name": "prompt-of-http"}, {"name": "common"}, {"name": "prompt-of-sse"}])
+        );
+        for (name, server) in [("prompt-of-sse", "sse"), ("common", "http")] {
+            assert_eq!(ann.send("prompts/get", json!({"name": name})).await["result"]["description"], server);
+        }
+    }
+}

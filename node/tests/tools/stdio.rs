@@ -7,7 +7,9 @@ use serde_json::{Value, json};
 use tollgate_harness::cluster::Cluster;
 use tollgate_harness::{until, until_within};
 
-use super::fixture::{SESSIONS, STATELESS, User, files, has_python, program, start, write_servers};
+use super::fixture::{
+    SESSIONS, STATELESS, User, files, has_python, http_server, program, start, url, write_servers,
+};
 
 async fn exits(pid: &Value) {
     let is_running =
@@ -50,6 +52,12 @@ async fn each_principal_has_a_process_within_the_limit() {
     assert!(refused.contains("maxProcesses"), "{refused}");
     drop(calls);
     until("a cancellation", async || (bob.state("own").await["cancelled"] == 1).then_some(())).await;
+
+    let task = bob.send("tools/call", json!({"name": "own__task"})).await["result"]["task"]["taskId"].take();
+    until("the other cancellation", async || (cyd.state("own").await["cancelled"] == 1).then_some(())).await;
+    pid(&ann, "own").await;
+    assert_eq!(pid(&bob, "own").await, second, "the oldest process has a task");
+    assert!(bob.send("tasks/result", json!({"taskId": task})).await["result"].is_object());
 
     let _listener = ann.listen(json!({"toolsListChanged": true})).await;
     exits(&pid(&ann, "brief").await).await;
@@ -113,24 +121,22 @@ async fn a_crash_answers_every_call_and_a_hung_process_is_replaced() {
 }
 
 #[tokio::test]
-async fn roots_only_narrow_the_directories_in_the_arguments() {
-    if !has_python("stdio::roots_only_narrow_the_directories_in_the_arguments") {
+async fn each_clients_roots_apply_within_the_directories_in_the_arguments() {
+    if !has_python("stdio::each_clients_roots_apply_within_the_directories_in_the_arguments") {
         return;
     }
     let allowed = tempfile::tempdir().unwrap();
     let directory = allowed.path().to_str().unwrap();
     let servers = json!({"confined": program(&[directory], json!({})), "open": program(&[directory], json!({"anyRoots": true}))});
     let (gateway, _folder) = start(&servers, "").await;
-    for version in [SESSIONS, STATELESS] {
+    for (project, version) in [("a", SESSIONS), ("b", SESSIONS), ("c", STATELESS), ("d", STATELESS)] {
+        std::fs::create_dir(allowed.path().join(project)).unwrap();
         let mut ann = User::new(&gateway, "ann", version).await;
-        ann.roots = json!([{"uri": "file:///"}, {"uri": format!("file://{directory}")}]);
+        ann.roots = json!([{"uri": "file:///"}, {"uri": format!("file://{directory}/{project}")}]);
         for (server, count) in [("confined", 1), ("open", 2)] {
             let response: Value = ann.call(&format!("{server}__roots"), json!({})).await.parse().unwrap();
-            assert_eq!(
-                response["result"]["roots"].as_array().map(Vec::len),
-                Some(count),
-                "{version}: {response}"
-            );
+            let expected = &ann.roots.as_array().unwrap()[2 - count..];
+            assert_eq!(response["result"]["roots"], json!(expected), "{project} at {server}");
         }
     }
 }
@@ -140,9 +146,14 @@ async fn a_session_keeps_its_process_on_every_node() {
     if !has_python("stdio::a_session_keeps_its_process_on_every_node") {
         return;
     }
-    let folder = files(&json!({"a": program(&[], json!({}))}), "");
+    let server = http_server(&["http"]);
+    let folder = files(&json!({"a": program(&[], json!({})), "b": url(&server)}), "");
     let mut cluster =
         Cluster::with_arguments(vec!["-f", folder.path().to_str().unwrap().to_owned().leak()]).await;
+    cluster.arguments =
+        vec!["--mcp-config", folder.path().join("mcp.json").to_str().unwrap().to_owned().leak()];
+    cluster.stop(2).await;
+    cluster.restart(2).await;
     cluster.arguments.clear();
     cluster.add().await;
     let nodes: Vec<_> = cluster.running().map(|node| node.client).collect();
@@ -153,6 +164,13 @@ async fn a_session_keeps_its_process_on_every_node() {
     let distinct = |pids: Vec<u64>| pids.into_iter().collect::<std::collections::BTreeSet<_>>().len();
     assert_eq!(distinct(pids(&ann).await), 1);
     assert_eq!(distinct(pids(&User::unconnected(nodes, "bob", STATELESS)).await), 3, "one node has no file");
+    let cyd = User::unconnected(ann.nodes.clone(), "cyd", STATELESS);
+    until("one HTTP session for all nodes", async || {
+        let sessions =
+            join_all([(); 4].map(async |()| cyd.state("b").await["headers"]["mcp-session-id"].take())).await;
+        sessions.iter().all(|session| *session == sessions[0]).then_some(())
+    })
+    .await;
 
     let cancel = async {
         until("the call", async || (ann.state("a").await["waiting"] == 1).then_some(())).await;
@@ -165,6 +183,13 @@ async fn a_session_keeps_its_process_on_every_node() {
     let (node, call) = (ann.nodes[1], ann.post(&call));
     tokio::join!(node.send(&call), cancel);
     until("the cancellation", async || (ann.state("a").await["cancelled"] == 1).then_some(())).await;
+
+    let other = User::unconnected(ann.nodes.clone(), "ann", SESSIONS).connect().await;
+    let _call = other.node().open(&other.request("tools/call", json!({"name": "a__wait"}))).await;
+    until("the second call", async || (ann.state("a").await["waiting"] == 2).then_some(())).await;
+    other.node().send(&other.bodyless(http::Method::DELETE)).await.expect(204);
+    until("the session's end to cancel it", async || (ann.state("a").await["cancelled"] == 2).then_some(()))
+        .await;
 
     cluster.stop(0).await;
     let ann = User { nodes: cluster.running().map(|node| node.client).collect(), ..ann };

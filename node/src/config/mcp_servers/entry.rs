@@ -61,6 +61,7 @@ pub(super) fn read(
     if entry.flag("disabled")? || entry.typed("enabled", "true or false")? == Some(false) {
         return Ok(None);
     }
+    entry.check_spelling()?;
     let name = name.to_lowercase().replace(|character: char| !character.is_ascii_alphanumeric(), "-");
     let name = name.trim_matches('-').to_owned();
     if !(1..=MAX_NAME_BYTES).contains(&name.len()) {
@@ -76,11 +77,21 @@ pub(super) fn read(
         Some(command) => Transport::Stdio(entry.program(&name, command)?),
         None => entry.http()?,
     };
-    let tools = |field| entry.typed::<Vec<String>>(field, "a list of tool names");
-    // `disabledTools` is the name in Windsurf, Roo Code and Kiro.
-    let exclude_tools =
-        [tools("excludeTools")?, tools("disabledTools")?].into_iter().flatten().flatten().collect();
-    Ok(Some(Server { name, location, transport, include_tools: tools("includeTools")?, exclude_tools }))
+    // `disabledTools` is the name in Windsurf, Roo Code and Kiro, and `tools` the allowlist of GitHub Copilot.
+    let exclude_tools = [entry.tools("excludeTools")?, entry.tools("disabledTools")?]
+        .into_iter()
+        .flatten()
+        .flatten()
+        .collect();
+    let is_allowlist = entry.fields["tools"]
+        .as_array()
+        .is_some_and(|tools| tools.iter().all(|tool| tool.is_string() && tool != "*"));
+    let include_tools = entry.tools(if is_allowlist && entry.fields["includeTools"].is_null() {
+        "tools"
+    } else {
+        "includeTools"
+    })?;
+    Ok(Some(Server { name, location, transport, include_tools, exclude_tools }))
 }
 
 struct Entry<'a> {
@@ -89,6 +100,18 @@ struct Entry<'a> {
 }
 
 impl Entry<'_> {
+    /// Ignoring one of these fields would expose tools that were meant to be hidden.
+    fn check_spelling(&self) -> Result<(), EntryError> {
+        let stem = |name: &str| name.to_lowercase().replace(['_', '-', 'd', 's'], "");
+        for field in self.fields.as_object().into_iter().flatten().map(|(field, _)| field) {
+            let mut known = ["includeTools", "excludeTools", "disabledTools", "disabled"].into_iter();
+            if let Some(known) = known.find(|known| known != field && stem(known) == stem(field)) {
+                return Err(EntryError::new(field.as_str(), format!("the name {known}")));
+            }
+        }
+        Ok(())
+    }
+
     fn program(&self, name: &str, command: String) -> Result<Program, EntryError> {
         let args = self.typed::<Vec<Value>>("args", "a list")?.unwrap_or_default();
         let args =
@@ -102,7 +125,7 @@ impl Entry<'_> {
             command,
             args: args.collect::<Result<_, _>>()?,
             env,
-            cwd: self.text("cwd")?.map(PathBuf::from),
+            cwd: self.variables.working_directory(self.text("cwd")?),
             is_shared: self.flag("shared")?,
             max_processes: limit.map_or(DEFAULT_MAX_PROCESSES, u16::from).into(),
             idle_timeout: Duration::from_secs(idle_s.map_or(DEFAULT_IDLE_TIMEOUT_S, u32::from).into()),
@@ -139,6 +162,16 @@ impl Entry<'_> {
             is_sse: self.fields["type"] == "sse" || self.fields["transport"] == "sse",
             headers,
         })
+    }
+
+    fn tools(&self, field: &str) -> Result<Option<Vec<String>>, EntryError> {
+        let expected = "a list of tool names without wildcards";
+        let tools = self.typed::<Vec<String>>(field, expected)?;
+        if tools.iter().flatten().any(|tool| tool.contains('*')) {
+            Err(EntryError::new(field, expected))
+        } else {
+            Ok(tools)
+        }
     }
 
     fn typed<T: DeserializeOwned>(&self, field: &str, expected: &str) -> Result<Option<T>, EntryError> {

@@ -38,7 +38,9 @@ impl Converter {
             let trial = manifests.clone() + &route(std::slice::from_ref(&reference));
             let error = match tollgate_crds::parse("", &trial, &|_| None).1.into_iter().next() {
                 Some(problem) => Some(EntryError::new(problem.field, problem.expected)),
-                None if !self.names.insert(server.name.clone()) => Some(EntryError::new("", "a unique name")),
+                None if !self.names.insert(server.name.clone()) => {
+                    Some(EntryError::new("", "a unique name, ignoring case and punctuation"))
+                }
                 None => None,
             };
             if let Some(error) = error {

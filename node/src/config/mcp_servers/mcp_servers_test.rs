@@ -10,7 +10,7 @@ use super::*;
 
 fn read(text: &str) -> Option<Result<McpServersFile, String>> {
     let environment = |name: &str| ["A", "HOME", "API_KEY"].contains(&name).then(|| name.to_lowercase());
-    parse_with(Path::new("/work/app/.vscode/mcp.json"), text, &environment)
+    parse_with(Path::new("/home/ann/app/.vscode/mcp.json"), text, &environment)
 }
 
 /// The objects of a file by kind and name, and its problems.
@@ -60,8 +60,10 @@ fn an_invalid_entry_is_named_and_the_others_are_served() {
         (json!({"command": "a", "args": ["${input:other-key}"]}),    "args[0]: expected the variable OTHER_KEY"),
         (json!({"command": "a", "env": {"B": "$NO"}}),               "env.B: expected the variable NO"),
         (json!({"command": "a", "args": "-y"}),                      "args: expected a list"),
-        (json!({"command": "a", "envFile": ".env.none"}),            "envFile: expected a readable file at /work/app/.env.none"),
+        (json!({"command": "a", "envFile": ".env.none"}),            "envFile: expected a readable file at /home/ann/app/.env.none"),
         (json!({"command": "a", "excludeTools": "drop"}),            "excludeTools: expected a list"),
+        (json!({"command": "a", "exclude_tool": ["drop"]}),          "exclude_tool: expected the name excludeTools"),
+        (json!({"command": "a", "excludeTools": ["drop*"]}),         "without wildcards"),
         (json!({"command": "a", "maxProcesses": 0}),                 "maxProcesses: expected a number from 1"),
     ];
     for (entry, want) in rows {
@@ -102,7 +104,7 @@ fn variables_are_expanded() {
         ("x${A}y${env:A}",             "xaya"),
         ("${B:-2}${env:B:-}",          "2"),
         ("${userHome}${/}a",           "home/a"),
-        ("${workspaceFolder}/a",       "/work/app/a"),
+        ("${workspaceFolder}/a",       "/home/ann/app/a"),
         ("${workspaceFolderBasename}", "app"),
         ("${input:api-key}",           "api_key"),
         ("${input:region}",            "eu"),
@@ -112,6 +114,7 @@ fn variables_are_expanded() {
         let file = json!({"inputs": [{"id": "region", "default": "eu"}], "servers": {"a": {"command": "a", "args": [text]}}});
         let program = read(&file.to_string()).unwrap().unwrap().into_programs().next().unwrap();
         assert_eq!(program.args, [want]);
+        assert_eq!(program.cwd.as_deref(), Some(Path::new("/home/ann/app")));
     }
 }
 

@@ -11,6 +11,8 @@ use crate::config::files::read_text;
 #[derive(Clone)]
 pub(super) struct Variables<'a> {
     workspace: PathBuf,
+    /// The file is in an editor's directory.
+    is_editors: bool,
     /// VS Code's `inputs`.
     inputs: &'a Value,
     environment: &'a dyn Fn(&str) -> Option<String>,
@@ -27,10 +29,21 @@ impl<'a> Variables<'a> {
     ) -> Self {
         let mut workspace = std::path::absolute(file).unwrap_or_default();
         workspace.pop();
-        if [".vscode", ".cursor", ".gemini", ".roo"].iter().any(|editor| workspace.ends_with(editor)) {
+        let is_editors =
+            [".vscode", ".cursor", ".gemini", ".roo"].iter().any(|editor| workspace.ends_with(editor));
+        if is_editors {
             workspace.pop();
         }
-        Self { workspace, inputs, environment, from_file: BTreeMap::new() }
+        Self { workspace, is_editors, inputs, environment, from_file: BTreeMap::new() }
+    }
+
+    /// An editor starts its servers in the workspace.
+    pub(super) fn working_directory(&self, cwd: Option<String>) -> Option<PathBuf> {
+        if self.is_editors {
+            Some(self.workspace.join(cwd.unwrap_or_default()))
+        } else {
+            cwd.map(PathBuf::from)
+        }
     }
 
     pub(super) fn load_env_file(&mut self, path: &str) -> Result<(), String> {

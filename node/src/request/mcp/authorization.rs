@@ -30,8 +30,9 @@ impl McpContext {
         })
     }
 
-    /// Returns the index of the server that owns `subject`, and that server's name for it.
-    pub(super) fn find_owner(&self, subject: &Subject) -> Option<(usize, Subject)> {
+    /// Returns the index of each server that may own `subject`, and that server's name for it. Only unprefixed names can
+    /// have several.
+    pub(super) fn owners(&self, subject: &Subject) -> Vec<(usize, Subject)> {
         let matches = self
             .selected_servers()
             .filter_map(|index| Some((index, self.namings[index].server_subject(subject)?)));
@@ -49,7 +50,10 @@ impl McpContext {
             };
             (!naming.is_prefixed, !is_listed)
         };
-        matches.filter(is_exposed).min_by_key(rank)
+        let mut owners: Vec<_> = matches.filter(is_exposed).collect();
+        let best = owners.iter().map(rank).min();
+        owners.retain(|owner| Some(rank(owner)) == best);
+        owners
     }
 
     /// Checks that the client may send this message to a server. `subject` has the server's name.
@@ -123,7 +127,12 @@ impl McpContext {
         let tool = (list == "tools/list").then_some(name);
         let operation = McpOperation { method, server: &server.name, tool, params: &Value::Null };
         let authorization = self.route.authorization.as_ref();
+        let is_shadowed = || {
+            let subject = if tool.is_some() { Subject::Tool } else { Subject::Prompt };
+            !self.owners(&subject(name.to_owned())).iter().any(|(owner, _)| *owner == index)
+        };
         is_selected
+            && !(method != "resources/read" && !server.is_prefixed && self.namings.len() > 1 && is_shadowed())
             && self.check_allowlist(index, tool).is_ok()
             && authorization.is_none_or(|rules| rules.could_allow(&self.mcp_caller(), &operation))
     }

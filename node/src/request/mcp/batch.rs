@@ -69,7 +69,7 @@ impl Batch {
     ) {
         for (message, mut context) in self.messages.into_iter().zip(contexts) {
             let is_request = matches!(message.kind(), Kind::Request { .. });
-            (context.mcp, context.started) = (Some(describe(&message)), std::time::Instant::now());
+            (context.mcp, context.started) = (Some(Box::new(describe(&message))), std::time::Instant::now());
             let response = serve(&self.mcp, message, (&mut plan, &mut accepted), &mut context).await;
             let refuse =
                 |refusal| ErrorFormat::default().render(refusal, &mut context).map(ResponseBody::from_bytes);

@@ -130,7 +130,12 @@ impl Call {
         } else {
             let body = read_body(body).await?;
             let body = relayed.relay.message(body.into()).unwrap_or_default();
-            let has_run = head.status.is_success() || Failure::Status(head.status.as_u16()).may_have_run();
+            let failure = Failure::Status(head.status.as_u16());
+            let has_run = head.status.is_success() || failure.may_have_run();
+            // An HTTP error would make the client give up on the other servers too.
+            if head.status.is_server_error() && self.link.context.namings.len() > 1 {
+                return Err(failure);
+            }
             if let Some(Charge::Waived(state)) = relayed.charge().filter(|_| has_run) {
                 admission.fail_attempt(state);
             } else if !has_run {
@@ -177,7 +182,7 @@ impl Call {
                     seen.push(event);
                     break;
                 }
-                Event::Message(_) | Event::Info(_) => {}
+                Event::Message(_) | Event::Sessionless | Event::Info(_) => {}
             }
         }
         Ok(relayed.stream_events(stream::iter(seen).chain(events).boxed()).into_sse_response())

@@ -95,7 +95,7 @@ impl McpContext {
                 _ if key.only_if_absent && key_header(key).is_some_and(|name| headers.contains_key(name)) => {
                 }
                 McpKeyLocation::Bearer => {
-                    set_secret(&mut headers, &header::AUTHORIZATION, &format!("Bearer {value}"))?
+                    set_secret(&mut headers, &header::AUTHORIZATION, &format!("Bearer {value}"))?;
                 }
                 McpKeyLocation::Header(name) => set_secret(&mut headers, name, value)?,
                 McpKeyLocation::Query(name) => query = Some(format!("{}={}", encode(name), encode(value))),

@@ -193,7 +193,7 @@ impl Link {
                 Some(Event::Ready(ready)) => node = Some(ready),
                 Some(Event::Info(info)) => return Ok((info, node)),
                 Some(Event::Failed(failure)) => return Err(failure),
-                Some(Event::Message(_)) | None => return Err(Failure::SessionLost),
+                Some(Event::Sessionless | Event::Message(_)) | None => return Err(Failure::SessionLost),
             }
         }
     }

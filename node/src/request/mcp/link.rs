@@ -153,10 +153,13 @@ impl Link {
                 let operation = Operation::Use(Box::new(link.spec(target)), action.clone());
                 let mut events = connection::dispatch(&link.context.gateway, operation, placement).await;
                 while let Some(event) = events.next().await {
-                    if let Event::Failed(failure) = event {
-                        return Err(failure);
+                    match event {
+                        Event::Failed(failure) => return Err(failure),
+                        Event::Sessionless => {
+                            link.context.gateway.mcp.sessionless.insert(link.server_key(), ());
+                        }
+                        Event::Ready(_) | Event::Info(_) | Event::Message(_) => out.send(event).await,
                     }
-                    out.send(event).await;
                 }
                 Ok(())
             };
@@ -166,8 +169,14 @@ impl Link {
         })
     }
 
-    /// The node for an action of a client with a session, so that all of its requests reach the same process or session.
+    /// The node for an action, so that all of a client's requests reach the same process or session.
     fn home(&self, action: &Action) -> Option<u64> {
+        let gateway = &self.context.gateway;
+        if self.context.client.session.is_none() {
+            let is_local = self.server().transport == McpTransport::Stdio
+                || gateway.mcp.sessionless.get(&self.server_key()).is_some();
+            return if is_local { None } else { connection::node_of_principal(gateway, &self.principal) };
+        }
         let needs_state =
             !matches!(action, Action::Request(request) if !request.method().ends_with("subscribe"));
         if self.sessionless_leg().is_some() && !needs_state {
@@ -217,7 +226,7 @@ impl Link {
                 match event {
                     Event::Message(response) if *response.kind() == Kind::Response => return Ok(response),
                     Event::Failed(failure) => return Err(failure),
-                    Event::Ready(_) | Event::Info(_) | Event::Message(_) => {}
+                    Event::Ready(_) | Event::Sessionless | Event::Info(_) | Event::Message(_) => {}
                 }
             }
             Err(Failure::Interrupted("the request was cancelled".to_owned()))

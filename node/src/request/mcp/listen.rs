@@ -318,7 +318,7 @@ impl Link {
                 }
                 // The server may still be deployed, so an HTTP status is not final here.
                 Event::Failed(_) => break,
-                Event::Ready(_) | Event::Info(_) => {}
+                Event::Ready(_) | Event::Sessionless | Event::Info(_) => {}
             }
         }
         Err(Failure::SessionLost)

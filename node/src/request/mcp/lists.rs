@@ -3,8 +3,13 @@
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
+use hashbrown::HashSet;
 use http::Response;
-use tollgate_api::mcp::{Fields, Message, Page, UNKNOWN_METHOD, merge_pages};
+use serde_json::json;
+use serde_json::value::RawValue;
+use tollgate_api::mcp::{
+    Fields, Message, Naming, Page, Subject, UNKNOWN_METHOD, add_stateless_meta, merge_pages,
+};
 
 use super::context::McpContext;
 use super::health::{self, gather};
@@ -35,12 +40,44 @@ impl McpContext {
             return self.first_failure(&links, outcomes, request);
         }
         let is_complete = outcomes.iter().all(Result::is_ok);
-        let pages = outcomes.into_iter().flatten().collect();
+        let mut pages: Vec<Page> = outcomes.into_iter().flatten().collect();
+        if self.namings.iter().filter(|naming| !naming.is_prefixed).count() > 1 {
+            let mut seen = HashSet::new();
+            for page in &mut pages {
+                page.entries.retain(|entry| seen.insert(entry_name(request.method(), entry)));
+            }
+        }
         Ok(result_response(
             request,
             &merge_pages(request.method(), pages, (self.client.is_stateless, is_complete)),
         ))
     }
+
+    /// Returns the index of the server that owns `subject`, and that server's name for it. If several may, it is the
+    /// first that lists the name.
+    pub(super) async fn find_owner(self: &Arc<Self>, subject: &Subject) -> Option<(usize, Subject)> {
+        let mut owners = self.owners(subject);
+        if owners.len() < 2 {
+            return owners.pop();
+        }
+        let method = if matches!(subject, Subject::Tool(_)) { "tools/list" } else { "prompts/list" };
+        let mut request = Message::request(&negotiate::request_id(), method, &json!({}));
+        if self.client.is_stateless {
+            add_stateless_meta(&mut request, &self.client.capabilities);
+        }
+        let (links, request): (Vec<Link>, _) =
+            (owners.iter().map(|(index, _)| self.link(*index)).collect(), &request);
+        let pages =
+            Box::pin(gather(&links, SHORT_TIMEOUT, |link| async move { link.list(request).await })).await;
+        let has_name =
+            |page: &Page| page.entries.iter().any(|entry| entry_name(method, entry) == subject.text());
+        let position = pages.iter().position(|page| page.as_ref().is_ok_and(has_name));
+        Some(owners.swap_remove(position.unwrap_or(0)))
+    }
+}
+
+fn entry_name(method: &str, entry: &RawValue) -> String {
+    Naming::entry_name(method, &Fields::read(entry).unwrap_or_default())
 }
 
 impl Link {

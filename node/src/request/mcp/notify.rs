@@ -31,17 +31,9 @@ impl McpContext {
         let (mut links, params) = (self.links(&message), message.params());
         match (message.method(), &self.client.session) {
             (_, None) => links.clear(),
-            ("notifications/cancelled", Some(session)) if !links.is_empty() => {
-                let request =
-                    params.get("requestId").map(RawValue::get).filter(|id| id.len() <= MAX_ID_BYTES);
-                let notice = McpNotice::Cancelled {
-                    session: session.id.clone(),
-                    request: request.unwrap_or_default().to_owned(),
-                };
-                if connection::apply_notice(&self.gateway, notice.clone()) {
+            ("notifications/cancelled", _) if !links.is_empty() => {
+                if params.get("requestId").is_some_and(|request| self.cancel(request)) {
                     links.clear();
-                } else {
-                    connection::broadcast(&self.gateway, &PeerRequest::McpNotice(notice));
                 }
             }
             // It belongs to a request of one server.
@@ -54,6 +46,20 @@ impl McpContext {
         }
         deliver(links, &message).await;
         empty_response(StatusCode::ACCEPTED)
+    }
+
+    /// Cancels one of the session's requests if it runs on a connection. Returns whether that is on this node.
+    pub(super) fn cancel(&self, request: &RawValue) -> bool {
+        let Some(session) = self.client.session.as_ref().filter(|_| request.get().len() <= MAX_ID_BYTES)
+        else {
+            return false;
+        };
+        let notice = McpNotice::Cancelled { session: session.id.clone(), request: request.get().to_owned() };
+        let is_local = connection::apply_notice(&self.gateway, notice.clone());
+        if !is_local {
+            connection::broadcast(&self.gateway, &PeerRequest::McpNotice(notice));
+        }
+        is_local
     }
 
     /// Sends a message to every server that has a session with this client, and ignores the responses.

@@ -75,7 +75,7 @@ impl Relayed {
                 match event {
                     Event::Failed(failure) => return out.send(this.failure(failure)).await,
                     Event::Ready(node) => this.set_node(node),
-                    Event::Info(_) => {}
+                    Event::Sessionless | Event::Info(_) => {}
                     Event::Message(message) => {
                         this.relay.block(
                             Block { data: message.to_json(), ..Block::default() },
@@ -105,6 +105,7 @@ impl Relayed {
                 () = relay(self, out.clone()) => {}
                 _ = watchdog::until_invalid(&mcp, watched) => {
                     if let Some(id) = id.filter(|_| watched == Watched::Call) {
+                        mcp.cancel(&id);
                         let response = Message::failure(&id, REFUSED, "your credential has been revoked");
                         out.send(Chunk::from(sse_event(response.to_json()))).await;
                     }

@@ -52,7 +52,7 @@ pub(crate) async fn read(
         (context.request_bytes, memory) = (body.len(), Some(permit));
         batch = Message::read_batch(&body).transpose()?;
         message = batch.is_none().then(|| Message::read(&body)).transpose()?;
-        context.mcp = message.as_ref().map(describe);
+        context.mcp = message.as_ref().map(describe).map(Box::new);
     }
     let mcp = Arc::new(McpContext {
         client: McpClient::new((gateway, route), (&plan.caller, accepted), message.as_ref())?,
@@ -74,10 +74,10 @@ pub(crate) async fn read(
 }
 
 /// The details of a message for logs and metrics.
-pub(super) fn describe(message: &Message) -> Box<McpMessageInfo> {
+pub(super) fn describe(message: &Message) -> McpMessageInfo {
     let method = if *message.kind() == Kind::Response { "response" } else { message.method() };
     let id = message.id().map(ToOwned::to_owned);
-    Box::new(McpMessageInfo { method: method.to_owned(), id, ..McpMessageInfo::default() })
+    McpMessageInfo { method: method.to_owned(), id, ..McpMessageInfo::default() }
 }
 
 impl McpRequest {
@@ -92,7 +92,7 @@ impl McpRequest {
         if mcp.client.is_stateless && !mcp.server_checks_headers(&message).await? {
             mcp.check_headers(&message)?;
         }
-        let resolved = mcp.resolve(message)?;
+        let resolved = mcp.resolve(message).await?;
         plan.is_free = true;
         if let Content::Call(Call { link, subject: Some(Subject::Tool(tool)), resumes, .. }) = &resolved {
             // The request that started a suspended call has paid for it.
@@ -107,15 +107,20 @@ impl McpRequest {
 
 impl McpContext {
     /// Validates a message. If it names a tool, prompt, resource or task, finds the owner and authorizes the call.
-    fn resolve(self: &Arc<Self>, message: Message) -> Result<Content, Refusal> {
+    async fn resolve(self: &Arc<Self>, message: Message) -> Result<Content, Refusal> {
         let method = message.method();
+        // The stateless protocol has `subscriptions/listen` instead.
+        let is_removed =
+            self.client.is_stateless && matches!(method, "resources/subscribe" | "resources/unsubscribe");
         let subject = match (message.kind(), Subject::of(&message)) {
             // A JSON-RPC server would execute such a notification, bypassing authorization and billing.
             (Kind::Notification { .. }, _) if !method.starts_with("notifications/") => {
                 let reason = "a request needs an `id`; only `notifications/` methods have none";
                 return Err(JsonRpcError::invalid(reason).into());
             }
-            (Kind::Request { .. }, _) if method == "tasks/list" || method.starts_with("notifications/") => {
+            (Kind::Request { .. }, _)
+                if is_removed || method == "tasks/list" || method.starts_with("notifications/") =>
+            {
                 return Err(JsonRpcError::unknown_method(method, self.client.is_stateless).into());
             }
             (Kind::Request { .. }, Some(subject)) => subject,
@@ -130,7 +135,7 @@ impl McpContext {
             }
         };
         let (index, mut server_subject) =
-            self.find_owner(&subject).ok_or_else(|| unknown_subject(&subject))?;
+            self.find_owner(&subject).await.ok_or_else(|| unknown_subject(&subject))?;
         self.authorize(index, &message, Some(&server_subject))?;
         let (link, mut node) = (self.link(index), None);
         if let Subject::Task(client_id) = &subject {

@@ -1,8 +1,12 @@
 //! The state that clients store for the gateway: sessions, task IDs and `requestState`. It is encrypted or
 //! authenticated with the cluster's secret, so that any node can use it, even after a restart.
 
+use std::io::{BufReader, Read as _};
+
 use base64::Engine;
 use base64::prelude::BASE64_URL_SAFE_NO_PAD as BASE64;
+use flate2::Compression;
+use flate2::bufread::{DeflateDecoder, DeflateEncoder};
 use ring::{digest, hmac};
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
@@ -12,6 +16,11 @@ use tollgate_cluster::identity::secret::{ClusterSecret, Purpose};
 
 /// The max length of a session ID. The gateway never issues a longer one.
 const MAX_ID_BYTES: usize = 64 * 1024;
+/// A session with many servers is compressed, because Node.js accepts only 16 KiB of headers. Released versions read
+/// only smaller, uncompressed ones.
+const COMPRESS_ABOVE_BYTES: usize = 4 * 1024;
+/// The first byte of a compressed value. JSON never starts with it.
+const COMPRESSED: u8 = 0;
 /// The length of a hash or an authentication tag.
 const TAG_BYTES: usize = 15;
 
@@ -78,7 +87,14 @@ impl StateCipher {
 
     /// Encrypts a value. The result is valid only for `scope`.
     pub(super) fn encrypt(&self, scope: &str, value: &impl Serialize) -> String {
-        let plaintext = serde_json::to_vec(value).expect("serializing to JSON cannot fail");
+        let mut plaintext = serde_json::to_vec(value).expect("serializing to JSON cannot fail");
+        if plaintext.len() > COMPRESS_ABOVE_BYTES {
+            let mut compressed = vec![COMPRESSED];
+            let result =
+                DeflateEncoder::new(&plaintext[..], Compression::best()).read_to_end(&mut compressed);
+            result.expect("compressing in memory cannot fail");
+            plaintext = compressed;
+        }
         BASE64.encode(self.secret.encrypt_named(self.cluster, Purpose::Sessions, (&plaintext, scope)))
     }
 
@@ -87,7 +103,12 @@ impl StateCipher {
         let ciphertext = BASE64.decode(Some(id).filter(|id| id.len() <= MAX_ID_BYTES)?).ok()?;
         let plaintext =
             self.secret.decrypt_named(self.cluster, Purpose::Sessions, (&ciphertext, scope)).ok()?;
-        serde_json::from_slice(&plaintext).ok()
+        match &plaintext[..] {
+            [COMPRESSED, rest @ ..] => {
+                serde_json::from_reader(BufReader::new(DeflateDecoder::new(rest))).ok()
+            }
+            json => serde_json::from_slice(json).ok(),
+        }
     }
 
     /// Binds a server's task ID to its owner, and to the node whose connection has the task. The same input always
@@ -136,6 +157,23 @@ mod tests {
             assert_eq!(cipher.verify_task("ann", &format!("x{signed}")), None);
             assert_eq!(cipher.verify_task("ann", id), None);
         }
+    }
+
+    #[test]
+    fn a_session_with_150_servers_fits_in_a_header() {
+        let cipher = StateCipher::new(ClusterSecret::random(), ClusterId::random());
+        let leg = |number| BackendSession {
+            server: format!("server-{number}"),
+            id: Some(hex::encode(rand::random::<[u8; 16]>())),
+            version: Some("2025-11-25".to_owned()),
+            address: format!("10.0.0.{number}:8080"),
+            principal: Some(random_id()),
+            node: None,
+        };
+        let session = ClientSession { legs: (0..150).map(leg).collect(), ..ClientSession::default() };
+        let id = cipher.encrypt("a", &session);
+        assert!(id.len() < 12 * 1024, "{}", id.len());
+        assert_eq!(cipher.decrypt::<ClientSession>("a", &id).unwrap().legs, session.legs);
     }
 
     #[test]

@@ -34,6 +34,8 @@ pub(crate) struct McpState {
     pub(super) streams: Arc<Semaphore>,
     /// For each server, whether it is stateless.
     pub(super) protocols: Cache<String, bool>,
+    /// The servers that are not stateless, but issue no session IDs.
+    pub(super) sessionless: Cache<String, ()>,
     /// For each server, the path to which it redirects.
     pub(super) redirects: Cache<String, String>,
     /// Exchanged access tokens, by a hash of the exchange settings and the user's token.
@@ -57,6 +59,7 @@ impl McpState {
             list_cache: ListCache::new(),
             streams: Arc::new(Semaphore::new(MAX_STREAMS)),
             protocols: Cache::new(SERVER_TTL),
+            sessionless: Cache::new(SERVER_TTL),
             redirects: Cache::new(SERVER_TTL),
             tokens: Cache::new(Duration::ZERO),
             ended_sessions: Cache::new(SESSION_TTL),

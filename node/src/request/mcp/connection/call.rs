@@ -9,7 +9,7 @@ use serde_json::json;
 use tokio::sync::mpsc;
 use tollgate_api::mcp::{Kind, LISTEN, Message, add_stateless_meta};
 
-use super::{Client, Closed, Connection, Transport, questions};
+use super::{Client, Closed, Connection, Transport, questions, roots};
 use crate::request::mcp::state::lock;
 use crate::request::mcp::transport::{Failure, within};
 
@@ -44,7 +44,7 @@ impl Connection {
         if self.closed.borrow().is_some() {
             return Err(Failure::SessionLost);
         }
-        let added = lock(&self.mux).add_call(request.method(), client);
+        let added = lock(&self.mux).add_call(request.method(), client.clone());
         let (id, inbox) =
             added.ok_or_else(|| Failure::NotSent("it has too many open requests".to_owned()))?;
         request.set_id(&id);
@@ -52,7 +52,12 @@ impl Connection {
             request.edit_meta(|meta| meta.set("progressToken", &id));
         }
         let connection = Arc::clone(self);
-        let sending = Box::pin(async move { connection.write(&request, Some(id)).await });
+        let sending = Box::pin(async move {
+            if let Some(client) = client {
+                roots::refresh(&connection, &client).await;
+            }
+            connection.write(&request, Some(id)).await
+        });
         Ok(OpenCall { connection: Arc::clone(self), id, inbox, sending: Some(sending), state: State::Open })
     }
 
@@ -160,6 +165,10 @@ impl Drop for OpenCall {
         lock(&connection.mux).remove(self.id);
         if self.has_ended() || !is_running {
             return;
+        }
+        let questions = lock(&connection.mux).questions_of(self.id);
+        for question in questions {
+            connection.gateway.mcp.waiters.withdraw(question);
         }
         // For a stateless HTTP server, closing the response stream is the cancellation.
         let is_closed = connection.is_stateless() && matches!(connection.transport, Transport::Http(_));

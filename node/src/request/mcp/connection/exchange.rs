@@ -27,6 +27,7 @@ use super::questions::{self, INPUT_TIMEOUT};
 use super::waiters::Reply;
 use super::{Client, Connection, Event, roots, streamable};
 use crate::request::mcp::session::hash;
+use crate::request::mcp::state::lock;
 use crate::request::mcp::transport::{CALL_TIMEOUT, Failure, within};
 
 /// The max number of input rounds in one call.
@@ -60,7 +61,7 @@ impl Exchange {
         for _ in 0..MAX_ROUNDS {
             outgoing.edit_params(|params| {
                 params.edit("inputResponses", |inputs| {
-                    inputs.edit_objects(|input| roots::restrict(connection, input))
+                    inputs.edit_objects(|input| roots::restrict(connection, input));
                 });
             });
             let mut call = connection.start(outgoing.clone(), can_ask.then(|| Arc::clone(&self.client)))?;
@@ -225,6 +226,7 @@ impl Exchange {
             let uri = self.request.params().text("uri").unwrap_or_default();
             connection.subscriptions.remove(&self.client.id, &uri);
         }
+        lock(&connection.mux).record_task(&self.request, &response);
         response.set_id(self.request.id_or_null());
         if self.client.is_stateless && !connection.is_stateless() {
             add_stateless_fields(method, &mut response);

@@ -43,7 +43,7 @@ use programs::Installed;
 use subscriptions::Subscriptions;
 
 pub(super) use operation::{Action, Client, Event, Events, Operation, Spec};
-pub(super) use peers::{Placement, broadcast, dispatch};
+pub(super) use peers::{Placement, broadcast, dispatch, node_of_principal};
 pub(crate) use peers::{apply_notice, deliver_response, relay_handler};
 pub(crate) use pool::{Pool, maintain};
 pub(super) use subscriptions::selects_list_change;
@@ -63,6 +63,7 @@ struct Connection {
     mux: Mutex<Mux>,
     subscriptions: Subscriptions,
     questions: Arc<Semaphore>,
+    roots: watch::Sender<roots::RootsState>,
     /// The `Mcp-Param-*` headers of each tool that has any.
     param_headers: Mutex<HashMap<String, ParamHeaders>>,
     closed: watch::Sender<Option<Closed>>,
@@ -103,6 +104,7 @@ impl Connection {
             negotiated: OnceLock::new(),
             subscriptions,
             questions: Arc::new(Semaphore::new(MAX_QUESTIONS)),
+            roots: watch::Sender::default(),
             param_headers: Mutex::default(),
             closed: watch::Sender::new(None),
             is_retired: AtomicBool::new(false),

@@ -9,13 +9,15 @@ use tokio::sync::mpsc;
 use tollgate_api::mcp::{ACKNOWLEDGED, Fields, Message, SUBSCRIPTION_META};
 
 use super::subscriptions::Subscriptions;
-use super::{Client, MAX_QUESTIONS, Transport};
+use super::{Client, MAX_QUESTIONS, QuestionId, Transport};
 use crate::request::mcp::transport::negotiate::request_id;
 
 /// The max number of open calls on one connection.
 const MAX_CALLS: usize = 1_000;
 /// The max number of messages queued for one call or listener. A slower client loses notifications.
 const INBOX_CAPACITY: usize = 1_024;
+/// The max time that a task keeps its connection open.
+const MAX_TASK_TTL: Duration = Duration::from_hours(1);
 /// A server that asks this soon after a request or an answer is assumed to do so in the same order.
 const PROMPT_QUESTION: Duration = Duration::from_secs(1);
 
@@ -25,7 +27,9 @@ pub(super) struct Mux {
     calls: BTreeMap<u64, Call>,
     listeners: BTreeMap<u64, Listener>,
     /// The client and the ID under which it got each open request of the server, by the server's ID.
-    questions: BTreeMap<String, (mpsc::Sender<Message>, String)>,
+    questions: BTreeMap<String, (Recipient, QuestionId)>,
+    /// When each task whose result has not been fetched expires. The connection stays open for it.
+    tasks: BTreeMap<String, Instant>,
     last_used: Instant,
     is_shared: bool,
 }
@@ -62,7 +66,15 @@ impl Mux {
             Transport::Sse(_) | Transport::Http(_) => (request_id(), false),
         };
         let (calls, listeners, questions) = (BTreeMap::new(), BTreeMap::new(), BTreeMap::new());
-        Self { next_id, calls, listeners, questions, last_used: Instant::now(), is_shared }
+        Self {
+            next_id,
+            calls,
+            listeners,
+            questions,
+            tasks: BTreeMap::new(),
+            last_used: Instant::now(),
+            is_shared,
+        }
     }
 
     /// Returns the call's ID and its messages, or `None` at the limit.
@@ -105,9 +117,10 @@ impl Mux {
         !self.listeners.is_empty()
     }
 
-    /// When the last call ended. `None` while a call is open.
+    /// When the last call ended. `None` while a call or a task is open.
     pub(super) fn unused_since(&self) -> Option<Instant> {
-        self.calls.values().all(|call| call.is_background).then_some(self.last_used)
+        let has_task = self.tasks.values().any(|expiry| *expiry > Instant::now());
+        (!has_task && self.calls.values().all(|call| call.is_background)).then_some(self.last_used)
     }
 
     /// Delivers a response, which is the call's last message.
@@ -146,13 +159,38 @@ impl Mux {
     }
 
     /// Remembers where a server's request went, in case the server cancels it.
-    pub(super) fn add_question(
-        &mut self,
-        server_id: &RawValue,
-        inbox: mpsc::Sender<Message>,
-        client_id: String,
-    ) {
-        self.questions.insert(server_id.get().to_owned(), (inbox, client_id));
+    pub(super) fn add_question(&mut self, server_id: &RawValue, recipient: Recipient, id: QuestionId) {
+        self.questions.insert(server_id.get().to_owned(), (recipient, id));
+    }
+
+    /// The open requests of the server that went to a call.
+    pub(super) fn questions_of(&self, call: u64) -> Vec<QuestionId> {
+        self.questions.values().filter(|(recipient, _)| recipient.id == call).map(|(_, id)| *id).collect()
+    }
+
+    /// Tracks the task that a request has started or finished.
+    pub(super) fn record_task(&mut self, request: &Message, response: &Message) {
+        let now = Instant::now();
+        if request.method().starts_with("tasks/") {
+            let result = response.result_fields();
+            // A completed task has its result here only in the stateless protocol.
+            let has_ended = result.is_none_or(|result| {
+                result.get("result").is_some()
+                    || matches!(result.text("status").as_deref(), Some("failed" | "cancelled"))
+            });
+            if has_ended || request.method() == "tasks/result" {
+                self.tasks.remove(&request.params().text("taskId").unwrap_or_default());
+            }
+        } else if let Some(task) =
+            response.result_fields().map(|result| result.object("task").unwrap_or(result))
+            && let Some(id) = task.text("taskId")
+        {
+            let ttl = task.number("ttl").or(task.number("ttlMs")).map_or(MAX_TASK_TTL, Duration::from_millis);
+            self.tasks.retain(|_, expiry| *expiry > now);
+            if self.tasks.len() < MAX_CALLS {
+                self.tasks.insert(id, now + ttl.min(MAX_TASK_TTL));
+            }
+        }
     }
 
     /// Records that the server's request to `recipient` is being answered.
@@ -176,10 +214,11 @@ impl Mux {
                     .for_each(|call| offer(&call.inbox, &message));
             }
             "notifications/cancelled" => {
-                if let Some((inbox, id)) = params.get("requestId").and_then(|id| self.questions.get(id.get()))
+                if let Some((recipient, id)) =
+                    params.get("requestId").and_then(|id| self.questions.get(id.get()))
                 {
-                    message.edit_params(|params| params.set("requestId", id));
-                    offer(inbox, &message);
+                    message.edit_params(|params| params.set("requestId", &id.to_string()));
+                    offer(&recipient.inbox, &message);
                 }
                 return;
             }

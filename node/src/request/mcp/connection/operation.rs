@@ -70,6 +70,8 @@ pub(crate) struct Client {
 pub(crate) enum Event {
     /// The connection is open on this node.
     Ready(u64),
+    /// The HTTP server has no sessions, so it does not matter which node connects to it.
+    Sessionless,
     /// The server's description of itself.
     Info(Fields),
     Message(Message),
@@ -157,6 +159,11 @@ async fn serve(gateway: &Arc<Gateway>, spec: &Spec, exchange: &mut Exchange) -> 
         () = exchange.cancelled.notified() => return Ok(()),
     };
     let _client_may_be_gone = exchange.events.send(Event::Ready(gateway.member.node.id())).await;
+    if spec.client.is_stateless
+        && matches!(&connection.transport, Transport::Http(session) if session.id.is_none())
+    {
+        let _client_may_be_gone = exchange.events.send(Event::Sessionless).await;
+    }
     let (client, is_stateless) = (&spec.client.id, connection.is_stateless());
     let uri = || exchange.request.params().text("uri").unwrap_or_default();
     let is_done = match exchange.request.method() {

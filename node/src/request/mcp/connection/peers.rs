@@ -16,6 +16,7 @@ use super::waiters::Reply;
 use super::{Action, Event, Events, Operation, QuestionId};
 use crate::peer::{McpNotice, PeerRequest};
 use crate::request::gateway::Gateway;
+use crate::request::mcp::session::hash;
 use crate::request::mcp::transport::Failure;
 
 /// How long another node has to accept an operation or a notice.
@@ -30,6 +31,14 @@ pub(crate) enum Placement {
     Prefer(Option<u64>),
     /// Only this node has the state.
     Require(u64),
+}
+
+/// The node of this region that holds a principal's session. Rendezvous hashing moves few sessions when nodes change.
+pub(crate) fn node_of_principal(gateway: &Gateway, principal: &str) -> Option<u64> {
+    let (peers, region) = (gateway.member.node.gossip().peers(), &gateway.member.node.member().region);
+    let peers = peers.borrow();
+    let nearby = peers.iter().filter(|(_, peer)| peer.info.member.region == *region).map(|(node, _)| *node);
+    nearby.max_by_key(|node| hash([principal.as_bytes(), &node.to_le_bytes()]))
 }
 
 /// Starts an operation.
@@ -110,11 +119,9 @@ pub(crate) fn relay_handler(gateway: Arc<Gateway>) -> RelayHandler {
         let Some(operation) = operation else { return stream::empty().boxed() };
         let is_listener = matches!(operation, Operation::Use(_, Action::Listen(_)));
         let in_flight = (!is_listener).then(|| Arc::clone(&gateway.mcp.pool.peer_requests));
-        let encode = move |event: Event| {
-            let _counted_until_the_stream_is_dropped = &in_flight;
-            Bytes::from(serde_json::to_vec(&event).expect("an event is plain JSON"))
-        };
-        stream::iter([ACCEPTED]).chain(operation.start(&gateway).map(encode)).boxed()
+        let encode = |event: Event| Bytes::from(serde_json::to_vec(&event).expect("an event is plain JSON"));
+        let end = stream::once(async move { drop(in_flight) }).flat_map(|()| stream::empty());
+        stream::iter([ACCEPTED]).chain(operation.start(&gateway).map(encode)).chain(end).boxed()
     })
 }
 
@@ -123,6 +130,7 @@ pub(crate) fn apply_notice(gateway: &Gateway, notice: McpNotice) -> bool {
     match notice {
         McpNotice::Cancelled { session, request } => gateway.mcp.waiters.cancel(&session, &request),
         McpNotice::SessionEnded(session) => {
+            gateway.mcp.waiters.cancel_all(&session);
             gateway.mcp.pool.end_session(&session);
             gateway.mcp.ended_sessions.insert(session, ());
             true

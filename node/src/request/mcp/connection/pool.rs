@@ -238,7 +238,7 @@ impl Slot {
                 let server = target.server.clone();
                 let opened = open::open(&gateway, &slot, target, negotiated).await;
                 let opened = opened.inspect_err(|failure| {
-                    tracing::warn!(server, ?failure, "cannot connect to an MCP server")
+                    tracing::warn!(server, ?failure, "cannot connect to an MCP server");
                 });
                 slot.phase.send_replace(opened.map_or_else(Phase::Failed, Phase::Open));
             });

@@ -59,7 +59,7 @@ pub(super) fn spawn(
     }
     let child = command.spawn().map_err(|error| {
         tracing::warn!(server = %program.name, command = %program.command, cwd = ?program.cwd, %error, "stdio MCP server failed to start");
-        Failure::NotSent(format!("its command cannot be started: {error}"))
+        Failure::NotSent(format!("its command cannot be started (check `command` and `cwd`): {error}"))
     })?;
     tracing::info!(server = %program.name, pid = child.id(), "stdio MCP server started");
     let (stdin, messages) = mpsc::channel(STDIN_CAPACITY);
@@ -102,7 +102,7 @@ impl Process {
         // Stdout is still read, so that the process does not block on a full pipe while it shuts down.
         let discard = async {
             let _end_or_error = tokio::io::copy(&mut stdout, &mut tokio::io::sink()).await;
-            std::future::pending().await
+            std::future::pending::<()>().await;
         };
         tokio::select! {
             () = self.stop(group) => {}

@@ -56,6 +56,10 @@ fn ask(
     let Recipient { id: recipient, client, inbox } = recipient;
     let server_id = request.id_or_null().to_owned();
     let refuse = |code, reason| answer(connection, recipient, Message::failure(&server_id, code, reason));
+    if request.method() == "roots/list" {
+        let asked = (Some(client.id.clone()), Some(server_id.get().to_owned()));
+        connection.roots.send_modify(|state| (state.client, state.pending) = asked);
+    }
     if client.is_stateless {
         let capability = request.method().split('/').next().unwrap_or_default();
         let declared = serde_json::from_str::<Fields>(&client.capabilities).unwrap_or_default();
@@ -71,7 +75,7 @@ fn ask(
     if inbox.try_send(request).is_err() {
         return refuse(REFUSED, "the client is not reading");
     }
-    lock(&connection.mux).add_question(&server_id, inbox, waiter.id.to_string());
+    lock(&connection.mux).add_question(&server_id, Recipient { id: recipient, client, inbox }, waiter.id);
     // The wait is independent of the call, which may end first.
     let connection = Arc::clone(connection);
     tokio::spawn(async move {
@@ -102,6 +106,8 @@ pub(super) fn decline(connection: &Arc<Connection>, request: &Message) {
 /// Sends the response of `recipient` to the server.
 pub(super) fn answer(connection: &Arc<Connection>, recipient: u64, mut response: Message) {
     lock(&connection.mux).end_question(response.id_or_null(), recipient);
+    let id = response.id_or_null().get();
+    connection.roots.send_if_modified(|state| state.pending.take_if(|pending| pending == id).is_some());
     response.edit_result(|result| roots::restrict(connection, result));
     connection.write_later(response);
 }

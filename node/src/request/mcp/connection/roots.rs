@@ -1,15 +1,54 @@
-//! Keeps a client's roots within the directories that a stdio server's arguments name.
+//! A client's roots on a connection: they are refreshed for each client, and kept within the directories that a stdio
+//! server's arguments name.
 //!
 //! Roots are paths on the client's machine, but a stdio server opens them on the node's. The official filesystem server
 //! replaces its allowed directories with them, so a client could otherwise read the node's keys.
 
 use std::path::{Path, PathBuf};
+use std::sync::Arc;
+use std::time::Duration;
 
 use percent_encoding::percent_decode_str;
-use tollgate_api::mcp::Fields;
+use serde_json::json;
+use tokio::time::{sleep, timeout};
+use tollgate_api::mcp::{Fields, Message};
 
-use super::Connection;
+use super::{Client, Connection};
 use crate::config::mcp_servers::Program;
+use crate::request::mcp::transport::SHORT_TIMEOUT;
+
+/// How long a server has to ask for the roots after it is told that they have changed.
+const REQUEST_WAIT: Duration = Duration::from_millis(500);
+/// How long a server gets to apply the roots. It does not confirm that.
+const APPLY_WAIT: Duration = Duration::from_millis(50);
+
+/// Whose roots the server has.
+#[derive(Default)]
+pub(super) struct RootsState {
+    /// The client that was asked last.
+    pub(super) client: Option<String>,
+    /// The server's ID of that request, until it is answered.
+    pub(super) pending: Option<String>,
+    /// The server has not reacted to a change, so it is not awaited again.
+    ignores_changes: bool,
+}
+
+/// Makes a server that keeps another client's roots ask for those of `client`, whose call is about to start.
+pub(super) async fn refresh(connection: &Arc<Connection>, client: &Client) {
+    let mut state = connection.roots.subscribe();
+    if state.borrow_and_update().client.as_ref().is_none_or(|other| *other == client.id) {
+        return;
+    }
+    let changed = Message::notification("notifications/roots/list_changed", &json!({}));
+    if connection.write(&changed, None).await.is_err() || state.borrow().ignores_changes {
+        return;
+    } else if timeout(REQUEST_WAIT, state.changed()).await.is_err() {
+        return connection.roots.send_modify(|state| state.ignores_changes = true);
+    }
+    let _answered_or_slow =
+        timeout(SHORT_TIMEOUT, state.wait_for(|state| state.pending.is_none())).await.is_ok();
+    sleep(APPLY_WAIT).await;
+}
 
 /// Removes the forbidden roots from a client's result.
 pub(super) fn restrict(connection: &Connection, result: &mut Fields) {
@@ -31,14 +70,17 @@ pub(super) fn restrict(connection: &Connection, result: &mut Fields) {
 }
 
 fn directories(program: &Program) -> Vec<PathBuf> {
-    let resolve = |argument: &String| {
+    let resolve = |argument: &str| {
         let path = match argument.strip_prefix("~/").or((argument == "~").then_some("")) {
             Some(rest) => std::env::home_dir()?.join(rest),
             None => program.cwd.as_deref().unwrap_or(Path::new(".")).join(argument),
         };
         path.canonicalize().ok().filter(|path| path.is_dir())
     };
-    program.args.iter().filter_map(resolve).collect()
+    // A directory can also be part of an argument, as in `sh -c "server /srv"` or `--root=/srv`.
+    let words = program.args.iter().flat_map(|argument| argument.split([' ', '=', '"', '\'', ';']));
+    let words = words.filter(|word| word.starts_with(['/', '~']) && word.contains(char::is_alphanumeric));
+    program.args.iter().map(String::as_str).chain(words).filter_map(resolve).collect()
 }
 
 /// URIs that a server could resolve differently than the gateway are not within any directory.

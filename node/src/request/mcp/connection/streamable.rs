@@ -50,7 +50,7 @@ pub(super) async fn post(
         let status = response.status();
         let response = read_response(response, message.id_or_null()).await?;
         // The caller sees no status, and this one means that the server did not run the request.
-        if matches!(status.as_u16(), 403 | 429 | 502 | 503) {
+        if matches!(status.as_u16(), 403 | 429 | 500..) {
             return Err(Failure::Status(status.as_u16()));
         }
         connection.dispatch(response, call);

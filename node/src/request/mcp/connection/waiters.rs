@@ -82,6 +82,13 @@ impl Waiters {
         Running { cancelled, gateway: Arc::clone(gateway), key }
     }
 
+    pub(super) fn cancel_all(&self, session: &str) {
+        lock(&self.running)
+            .iter()
+            .filter(|(key, _)| key.0 == session)
+            .for_each(|(_, cancelled)| cancelled.notify_one());
+    }
+
     /// Returns `false` if the request is not running on this node.
     pub(crate) fn cancel(&self, session: &str, request: &str) -> bool {
         let running = lock(&self.running);

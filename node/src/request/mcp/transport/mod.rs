@@ -47,7 +47,7 @@ pub(crate) enum Failure {
 impl Failure {
     /// Whether the server may have run the request.
     pub(super) const fn may_have_run(&self) -> bool {
-        matches!(self, Self::Timeout(_) | Self::Invalid(_) | Self::Status(500 | 504))
+        matches!(self, Self::Timeout(_) | Self::Invalid(_) | Self::Status(504))
     }
 
     /// The error for the client.

@@ -32,7 +32,6 @@ pub(crate) async fn initialize(
     };
     match within(SHORT_TIMEOUT, attempt).await {
         Ok(info) => {
-            gateway.mcp.protocols.insert(target.key.clone(), false);
             let version = info.text("protocolVersion").or_else(|| request.params().text("protocolVersion"));
             Ok(Negotiated { session: BackendSession { version, ..session }, info })
         }
