@@ -32,7 +32,8 @@ impl McpContext {
         match (message.method(), &self.client.session) {
             (_, None) => links.clear(),
             ("notifications/cancelled", _) if !links.is_empty() => {
-                if params.get("requestId").is_some_and(|request| self.cancel(request)) {
+                let is_cancelled = params.get("requestId").is_some_and(|request| self.cancel(request));
+                if is_cancelled {
                     links.clear();
                 }
             }
