@@ -1,6 +1,7 @@
 //! Bursts of stream events are forwarded completely, in order and in few writes, without delaying any event.
 
 use std::fmt::Write as _;
+use std::path::PathBuf;
 
 use tollgate_harness::canned::{Canned, Then};
 use tollgate_harness::manifest::{GATEWAY, openai, route, rule};
@@ -48,7 +49,7 @@ async fn a_burst_takes_few_writes() {
         (&line["end"], line["reply_bytes"].as_u64().unwrap()),
         (&"whole".into(), response.body.len() as u64)
     );
-    assert!(taken < EVENTS as u64 / 4, "{taken} writes for {EVENTS} events");
+    assert!((1..EVENTS as u64 / 4).contains(&taken), "{taken} writes for {EVENTS} events");
 }
 
 #[tokio::test]
@@ -69,9 +70,15 @@ async fn a_stream_that_pauses_is_not_held_back() {
     }
 }
 
-/// The number of write system calls since the process started.
+/// The number of write system calls of the worker threads. The other threads write Raft entries and logs meanwhile.
 fn writes(id: u32) -> u64 {
-    let counts = std::fs::read_to_string(format!("/proc/{id}/io")).unwrap();
-    let line = counts.lines().find_map(|line| line.strip_prefix("syscw: "));
-    line.unwrap().parse().unwrap()
+    let threads = std::fs::read_dir(format!("/proc/{id}/task")).unwrap().map(|thread| thread.unwrap().path());
+    let is_worker = |thread: &PathBuf| {
+        std::fs::read_to_string(thread.join("comm")).is_ok_and(|name| name.starts_with("worker-"))
+    };
+    let of_thread = |thread: PathBuf| {
+        let counts = std::fs::read_to_string(thread.join("io")).unwrap();
+        counts.lines().find_map(|line| line.strip_prefix("syscw: ")).unwrap().parse::<u64>().unwrap()
+    };
+    threads.filter(is_worker).map(of_thread).sum()
 }
