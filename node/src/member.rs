@@ -59,9 +59,14 @@ impl Member {
 
     /// The reason why this node cannot reach consensus with the others, if any.
     pub(crate) fn partition_reason(&self) -> Option<String> {
+        self.partition_reason_before(Duration::ZERO)
+    }
+
+    /// Like `partition_reason`, but ignores the leader's silence during the last `elapsed`.
+    pub(crate) fn partition_reason_before(&self, elapsed: Duration) -> Option<String> {
         self.node.quorum_problem().or_else(|| {
             // Gossip does not see a partition that is one-way or blocks only TCP.
-            let silence = self.wallet.leader_silence();
+            let silence = self.wallet.leader_silence().saturating_sub(elapsed);
             let is_long = silence > LEADER_TIMEOUT.0 + LEADER_TIMEOUT.1 * self.node.round_trip();
             is_long.then(|| format!("the leader has not responded for {} s", silence.as_secs()))
         })
@@ -164,7 +169,7 @@ pub(crate) const REMOVED_MARKER: &str = "removed";
 /// The size of the test file. It is more disk space than a node needs to start.
 const DISK_PROBE_BYTES: usize = 8 * 1024 * 1024;
 /// How long the leader may be silent before this node reports a partition: a fixed time plus a number of round trips.
-/// The sum is longer than a leader election.
+/// The sum is longer than most leader elections.
 const LEADER_TIMEOUT: (Duration, u32) = (Duration::from_secs(3), 5);
 const FAILURE_POLL_INTERVAL: Duration = Duration::from_secs(2);
 

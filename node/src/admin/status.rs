@@ -9,6 +9,7 @@ use schemars::JsonSchema;
 use serde::Serialize;
 use serde_json::Value;
 use tollgate_cluster::cluster_metrics;
+use tollgate_cluster::run::Refusing;
 use tollgate_crds::Severity;
 use tollgate_ratelimit::budget::Enforcement;
 use tollgate_upstream::choice::Readiness;
@@ -98,16 +99,20 @@ pub(super) async fn ready(Call { admin, .. }: Call) -> Result<String, ApiError> 
     } else if let Some(failure) = admin.gateway.member.failure() {
         return Err(ApiError::unavailable(failure));
     } else {
-        return match admin.gateway.member.partition_reason() {
+        let wallet = &admin.gateway.member.wallet;
+        return match (admin.gateway.member.partition_reason(), wallet.refusing()) {
             // Without a leader, strict budgets have only this node's remaining leases.
-            Some(cause) if has_strict_budgets(&config) && !admin.gateway.member.wallet.is_regional() => {
+            (Some(cause), _) if has_strict_budgets(&config) && !wallet.is_regional() => {
                 Err(ApiError::unavailable(format!("cannot renew leases for strict budgets: {cause}")))
             }
-            Some(cause) if admin.gateway.member.wallet.is_refusing() => Err(ApiError::unavailable(format!(
+            (Some(cause), Refusing::Recently | Refusing::Now) => Err(ApiError::unavailable(format!(
                 "this region has run out of quota for many requests: {cause}"
             ))),
-            Some(cause) => Ok(format!("ready\n{cause}\n{}", warnings(&config))),
-            None => Ok(format!("ready\n{}", warnings(&config))),
+            (Some(cause), Refusing::No) => Ok(format!("ready\n{cause}\n{}", warnings(&config))),
+            (None, Refusing::Now) => {
+                Err(ApiError::unavailable("many requests timed out waiting for the leader"))
+            }
+            (None, Refusing::Recently | Refusing::No) => Ok(format!("ready\n{}", warnings(&config))),
         };
     };
     Err(ApiError::unavailable(reason))

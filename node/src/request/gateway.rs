@@ -72,11 +72,11 @@ impl Gateway {
         self.limits.admission_wait.unwrap_or_else(measured)
     }
 
-    /// Whether a request that got no response from the cluster should keep waiting. Until this node detects a partition,
-    /// the likely cause is a leader election. An explicit `--admission-wait` is not extended.
-    pub(crate) fn waits_for_election(&self) -> bool {
+    /// Whether a request that got no response from the cluster for `waited` should keep waiting. Unless this node had
+    /// already detected a partition, the likely cause is a leader election. An explicit `--admission-wait` is not extended.
+    pub(crate) fn waits_for_election(&self, waited: Duration) -> bool {
         self.limits.admission_wait.is_none()
-            && self.member.partition_reason().is_none()
+            && self.member.partition_reason_before(waited).is_none()
             && self.member.failure().is_none()
     }
 

@@ -33,6 +33,7 @@ use tollgate_ratelimit::ledger::command::NodeId;
 use tollgate_ratelimit::ledger::regions::{Group, Phase, Rules};
 
 pub use self::inquiry::{Inquiry, InquiryHandler, InquiryResult, RelayHandler};
+pub use self::refusals::Refusing;
 pub use self::settings::{ClusterListener, MissingAdvertiseAddress, Settings};
 pub use self::start::StartError;
 pub use self::wallets::Wallets;

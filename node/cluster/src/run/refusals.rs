@@ -11,6 +11,19 @@ const WINDOW_MS: u64 = 3_000;
 const ONE_IN: u64 = 10;
 /// They count as considerable for this long afterwards, so that a load balancer's probes notice it.
 const HOLD_MS: u64 = 10_000;
+/// They count as current for this long. An election affects all nodes at once, so this is about one probe interval.
+const CURRENT_MS: u64 = 2_000;
+
+/// Whether a considerable part of the requests is refused.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Refusing {
+    /// Not in the last 10 s.
+    No,
+    /// In the last 10 s.
+    Recently,
+    /// In the last 2 s, and the leader was silent in the last 10 s.
+    Now,
+}
 
 /// The recent outcomes of one wallet's requests.
 #[derive(Debug, Default)]
@@ -19,7 +32,8 @@ pub(super) struct RecentRefusals {
     wallet: u64,
     /// Totals of admitted and refused requests, oldest first.
     samples: VecDeque<(NodeTime, (u64, u64))>,
-    considerable_until: NodeTime,
+    considerable_at: Option<NodeTime>,
+    silent_at: Option<NodeTime>,
 }
 
 impl RecentRefusals {
@@ -34,14 +48,26 @@ impl RecentRefusals {
             self.samples.pop_front();
         }
         let (_, before) = self.samples[0];
-        let (admitted, refused) = (admitted - before.0, refused - before.1);
+        let (admitted, refused) = (admitted.saturating_sub(before.0), refused - before.1);
         if has_new_refusal && refused * ONE_IN >= admitted + refused {
-            self.considerable_until = now.plus(HOLD_MS);
+            self.considerable_at = Some(now);
         }
     }
 
-    pub(super) fn is_considerable(&self, now: NodeTime) -> bool {
-        now < self.considerable_until
+    /// Records that the leader has not responded for a while.
+    pub(super) const fn record_silence(&mut self, now: NodeTime) {
+        self.silent_at = Some(now);
+    }
+
+    pub(super) fn status(&self, now: NodeTime) -> Refusing {
+        let within = |at: Option<NodeTime>, ms: u64| at.is_some_and(|at| now.since(at) < ms);
+        if within(self.considerable_at, CURRENT_MS) && within(self.silent_at, HOLD_MS) {
+            Refusing::Now
+        } else if within(self.considerable_at, HOLD_MS) {
+            Refusing::Recently
+        } else {
+            Refusing::No
+        }
     }
 }
 
@@ -65,7 +91,20 @@ mod tests {
         ];
         for (at, admitted, refused, wallet, expected) in rows {
             recent.record((admitted, refused), wallet, NodeTime(at));
-            assert_eq!(recent.is_considerable(NodeTime(at)), expected, "at {at}");
+            let expected = if expected { Refusing::Recently } else { Refusing::No };
+            assert_eq!(recent.status(NodeTime(at)), expected, "at {at}");
         }
+    }
+
+    #[test]
+    fn refusals_are_current_only_briefly_and_after_the_leader_was_silent() {
+        let mut recent = RecentRefusals::default();
+        recent.record((0, 0), 0, NodeTime(0));
+        recent.record_silence(NodeTime(500));
+        recent.record((5, 1), 0, NodeTime(1_000));
+        assert_eq!(recent.status(NodeTime(2_999)), Refusing::Now);
+        assert_eq!(recent.status(NodeTime(3_000)), Refusing::Recently);
+        recent.record((5, 9), 0, NodeTime(10_500));
+        assert_eq!(recent.status(NodeTime(10_500)), Refusing::Recently, "one caller's burst, with a leader");
     }
 }

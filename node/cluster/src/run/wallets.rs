@@ -15,7 +15,7 @@ use tollgate_ratelimit::time::NodeTime;
 use tollgate_ratelimit::wallet::Heartbeats;
 
 use super::Node;
-use super::refusals::RecentRefusals;
+use super::refusals::{RecentRefusals, Refusing};
 use crate::clock;
 use crate::raft::types::LogPosition;
 use crate::regional::Groups;
@@ -132,9 +132,10 @@ impl Wallets {
         self.unreachable.fetch_add(1, Ordering::Relaxed);
     }
 
-    /// Whether a considerable part of the recent requests was refused because no ledger could be reached.
-    pub fn is_refusing(&self) -> bool {
-        lock(&self.refusals).is_considerable(clock::now())
+    /// Whether a considerable part of the requests was refused, recently or just now, because no ledger could be reached.
+    pub fn refusing(&self) -> Refusing {
+        self.record_refusals();
+        lock(&self.refusals).status(clock::now())
     }
 
     /// Returns the error that prevents this node from admitting requests, if any.
@@ -183,6 +184,15 @@ impl Wallets {
         }
     }
 
+    fn record_refusals(&self) {
+        let (silence, mut refusals) = (self.leader_silence(), lock(&self.refusals));
+        let (changes, (admitted, _)) = (self.changes(), self.current().leases().reservations());
+        refusals.record((admitted, self.unreachable.load(Ordering::Relaxed)), changes, clock::now());
+        if silence >= FAILOVER_DELAYS.1 {
+            refusals.record_silence(clock::now());
+        }
+    }
+
     /// Lets the wallets use standing shares if the cluster has them, and has more than one region or a group.
     fn update_sharing(&self) {
         let setup = &self.groups.setup;
@@ -223,9 +233,7 @@ async fn run(wallets: Weak<Wallets>) {
         wallets.select_current();
         wallets.update_sharing();
         wallets.record_global_progress();
-        let (admitted, _) = wallets.current().leases().reservations();
-        let outcomes = (admitted, wallets.unreachable.load(Ordering::Relaxed));
-        lock(&wallets.refusals).record(outcomes, wallets.changes(), clock::now());
+        wallets.record_refusals();
         let local_groups = wallets.groups.local_groups().into_iter();
         let unwanted: Vec<_> = local_groups
             .filter_map(|local_group| local_group.wallet.get().filter(|_| !local_group.is_wanted()).cloned())

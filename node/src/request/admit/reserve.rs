@@ -119,9 +119,10 @@ pub(super) async fn reserve_for(
             estimate => break estimate?,
         }
     };
-    let mut deadline = Instant::now() + wait;
+    let started = Instant::now();
+    let mut deadline = started + wait;
     let final_deadline = deadline + gateway.limits.contention_wait;
-    let mut pending = PendingReservation { routed, estimate, final_deadline };
+    let mut pending = PendingReservation { routed, estimate, started, final_deadline };
     let mut contention = None;
     if let Some(&full) = pending.estimate.decide(Stage::UpperBound).first() {
         let last_denial = match pending.reserve(full, deadline).await? {
@@ -160,6 +161,7 @@ pub(super) fn covers(share: &Share, routed: Routed<'_>, candidate: usize) -> boo
 struct PendingReservation<'a> {
     routed: Routed<'a>,
     estimate: CostEstimate<'a>,
+    started: Instant,
     /// Each further attempt gets its own timeout, which is seconds in a multi-region cluster. This bounds their sum.
     final_deadline: Instant,
 }
@@ -264,7 +266,9 @@ impl PendingReservation<'_> {
             let waited = started.elapsed();
             let max_wait = if last_denial.is_temporary() {
                 contention_wait
-            } else if last_denial.is_inconclusive() && self.routed.gateway.waits_for_election() {
+            } else if last_denial.is_inconclusive()
+                && self.routed.gateway.waits_for_election(self.started.elapsed())
+            {
                 max_wait.min(time_left)
             } else {
                 return Err(last_denial);
