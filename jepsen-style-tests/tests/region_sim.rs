@@ -137,15 +137,39 @@ fn a_group_and_single_nodes_divide_a_window_by_their_number_of_nodes() {
     }
 }
 
+/// Sends 80 % of a limit per second from all regions, and returns the percentage that is refused.
+fn refused_percent(plan: Plan) -> usize {
+    let interval_us = 1_280_000 / plan.limit;
+    let traffic = Traffic { regions: vec![0, 1, 2], interval_us, is_random: false, duration_ms: 200 };
+    let outcome =
+        run(&Plan { length_ms: 90_000, traffic, ..plan }, Version::Current).expect("no property is violated");
+    (100 * outcome.refused.len()).div_ceil(outcome.refused.len() + outcome.admitted.len())
+}
+
 #[test]
 fn a_limit_with_fewer_requests_than_nodes_is_served_by_leases() {
-    let cases = [(Kind::EverySecond, true), (Kind::EverySecond, false), (Kind::Rolling(1_000), false)];
-    for (kind, has_groups) in cases {
-        let traffic =
-            Traffic { regions: vec![0, 1, 2], interval_us: 320_000, is_random: false, duration_ms: 200 };
-        let plan = Plan { has_groups, length_ms: 90_000, traffic, ..plan(kind, 4, &[]) };
-        assert_eq!(run(&plan, Version::Current).map(|outcome| outcome.refused), Ok(Vec::new()), "{plan:?}");
+    for kind in [Kind::EverySecond, Kind::Rolling(1_000)] {
+        for has_groups in [true, false] {
+            assert_eq!(
+                refused_percent(Plan { has_groups, ..plan(kind, 4, &[]) }),
+                0,
+                "{kind:?} {has_groups}"
+            );
+        }
     }
+    assert_eq!(refused_percent(Plan { nodes: [10; 3], ..plan(Kind::Rolling(1_000), 20, &[]) }), 0);
+}
+
+#[test]
+fn a_users_small_bucket_bypasses_the_groups_only_while_it_is_busy() {
+    let light = Plan { key: "user", length_ms: 90_000, ..plan(Kind::Rolling(1_000), 20, &[]) };
+    let mut light = Plan { nodes: [10; 3], ..light };
+    assert_eq!(refused_percent(light.clone()), 0);
+
+    light.traffic.interval_us = 5_000_000;
+    let outcome = run(&light, Version::Current).expect("no property is violated");
+    let longest_ms = outcome.admitted.iter().map(|(_, wait_ms)| *wait_ms).max();
+    assert!(longest_ms < Some(2 * light.latency_ms) && outcome.refused.is_empty(), "{outcome:?}");
 }
 
 #[test]

@@ -215,6 +215,25 @@ async fn a_node_that_restarts_in_a_partition_serves_from_its_group() {
     assert_eq!(node(&cluster, 0).ledger_row("sim", 1 + ADVANCE).await["requests"], 1 + ADVANCE);
 }
 
+#[tokio::test]
+async fn a_small_rate_limit_bypasses_the_group_except_in_a_partition() {
+    let limit = "---\nkind: Budget\nmetadata: {name: rate}\nspec: {unit: requests, limit: 3, per: ['header:x-user'], window: {rolling: 1s}}\n";
+    let simulator = Simulator::start(&[]).await;
+    let routes = route("all", "", &rule("sim", "{name: openai}", ""));
+    let manifest = [GATEWAY, &openai("openai", &simulator.address()), &routes, limit].concat();
+    let mut cluster = Cluster::in_regions(&["eu", "us", "us", "us"], &manifest).await;
+    wait_for_lease_source(&cluster, &[1, 2, 3], "region").await;
+
+    spend(&cluster, &[1, 2, 3], "alice", 6).await;
+    let status = node(&cluster, 1).admin_json("/v1/status").await;
+    assert_eq!(status["cluster"]["wallet"]["buckets"], 2, "both wallets know the bucket");
+
+    cluster.kill(0);
+    spend(&cluster, &[1, 2, 3], "bob", 3).await;
+    cluster.restart(0).await;
+    assert_eq!(node(&cluster, 0).ledger_row("sim", 9).await["requests"], 9);
+}
+
 /// A leader that cannot write its log still gossips, like one behind a firewall that blocks only TCP.
 #[tokio::test]
 async fn a_region_notices_a_partition_that_gossip_does_not_see() {

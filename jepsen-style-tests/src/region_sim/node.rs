@@ -44,6 +44,8 @@ pub(super) struct Node {
     /// The budget and the region's open group, as of the last contact with the global leader.
     pub(super) budget: Option<(BudgetId, Budget)>,
     group: Option<SessionId>,
+    /// Whether the bucket bypassed the groups at that time.
+    is_bypassing: bool,
     incarnation: u64,
 }
 
@@ -54,6 +56,12 @@ pub(super) struct Purse {
     pub(super) windows: BTreeMap<LeaseId, Span>,
     /// The batch in flight, and when it was first sent.
     pending: Option<(u64, u64)>,
+}
+
+impl Purse {
+    fn is_stalled(&self, now_ms: u64) -> bool {
+        self.pending.is_some_and(|(_, at_ms)| at_ms + FAILOVER_MS <= now_ms)
+    }
 }
 
 impl Node {
@@ -68,8 +76,15 @@ impl Node {
             current: GLOBAL,
             budget: None,
             group: None,
+            is_bypassing: false,
             incarnation: 0,
         }
+    }
+
+    /// The ledger that pays for a new request.
+    pub(super) fn paying_ledger(&self, now_ms: u64) -> SessionId {
+        let responds = self.purses.get(&GLOBAL).is_some_and(|purse| !purse.is_stalled(now_ms));
+        if self.is_bypassing && responds { GLOBAL } else { self.current }
     }
 
     pub(super) const fn is_up(&self) -> bool {
@@ -104,10 +119,7 @@ impl World {
             }
         }
         let is_responsive = |id: &SessionId| {
-            node.purses.get(id).is_some_and(|purse| {
-                purse.wallet.is_valid(now)
-                    && purse.pending.is_none_or(|(_, at_ms)| now_ms < at_ms + FAILOVER_MS)
-            })
+            node.purses.get(id).is_some_and(|purse| purse.wallet.is_valid(now) && !purse.is_stalled(now_ms))
         };
         node.current = node.group.into_iter().chain([GLOBAL]).find(is_responsive).unwrap_or(node.current);
         for (id, batch) in batches {
@@ -143,6 +155,8 @@ impl World {
             let mut groups = self.global().groups().iter().filter(|(_, group)| group.phase == Phase::Open);
             let group = groups.find(|(id, _)| self.ledgers[id].region == region).map(|(id, _)| *id);
             (self.nodes[index].budget, self.nodes[index].group) = (budget, group);
+            self.nodes[index].is_bypassing =
+                self.bucket().is_some_and(|name| self.global().bypasses_groups(&name));
         }
         let node = &mut self.nodes[index];
         node.purses.retain(|id, purse| self.ledgers.contains_key(id) && !purse.wallet.session_is_lost());

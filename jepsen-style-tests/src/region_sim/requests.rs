@@ -111,13 +111,14 @@ impl World {
 
     fn admit(&mut self, request: Request) -> Result<(), Violation> {
         let (node, now) = (&self.nodes[request.node], self.node_time());
-        let (Some((id, budget)), Some(purse)) = (&node.budget, node.purses.get(&node.current)) else {
+        let ledger = node.paying_ledger(self.now_ms);
+        let (Some((id, budget)), Some(purse)) = (&node.budget, node.purses.get(&ledger)) else {
             return Ok(());
         };
-        let name = BucketName { budget: *id, key: Key::default() };
+        let name = BucketName { budget: *id, key: Key(self.plan.key.into()) };
         let allotment =
             purse.wallet.allotment(&name, &Terms::of(budget)).expect("there is one bucket per budget");
-        let (parts, ledger) = ([Part { allotment: &allotment, amount: 1 }], node.current);
+        let parts = [Part { allotment: &allotment, amount: 1 }];
         let timeout_ms = self.lease_wait_ms().min(self.wait_left_ms(request));
         match purse.wallet.enqueue(&parts, now.plus(timeout_ms), now) {
             Enqueued::Pending(ticket) => {
@@ -142,7 +143,7 @@ impl World {
                 let is_contended = matches!(reason, RefusalReason::Contended { .. })
                     && now_ms < contended_ms + CONTENTION_MS.0
                     && self.wait_left_ms(request) > CONTENTION_MS.1;
-                if !is_contended && node.current == ledger {
+                if !is_contended && node.paying_ledger(now_ms) == ledger {
                     return self.check_refusal(request, reason);
                 }
                 let retry = Request { contended_ms: Some(contended_ms), ..request };

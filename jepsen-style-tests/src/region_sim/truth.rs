@@ -136,8 +136,10 @@ impl World {
         self.calm_ms(at_ms) >= if is_lossy { after_loss } else { CALM_MS }
     }
 
-    fn bucket(&self) -> Option<BucketName> {
-        self.global().budget("budget").map(|(budget, _)| BucketName { budget, key: Key::default() })
+    pub(super) fn bucket(&self) -> Option<BucketName> {
+        self.global()
+            .budget("budget")
+            .map(|(budget, _)| BucketName { budget, key: Key(self.plan.key.into()) })
     }
 
     /// "Reserve is local": when a partition begins, the region's group holds what is left of the region's reserve.

@@ -11,6 +11,7 @@ use tollgate_ratelimit::budget::{BucketName, Budget, BudgetId, Key};
 use tollgate_ratelimit::time::NodeTime;
 use tollgate_ratelimit::unit::Amount;
 use tollgate_ratelimit::wallet::{Terms, WalletFull};
+use tollgate_ratelimit::window::Window;
 
 use super::account::{Account, RowContext};
 use super::account_cache::AccountCache;
@@ -74,7 +75,10 @@ pub(crate) enum AllotmentError {
 }
 
 thread_local! {
+    /// For the node's current wallet.
     static CACHE: RefCell<WorkerCache> = RefCell::default();
+    /// For the global wallet, when it pays for requests that bypass the regional group.
+    static BYPASS_CACHE: RefCell<WorkerCache> = RefCell::default();
 }
 
 #[derive(Default)]
@@ -105,7 +109,31 @@ pub(crate) fn account(
     request: &BudgetRequest<'_>,
     row: RowContext<'_>,
 ) -> Result<Arc<Account>, AllotmentError> {
-    CACHE.with_borrow_mut(|cache| cache.account(member, config, request, row))
+    let account = CACHE.with_borrow_mut(|cache| cache.account(member, config, request, row, None))?;
+    if member.wallet.is_global(account.covering.wallet()) {
+        return Ok(account);
+    }
+    match bypass_wallet(member, &account) {
+        Some(global) => {
+            BYPASS_CACHE.with_borrow_mut(|cache| cache.account(member, config, request, row, Some(global)))
+        }
+        None => Ok(account),
+    }
+}
+
+/// Whether another wallet should now pay for the account's requests.
+pub(crate) fn has_switched(member: &Member, account: &Account) -> bool {
+    let wallet = bypass_wallet(member, account).unwrap_or_else(|| member.wallet.current());
+    !wallet.ptr_eq(account.covering.wallet())
+}
+
+/// Returns the global wallet if it responds and one of the account's buckets is too small for regional groups.
+fn bypass_wallet(member: &Member, account: &Account) -> Option<NodeWallet> {
+    let bypasses = |share: &Share| {
+        matches!(share.budget.budget.window, Window::Rolling(_))
+            && member.node.replica().with_state(|state| state.quota().bypasses_groups(share.allotment.name()))
+    };
+    account.covering.iter().any(bypasses).then(|| member.wallet.responsive_global())?
 }
 
 /// Returns a bucket's balance: this node's available lease plus the unleased amount, which may be cached.
@@ -157,26 +185,33 @@ fn unleased(member: &Member, share: &Share) -> Remaining {
 
 /// Drops a budget from this worker's cache, after the ledger reported that the cached one is outdated.
 pub(crate) fn invalidate(budget: &CompiledBudget) {
-    CACHE.with_borrow_mut(|cache| {
-        cache.accounts.clear();
-        if let Some(removed) = cache.budgets.remove(&budget.budget.name) {
-            cache.allotments -= removed.allotments.len();
-        }
-    });
+    for cache in [&CACHE, &BYPASS_CACHE] {
+        cache.with_borrow_mut(|cache| {
+            cache.accounts.clear();
+            if let Some(removed) = cache.budgets.remove(&budget.budget.name) {
+                cache.allotments -= removed.allotments.len();
+            }
+        });
+    }
 }
 
 impl WorkerCache {
+    /// `wallet` overrides the node's current wallet, and must be the same in every call.
     fn account(
         &mut self,
         member: &Member,
         config: &ActiveConfig,
         request: &BudgetRequest<'_>,
         row: RowContext<'_>,
+        wallet: Option<NodeWallet>,
     ) -> Result<Arc<Account>, AllotmentError> {
         let (revision, quota) = (config.revision, &config.snapshot.quota);
         let changes = member.wallet.changes();
         if revision > self.revision || changes != self.changes || self.allotments >= MAX_CACHED_BUCKETS {
             *self = Self { revision, changes, ..Self::default() };
+        }
+        if wallet.is_some() {
+            self.wallet = wallet;
         }
         if self.is_detailed != row.region.is_some() {
             self.is_detailed = row.region.is_some();

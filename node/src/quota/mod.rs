@@ -10,7 +10,7 @@ mod shares;
 
 pub(crate) use account::{Account, RowContext, is_free};
 pub(crate) use allotments::{
-    AllotmentError, Remaining, account, available, invalidate, remaining_uncached, unspent,
+    AllotmentError, Remaining, account, available, has_switched, invalidate, remaining_uncached, unspent,
 };
 pub(crate) use reporting::reported_budgets;
 pub(crate) use shares::Share;

@@ -29,6 +29,8 @@ const POLL_INTERVAL: Duration = Duration::from_millis(50);
 const FAILOVER_DELAYS: (Duration, Duration) = (Duration::from_millis(500), Duration::from_secs(2));
 /// A wallet that is no longer needed is drained after it has been unused for this long.
 const DRAIN_AFTER_IDLE: Duration = Duration::from_secs(1);
+/// A regional group writes to the global log every second, so a pause of this length means that the leader is unreachable.
+const GLOBAL_LOG_TIMEOUT: Duration = Duration::from_secs(3);
 
 /// A starting node waits this long for the global ledger before it serves from its regional group alone.
 const GLOBAL_START_WAIT: Duration = Duration::from_secs(3);
@@ -114,6 +116,17 @@ impl Wallets {
         !self.is_global(&current) && is_responsive(&current, FAILOVER_DELAYS.1)
     }
 
+    /// Whether `wallet` leases from the global ledger.
+    pub fn is_global(&self, wallet: &NodeWallet) -> bool {
+        self.global().is_some_and(|global| global.ptr_eq(wallet))
+    }
+
+    /// Returns the global wallet if its ledger responds. An idle wallet sends nothing, so the global log is checked too.
+    pub fn responsive_global(&self) -> Option<NodeWallet> {
+        let is_advancing = lock(&self.global_progress).1.elapsed() < GLOBAL_LOG_TIMEOUT;
+        self.global().filter(|global| is_advancing && global.pending_for() < FAILOVER_DELAYS.1).cloned()
+    }
+
     /// Whether the global ledger has responded since this node started.
     pub fn has_reached_leader(&self) -> bool {
         self.global.get().is_some()
@@ -171,10 +184,6 @@ impl Wallets {
 
     fn global(&self) -> Option<&NodeWallet> {
         self.global.get()?.as_ref().ok()
-    }
-
-    fn is_global(&self, wallet: &NodeWallet) -> bool {
-        self.global().is_some_and(|global| global.ptr_eq(wallet))
     }
 
     fn record_global_progress(&self) {

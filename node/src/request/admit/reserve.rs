@@ -319,7 +319,7 @@ impl PendingReservation<'_> {
                 quota::invalidate(&shares[index].budget);
                 self.estimate.reload_account()?;
                 refreshed = true;
-            } else if !refreshed && !shares.wallet().ptr_eq(&self.routed.gateway.member.wallet.current()) {
+            } else if !refreshed && quota::has_switched(&self.routed.gateway.member, &self.estimate.account) {
                 // The node has switched to another ledger.
                 self.estimate.reload_account()?;
                 (refreshed, until) = (true, Instant::now() + self.routed.gateway.admission_wait());

@@ -25,6 +25,7 @@
 //!    first. A bucket that fills within seconds is always refilled by whoever holds it (see `shares`).
 
 mod borrower;
+mod bypass;
 mod ended;
 mod lender;
 mod lifecycle;
