@@ -1,7 +1,7 @@
 //! Loads one document as a resource, or as several if it is a list: identifies the kind, then validates metadata and
 //! content.
 
-use std::sync::{Arc, LazyLock};
+use std::sync::{Arc, LazyLock, OnceLock};
 
 use serde_json::{Map, Value};
 
@@ -33,17 +33,28 @@ pub(super) struct Origin<'a> {
 struct KindVersion {
     definition: Arc<Definition>,
     version: &'static str,
-    shape: Shape,
+    /// Parsed at first use, because compiling the validation rules of all kinds would slow down every command.
+    shape: OnceLock<Shape>,
+}
+
+impl KindVersion {
+    fn shape(&self) -> &Shape {
+        self.shape.get_or_init(|| {
+            Shape::read(&self.definition.schema_for(self.version))
+                .expect("a test parses every built-in schema")
+        })
+    }
 }
 
 static KIND_VERSIONS: LazyLock<Vec<KindVersion>> = LazyLock::new(|| {
     let read = |definition: Definition| {
-        let definition = Arc::new(definition);
-        definition.versions.iter().map(move |version| {
-            let schema = definition.schema_for(version);
-            let shape = Shape::read(&schema).expect("a test parses every built-in schema");
-            KindVersion { definition: Arc::clone(&definition), version, shape }
-        })
+        let (versions, definition) = (definition.versions, Arc::new(definition));
+        let version = move |version: &&'static str| KindVersion {
+            definition: Arc::clone(&definition),
+            version,
+            shape: OnceLock::new(),
+        };
+        versions.iter().map(version)
     };
     definitions().into_iter().flat_map(read).collect()
 });
@@ -240,7 +251,7 @@ fn content(
     fields: Map<String, Value>,
 ) -> Result<Resource, Vec<Problem>> {
     let mut value = Value::Object(fields);
-    let mut errors = check(&mut value, &known.shape, "", &|path| lines.text(path));
+    let mut errors = check(&mut value, known.shape(), "", &|path| lines.text(path));
     if !errors.is_empty() {
         // Redact Consumer key fields too, because a plaintext key may have been put in place of its hash.
         let is_hidden = |path: &str| match known.definition.kind {

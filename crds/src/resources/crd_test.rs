@@ -125,7 +125,9 @@ fn limits_reach_the_schema() {
 #[test]
 fn the_schema_of_every_kind_is_read() {
     for definition in definitions() {
-        let shape = Shape::read(&definition.schema_for(definition.versions[0]));
-        assert!(shape.is_ok(), "{}: {:?}", definition.kind, shape.err());
+        for version in definition.versions {
+            let shape = Shape::read(&definition.schema_for(version));
+            assert!(shape.is_ok(), "{} {version}: {:?}", definition.kind, shape.err());
+        }
     }
 }
