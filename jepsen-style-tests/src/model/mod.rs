@@ -18,6 +18,7 @@ mod node;
 mod properties;
 pub mod scopes;
 pub mod search;
+mod shared_ledger;
 mod world;
 
 use std::hash::{Hash, Hasher};
@@ -95,7 +96,8 @@ pub enum Stamp {
 
 impl<W: Serialize> State<W> {
     fn new(world: W) -> Self {
-        let bytes = postcard::to_allocvec(&world).expect("a world is plain data").into();
+        let bytes =
+            postcard::to_extend(&world, Vec::with_capacity(1_024)).expect("a world is plain data").into();
         Self { world: Arc::new(world), bytes }
     }
 }

@@ -19,7 +19,7 @@ pub(super) fn all() -> Vec<Property<QuotaModel>> {
     vec![
         Property::always(LIMITS_HOLD, |_, state: &State| within_limits(&state.world)),
         Property::always("the ledger's invariants hold", |_, state: &State| {
-            state.world.violation != Some(TransitionError::Stopped) && state.world.ledger.check().is_ok()
+            state.world.violation != Some(TransitionError::Stopped) && state.world.ledger.is_valid
         }),
         Property::always("value is conserved", |_, state: &State| conserved(&state.world)),
         Property::always("the ledger records only what happened", |_, state: &State| {

@@ -1,9 +1,6 @@
 //! The state of the model: the ledger, the nodes, the batches in the network, and the actual spend.
 
-use std::panic::{AssertUnwindSafe, catch_unwind};
-use std::sync::Arc;
-
-use serde::{Serialize, Serializer};
+use serde::Serialize;
 use tollgate_ratelimit::fault::PlantedFault;
 use tollgate_ratelimit::ledger::command::{Batch, NodeId, SessionId};
 use tollgate_ratelimit::ledger::outcome::{BatchResponse, Outcome, UnfinishedSession};
@@ -14,7 +11,8 @@ use tollgate_ratelimit::{Command, Ledger};
 
 use super::node::{Journal, Node, Run, Tally};
 use super::scopes::Duplicates;
-use crate::fixtures::{short_window, snapshot, strict_budget};
+use super::shared_ledger::SharedLedger;
+use crate::fixtures::{short_window, strict_budget};
 
 /// The length of the budget's window.
 pub(super) const WINDOW_MS: u64 = 60_000;
@@ -24,8 +22,7 @@ pub(super) const WINDOWS: usize = 2;
 /// The complete state of the model.
 #[derive(Clone, Serialize)]
 pub struct World {
-    #[serde(serialize_with = "as_snapshot")]
-    pub(super) ledger: Arc<Ledger>,
+    pub(super) ledger: SharedLedger,
     pub(super) nodes: Vec<Node>,
     /// Batches that may be delivered repeatedly and in any order. A batch that is never delivered is lost.
     pub(super) network: Vec<Batch>,
@@ -87,7 +84,7 @@ impl World {
     /// Creates the budget and starts the nodes.
     pub(super) fn new(nodes: usize, limit: Amount, at: Timestamp) -> Self {
         let mut world = Self {
-            ledger: Arc::new(Ledger::new(0)),
+            ledger: SharedLedger::new(Ledger::new(0)),
             nodes: vec![Node::default(); nodes],
             network: Vec::new(),
             truth: GroundTruth { highest: [limit; WINDOWS], limit, ..GroundTruth::default() },
@@ -104,19 +101,15 @@ impl World {
 
     /// Applies a command to the ledger, with `fault` planted if it is given.
     pub(super) fn apply(&mut self, command: &Command, at: Timestamp, fault: Option<PlantedFault>) -> Outcome {
-        let before = self.ledger.now();
-        let ledger = Arc::make_mut(&mut self.ledger);
-        crate::planted::plant(fault);
-        let applied = catch_unwind(AssertUnwindSafe(|| ledger.apply(command, at)));
-        crate::planted::plant(None);
-        if self.ledger.now() < before {
+        let (ledger, outcome) = self.ledger.apply(command, at, fault);
+        if ledger.now() < self.ledger.now() {
             self.violation = Some(TransitionError::Backwards);
         }
-        if let Ok(applied) = applied {
-            return applied.outcome;
-        }
-        self.violation = Some(TransitionError::Stopped);
-        Outcome::Done
+        self.ledger = ledger;
+        outcome.unwrap_or_else(|| {
+            self.violation = Some(TransitionError::Stopped);
+            Outcome::Done
+        })
     }
 
     fn last_sequence(&self, session: SessionId) -> Option<u64> {
@@ -132,15 +125,13 @@ impl World {
     ) -> Option<BatchResponse> {
         let is_duplicate = self.last_sequence(batch.session).is_none_or(|last| batch.sequence <= last);
         let expected = is_duplicate.then(|| {
-            let mut other = self.clone();
             let is_forgotten = self.ledger.forgotten().any(|(session, ..)| session == batch.session);
             let closing = Command::CloseSession { session: batch.session };
             let nothing = Command::Batches(Vec::new());
-            other.apply(if is_forgotten { &closing } else { &nothing }, at, fault);
-            snapshot(&other.ledger)
+            self.ledger.apply(if is_forgotten { &closing } else { &nothing }, at, fault).0.fingerprint
         });
         let outcome = self.apply(&Command::Batches(vec![batch.clone()]), at, fault);
-        if expected.is_some_and(|bytes| bytes != snapshot(&self.ledger)) {
+        if expected.is_some_and(|fingerprint| fingerprint != self.ledger.fingerprint) {
             self.violation = Some(TransitionError::Reapplied);
         }
         if let Outcome::Answers(mut responses) = outcome { responses.pop() } else { None }
@@ -294,8 +285,4 @@ impl World {
     pub(super) fn window(&self) -> usize {
         usize::try_from(self.ledger.now().0 / WINDOW_MS).map_or(WINDOWS - 1, |window| window.min(WINDOWS - 1))
     }
-}
-
-pub(super) fn as_snapshot<S: Serializer>(ledger: &Ledger, serializer: S) -> Result<S::Ok, S::Error> {
-    serializer.serialize_bytes(&snapshot(ledger))
 }

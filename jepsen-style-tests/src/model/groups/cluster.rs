@@ -14,7 +14,6 @@ use tollgate_ratelimit::{Command, Ledger, Outcome};
 
 use super::scopes::{Event, LIMIT};
 use crate::fixtures::{empty_item, strict_budget};
-use crate::model::world::as_snapshot;
 
 const BUDGET: &str = "b";
 /// The regions of the member and of the direct node.
@@ -383,4 +382,8 @@ fn daily_budget(limit: Amount) -> Budget {
     let boundaries = (0..=4).map(|day| Timestamp(day * DAY_MS)).collect();
     let calendar = Fixed { every: Period::Day, zone: "UTC".to_owned(), boundaries };
     strict_budget(BUDGET, limit, Window::Fixed(calendar))
+}
+
+fn as_snapshot<S: serde::Serializer>(ledger: &Ledger, serializer: S) -> Result<S::Ok, S::Error> {
+    serializer.serialize_bytes(&crate::fixtures::snapshot(ledger))
 }
