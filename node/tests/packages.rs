@@ -21,10 +21,10 @@ fn is_installed(program: &str) -> bool {
     Command::new(program).arg("--version").stdout(Stdio::null()).stderr(Stdio::null()).status().is_ok()
 }
 
-/// Builds a package from the test binary, with debug symbols stripped.
+/// Builds a package from the test binary, with its symbols stripped.
 fn build_package(kind: &str, to: &Path) -> PathBuf {
     let program = to.join("tollgate");
-    run(Command::new("objcopy").arg("--strip-debug").arg(env!("CARGO_BIN_EXE_tollgate")).arg(&program));
+    run(Command::new("objcopy").arg("--strip-all").arg(env!("CARGO_BIN_EXE_tollgate")).arg(&program));
     let script = Path::new(env!("CARGO_MANIFEST_DIR")).join("../deploy/package");
     let artifact = run(Command::new(script).arg(kind).arg("--program").arg(&program).arg("--to").arg(to));
     std::fs::remove_file(program).unwrap();

@@ -59,6 +59,7 @@ pub use simulator::Simulator;
 /// default timeout (60 s), so a test that configures a shorter timeout fails if the gateway uses the default instead.
 pub const WAIT_TIMEOUT: Duration = Duration::from_secs(55);
 const POLL: Duration = Duration::from_millis(10);
+const MAX_POLL: Duration = Duration::from_millis(400);
 
 /// The `tollgate` binary that Cargo built for the running test.
 pub fn binary() -> PathBuf {
@@ -74,12 +75,13 @@ pub async fn until<T>(what: &str, poll: impl AsyncFnMut() -> Option<T>) -> T {
 
 /// Like `until`, with a custom timeout. Use it for CPU-heavy steps, which can be slow on a busy machine.
 pub async fn until_within<T>(timeout: Duration, what: &str, mut poll: impl AsyncFnMut() -> Option<T>) -> T {
-    let deadline = Instant::now() + timeout;
+    let started = Instant::now();
     loop {
         if let Some(found) = poll().await {
             return found;
         }
-        assert!(Instant::now() < deadline, "timed out after {timeout:?} waiting for: {what}");
-        tokio::time::sleep(POLL).await;
+        assert!(started.elapsed() < timeout, "timed out after {timeout:?} waiting for: {what}");
+        // Many polls start a program, so a long wait backs off to leave the CPU to other tests.
+        tokio::time::sleep((started.elapsed() / 4).clamp(POLL, MAX_POLL)).await;
     }
 }
