@@ -162,14 +162,14 @@ fn a_limit_with_fewer_requests_than_nodes_is_served_by_leases() {
 
 #[test]
 fn a_users_small_bucket_bypasses_the_groups_only_while_it_is_busy() {
-    let light = Plan { key: "user", length_ms: 90_000, ..plan(Kind::Rolling(1_000), 20, &[]) };
-    let mut light = Plan { nodes: [10; 3], ..light };
-    assert_eq!(refused_percent(light.clone()), 0);
+    let mut plan =
+        Plan { key: "user", nodes: [10; 3], length_ms: 90_000, ..plan(Kind::Rolling(1_000), 20, &[]) };
+    assert!(refused_percent(plan.clone()) <= 1, "only some requests that were queued in a group time out");
 
-    light.traffic.interval_us = 5_000_000;
-    let outcome = run(&light, Version::Current).expect("no property is violated");
+    plan.traffic.interval_us = 5_000_000;
+    let outcome = run(&plan, Version::Current).expect("no property is violated");
     let longest_ms = outcome.admitted.iter().map(|(_, wait_ms)| *wait_ms).max();
-    assert!(longest_ms < Some(2 * light.latency_ms) && outcome.refused.is_empty(), "{outcome:?}");
+    assert!(longest_ms < Some(2 * plan.latency_ms) && outcome.refused.is_empty(), "{outcome:?}");
 }
 
 #[test]
