@@ -207,11 +207,12 @@ impl Node {
             started,
         });
         spawn_background_tasks(&gateway, breakers, differences.clone());
-        let (drain, draining) = watch::channel(false);
+        let ((drain, draining), (serving, is_serving)) = (watch::channel(false), watch::channel(false));
         let admin_state = Admin {
             gateway: Arc::clone(&gateway),
             prometheus,
             gauges,
+            is_serving,
             draining: draining.clone(),
             store,
             token: settings.admin_token.clone().filter(|token| !token.is_empty()),
@@ -226,7 +227,7 @@ impl Node {
         let (spawner, max_files) = (tasks.spawner(), files::raise_limit());
         let context =
             ListenerContext::new(Arc::clone(&gateway), workers.clone(), spawner, draining, max_files);
-        serve_clients(settings, listener, context)?;
+        serve_clients(settings, listener, context, &serving)?;
         Ok(Self { tasks, gateway, workers, telemetry, drain, _reloader: reloader, _background: background })
     }
 
@@ -298,7 +299,12 @@ fn serve_admin(listener: std::net::TcpListener, admin_state: Admin) -> Result<()
     Ok(())
 }
 
-fn serve_clients(settings: &Run, listener: TcpListener, context: ListenerContext) -> Result<(), String> {
+fn serve_clients(
+    settings: &Run,
+    listener: TcpListener,
+    context: ListenerContext,
+    serving: &watch::Sender<bool>,
+) -> Result<(), String> {
     let address = listener.local_addr().map_err(|error| error.to_string())?;
     admin::revocation::peers::fetch_at_startup(&context.gateway);
     let (_never, closed) = watch::channel(false);
@@ -309,6 +315,7 @@ fn serve_clients(settings: &Run, listener: TcpListener, context: ListenerContext
         if settings.opens_all_ports() { listen::PortPolicy::All } else { listen::PortPolicy::AsNeeded };
     spawner.spawn("gateways", listen::reconcile_gateways(address, ports, context));
     tracing::info!("clients on http://{address}");
+    serving.send_replace(true);
     Ok(())
 }
 

@@ -4,7 +4,7 @@
 use serde_json::{Value, json};
 use tollgate_harness::cluster::Cluster;
 use tollgate_harness::manifest::GATEWAY;
-use tollgate_harness::{Gateway, Process, TestRequest, until};
+use tollgate_harness::{Client, Gateway, Process, TestRequest, until};
 
 const FROM_FILE: &str = "---
 kind: Consumer
@@ -153,4 +153,28 @@ async fn commands_name_the_regions_that_do_not_respond() {
     let (code, output) =
         Process::run(&["backup", store.path().to_str().unwrap(), "--admin", &admin], &passphrase).await;
     assert!(code == 0 && output.contains("usage in region us"), "{output}");
+}
+
+/// A starting node asks its peers for revocations before it accepts clients, and a paused peer delays that.
+#[tokio::test]
+async fn a_starting_node_is_not_ready_before_it_accepts_clients() {
+    let mut cluster = start(&["eu", "us", "us"]).await;
+    cluster.kill(2);
+    let paused = node(&cluster, 1).process.id().to_string();
+    assert!(std::process::Command::new("kill").args(["-STOP", &paused]).status().unwrap().success());
+
+    let flags = "run --listen 127.0.0.1:0 --admin 127.0.0.1:0 --node node-2 --region us --voters 1 --data";
+    let arguments: Vec<_> = flags.split(' ').chain(cluster.data(2).to_str()).collect();
+    let mut process = Process::start(&arguments, &[]);
+    let admin = Client::new(&process.announced("admin on ").await);
+    let ready_at = until("readiness", async || {
+        (admin.send(&TestRequest::get("/readyz")).await.status == 200).then(jiff::Timestamp::now)
+    })
+    .await;
+
+    process.announced("clients on ").await;
+    let output = process.output();
+    let line = output.lines().find(|line| line.contains("clients on ")).unwrap();
+    let serving_at: jiff::Timestamp = line.split(' ').next().unwrap().parse().unwrap();
+    assert!(serving_at <= ready_at, "ready at {ready_at}:\n{output}");
 }

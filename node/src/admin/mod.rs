@@ -86,6 +86,8 @@ pub(crate) struct Admin {
     pub(crate) gateway: Arc<Gateway>,
     pub(crate) prometheus: PrometheusHandle,
     pub(crate) gauges: Gauges,
+    /// Set once the node accepts client connections.
+    pub(crate) is_serving: watch::Receiver<bool>,
     pub(crate) draining: watch::Receiver<bool>,
     pub(crate) store: Arc<Store>,
     /// If set, required even on loopback, because the host may have other users or a reverse proxy.

@@ -94,6 +94,8 @@ pub(super) async fn ready(Call { admin, .. }: Call) -> Result<String, ApiError> 
         "draining: this node is shutting down"
     } else if config.revision == 0 {
         "no configuration yet"
+    } else if !*admin.is_serving.borrow() {
+        "starting: this node does not accept clients yet"
     } else if slots.held() >= slots.limit() {
         "at the limit of concurrent requests"
     } else if let Some(failure) = admin.gateway.member.failure() {
