@@ -148,22 +148,19 @@ fn refused_percent(plan: Plan) -> usize {
 
 #[test]
 fn a_limit_with_fewer_requests_than_nodes_is_served_by_leases() {
-    for kind in [Kind::EverySecond, Kind::Rolling(1_000)] {
-        for has_groups in [true, false] {
-            assert_eq!(
-                refused_percent(Plan { has_groups, ..plan(kind, 4, &[]) }),
-                0,
-                "{kind:?} {has_groups}"
-            );
-        }
+    let cases = [(Kind::EverySecond, true), (Kind::EverySecond, false), (Kind::Rolling(1_000), false)];
+    for (kind, has_groups) in cases {
+        assert_eq!(refused_percent(Plan { has_groups, ..plan(kind, 4, &[]) }), 0, "{kind:?} {has_groups}");
     }
-    assert_eq!(refused_percent(Plan { nodes: [10; 3], ..plan(Kind::Rolling(1_000), 20, &[]) }), 0);
 }
 
 #[test]
-fn a_users_small_bucket_bypasses_the_groups_only_while_it_is_busy() {
-    let mut plan =
-        Plan { key: "user", nodes: [10; 3], length_ms: 90_000, ..plan(Kind::Rolling(1_000), 20, &[]) };
+fn a_small_rolling_limit_bypasses_the_groups_only_while_it_is_busy() {
+    for (nodes, limit) in [(3, 2), (3, 6), (10, 10)] {
+        let plan = Plan { nodes: [nodes; 3], ..plan(Kind::Rolling(1_000), limit, &[]) };
+        assert_eq!(refused_percent(plan), 0, "{limit} per second");
+    }
+    let mut plan = Plan { nodes: [10; 3], length_ms: 90_000, ..plan(Kind::Rolling(1_000), 20, &[]) };
     assert!(refused_percent(plan.clone()) <= 1, "only some requests that were queued in a group time out");
 
     plan.traffic.interval_us = 5_000_000;

@@ -216,7 +216,7 @@ async fn a_node_that_restarts_in_a_partition_serves_from_its_group() {
 }
 
 #[tokio::test]
-async fn a_small_rate_limit_bypasses_the_group_except_in_a_partition() {
+async fn a_small_rate_limit_bypasses_the_group_for_a_busy_user_only() {
     let limit = "---\nkind: Budget\nmetadata: {name: rate}\nspec: {unit: requests, limit: 3, per: ['header:x-user'], window: {rolling: 1s}}\n";
     let simulator = Simulator::start(&[]).await;
     let routes = route("all", "", &rule("sim", "{name: openai}", ""));
@@ -224,14 +224,19 @@ async fn a_small_rate_limit_bypasses_the_group_except_in_a_partition() {
     let mut cluster = Cluster::in_regions(&["eu", "us", "us", "us"], &manifest).await;
     wait_for_lease_source(&cluster, &[1, 2, 3], "region").await;
 
-    spend(&cluster, &[1, 2, 3], "alice", 6).await;
-    let status = node(&cluster, 1).admin_json("/v1/status").await;
-    assert_eq!(status["cluster"]["wallet"]["buckets"], 2, "both wallets know the bucket");
+    let (request, mut served) = (chat("alice"), 0);
+    until("both of a node's wallets to know the bucket", async || {
+        let sends = [1, 2, 3, 1, 2, 3].map(|index| node(&cluster, index).send(&request));
+        served += join_all(sends).await.iter().filter(|response| response.status == 200).count() as u64;
+        let status = node(&cluster, 1).admin_json("/v1/status").await;
+        (status["cluster"]["wallet"]["buckets"] == 2).then_some(())
+    })
+    .await;
 
     cluster.kill(0);
     spend(&cluster, &[1, 2, 3], "bob", 3).await;
     cluster.restart(0).await;
-    assert_eq!(node(&cluster, 0).ledger_row("sim", 9).await["requests"], 9);
+    assert_eq!(node(&cluster, 0).ledger_row("sim", served + 3).await["requests"], served + 3);
 }
 
 /// A leader that cannot write its log still gossips, like one behind a firewall that blocks only TCP.

@@ -31,8 +31,6 @@ pub struct Plan {
     pub kind: Kind,
     /// The budget's limit.
     pub limit: Amount,
-    /// The key of the bucket that the requests use. It is empty for a budget without `per`.
-    pub key: &'static str,
     /// The requests.
     pub traffic: Traffic,
     /// The faults and the times at which they happen.
@@ -116,7 +114,6 @@ impl Plan {
             length_ms: 150_000,
             kind,
             limit,
-            key: "",
             traffic,
             faults: Vec::new(),
         }
@@ -142,7 +139,6 @@ impl Plan {
             latency_ms: rng.pick(&[50, 150]),
             step_ms: 50,
             length_ms: 170_000,
-            key: if seed.is_multiple_of(2) { "" } else { "user" },
             traffic,
             faults: draw_faults(&mut rng),
             ..Self::healthy(kind, limit)

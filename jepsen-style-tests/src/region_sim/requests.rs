@@ -115,7 +115,7 @@ impl World {
         let (Some((id, budget)), Some(purse)) = (&node.budget, node.purses.get(&ledger)) else {
             return Ok(());
         };
-        let name = BucketName { budget: *id, key: Key(self.plan.key.into()) };
+        let name = BucketName { budget: *id, key: Key::default() };
         let allotment =
             purse.wallet.allotment(&name, &Terms::of(budget)).expect("there is one bucket per budget");
         let parts = [Part { allotment: &allotment, amount: 1 }];

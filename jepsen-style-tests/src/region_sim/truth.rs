@@ -137,9 +137,7 @@ impl World {
     }
 
     pub(super) fn bucket(&self) -> Option<BucketName> {
-        self.global()
-            .budget("budget")
-            .map(|(budget, _)| BucketName { budget, key: Key(self.plan.key.into()) })
+        self.global().budget("budget").map(|(budget, _)| BucketName { budget, key: Key::default() })
     }
 
     /// "Reserve is local": when a partition begins, the region's group holds what is left of the region's reserve.

@@ -1,11 +1,11 @@
 //! Decides which buckets bypass the regional groups. Since data format 4.
 //!
 //! If a fast rolling bucket has fewer units than the cluster has nodes, not every node can have a share (see `shares`).
-//! Groups would keep passing its few units to each other, and lose much of the rate. Nodes therefore lease such a bucket
-//! from the global ledger while they can reach it.
+//! Under load, groups would keep passing its few units to each other, and lose much of the rate. From when such a bucket
+//! runs short until it is idle again, nodes therefore lease it from the global ledger while they can reach it.
 //!
-//! Most buckets of a budget with `per` are rarely used, and a group grants them without a round trip to another region.
-//! They bypass the groups only from when they run short until they are idle again.
+//! A lightly used bucket stays with the groups, which grant it without a round trip to another region, and keep
+//! granting it in a partition.
 
 use crate::budget::{BucketName, Budget, Enforcement};
 use crate::ledger::Ledger;
@@ -14,8 +14,6 @@ use crate::window::{Refill, Window};
 
 /// Groups cannot divide a smaller burst, however few nodes there are.
 const MIN_DIVISIBLE_BURST: Amount = 10;
-/// With a smaller burst, even light traffic would run short in a group.
-const MIN_LOCAL_BURST: Amount = 4;
 
 impl Ledger {
     /// Whether nodes should lease a bucket from this global ledger even if their region has a group.
@@ -24,20 +22,18 @@ impl Ledger {
             return false;
         };
         let slot = || self.find(name, budget.window.span_at(self.now)?.start);
-        name.key.0.is_empty()
-            || has_burst_below(budget, MIN_LOCAL_BURST)
-            || slot().is_some_and(|slot| self.is_bypassed(slot))
+        let has_no_advance = has_burst_below(budget, self.region_count() as u64);
+        has_no_advance || slot().is_some_and(|slot| self.is_bypassed(slot))
     }
 
-    /// Whether an open bucket is too small for the groups, and is short or leased by a node.
-    pub(super) fn is_bypassed(&self, slot: u32) -> bool {
-        let bucket = &self.buckets[slot];
-        self.is_too_small(&self.budgets[&bucket.budget].budget)
-            && self.bucket_leases(bucket).any(|(lease, state)| {
-                !self.regions.is_group(state.session)
-                    || self.need_of(lease) > 0
-                    || self.shares.is_share(lease)
-            })
+    /// Whether a bucket is short, or leased by a node that could have used a group.
+    fn is_bypassed(&self, slot: u32) -> bool {
+        let has_group = |region: &str| self.groups().values().any(|group| group.region == region);
+        self.bucket_leases(&self.buckets[slot]).any(|(lease, state)| {
+            let is_bypassing =
+                !self.regions.is_group(state.session) && self.region_of(state.session).is_some_and(has_group);
+            is_bypassing || self.need_of(lease) > 0 || self.shares.is_share(lease)
+        })
     }
 
     fn is_too_small(&self, budget: &Budget) -> bool {

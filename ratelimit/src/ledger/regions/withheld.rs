@@ -134,7 +134,7 @@ impl Ledger {
         }
     }
 
-    fn region_of(&self, session: SessionId) -> Option<&str> {
+    pub(super) fn region_of(&self, session: SessionId) -> Option<&str> {
         let of_group = self.regions.groups.get(&session).map(|group| &group.region);
         of_group.or_else(|| self.node_regions.get(&self.sessions.get(&session)?.node)).map(String::as_str)
     }

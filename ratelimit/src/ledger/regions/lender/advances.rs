@@ -220,7 +220,7 @@ impl Ledger {
         })
     }
 
-    fn region_count(&self) -> usize {
+    pub(in crate::ledger::regions) fn region_count(&self) -> usize {
         let live = self.groups().values().filter(|group| group.phase != Phase::Lost);
         self.node_regions
             .values()

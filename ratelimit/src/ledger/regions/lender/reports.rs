@@ -111,10 +111,7 @@ impl Ledger {
                 self.grant_share(lease, notifications);
             }
             BucketRequest::Close => self.end_lease(lease),
-            // An advance would take a large part of a bypassed bucket from the nodes that use it.
-            BucketRequest::TopUp(amount) if amount <= unneeded && !self.is_bypassed(slot) => {
-                self.lend(lease, amount);
-            }
+            BucketRequest::TopUp(amount) if amount <= unneeded => self.lend(lease, amount),
             BucketRequest::More { want, need, min_need } => {
                 let unlent = free.saturating_add(Amount::try_from(self.left_in_groups(slot)).unwrap_or(0));
                 let even = unlent / self.competitors(lease);
