@@ -1,6 +1,7 @@
 //! Regional quotas on real nodes. The first node is in another region and is the cluster's only voter, so stopping it
 //! isolates the region under test.
 
+use std::cell::Cell;
 use std::time::{Duration, Instant};
 
 use futures_util::future::join_all;
@@ -64,6 +65,14 @@ async fn readiness(cluster: &Cluster, index: usize) -> u16 {
 
 async fn wait_for_readiness(cluster: &Cluster, index: usize, status: u16) {
     until("readiness", async || (readiness(cluster, index).await == status).then_some(())).await;
+}
+
+async fn wait_for_partition(cluster: &Cluster, index: usize, cause: &str) {
+    until("the partition to be noticed", async || {
+        let response = node(cluster, index).admin.send(&TestRequest::get("/readyz")).await;
+        (response.status == 200 && response.text().contains(cause)).then_some(())
+    })
+    .await;
 }
 
 fn chat(user: &str) -> TestRequest {
@@ -224,16 +233,25 @@ async fn a_small_rate_limit_bypasses_the_group_for_a_busy_user_only() {
     let mut cluster = Cluster::in_regions(&["eu", "us", "us", "us"], &manifest).await;
     wait_for_lease_source(&cluster, &[1, 2, 3], "region").await;
 
-    let (request, mut served) = (chat("alice"), 0);
-    until("both of a node's wallets to know the bucket", async || {
-        let sends = [1, 2, 3, 1, 2, 3].map(|index| node(&cluster, index).send(&request));
-        served += join_all(sends).await.iter().filter(|response| response.status == 200).count() as u64;
+    // Each client has its own pace, so that requests arrive while others are waiting.
+    let (request, is_bypassed) = (chat("alice"), Cell::new(false));
+    let clients = [1, 2, 3, 1, 2, 3].map(async |index| {
+        let mut served = 0;
+        while !is_bypassed.get() {
+            served += u64::from(node(&cluster, index).send(&request).await.status == 200);
+            tokio::time::sleep(Duration::from_millis(100)).await;
+        }
+        served
+    });
+    let bypass = until("both of a node's wallets to know the bucket", async || {
         let status = node(&cluster, 1).admin_json("/v1/status").await;
-        (status["cluster"]["wallet"]["buckets"] == 2).then_some(())
-    })
-    .await;
+        (status["cluster"]["wallet"]["buckets"] == 2).then(|| is_bypassed.set(true))
+    });
+    let served: u64 = tokio::join!(join_all(clients), bypass).0.iter().sum();
 
+    // The group cannot refill what it reports before it notices the partition.
     cluster.kill(0);
+    wait_for_partition(&cluster, 1, "no majority").await;
     spend(&cluster, &[1, 2, 3], "bob", 3).await;
     cluster.restart(0).await;
     assert_eq!(node(&cluster, 0).ledger_row("sim", served + 3).await["requests"], served + 3);
@@ -245,11 +263,7 @@ async fn a_region_notices_a_partition_that_gossip_does_not_see() {
     let (_simulator, cluster) = start(&["eu", "us", "us", "us"], "").await;
     wait_for_lease_source(&cluster, &[1, 2, 3], "region").await;
     node(&cluster, 0).process.limit_file_size("1");
-    until("the partition to be noticed", async || {
-        let response = node(&cluster, 2).admin.send(&TestRequest::get("/readyz")).await;
-        (response.status == 200 && response.text().contains("the leader has not responded")).then_some(())
-    })
-    .await;
+    wait_for_partition(&cluster, 2, "the leader has not responded").await;
 
     // These requests find the advance leased to other nodes, and then spent.
     let request = chat("bob").simulate("latency=500ms");
