@@ -12,6 +12,7 @@
 //!
 //! For tests only: `GET /simulate/requests` shows credentials in full, so do not send real ones.
 
+mod accounts;
 mod anthropic;
 mod audio;
 mod aws_signature;

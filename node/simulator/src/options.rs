@@ -76,6 +76,12 @@ pub struct Options {
     #[arg(long)]
     pub(crate) strict: bool,
 
+    /// Store responses, conversations, files and vector stores in memory, with one account per API key
+    ///
+    /// Keys that differ only after a dot belong to the same account.
+    #[arg(long)]
+    pub(crate) accounts: bool,
+
     /// Require a SigV4 signature with this key on Bedrock paths, given as ID:SECRET
     #[arg(long, value_name = "KEY")]
     pub(crate) aws_key: Option<AwsKey>,
@@ -125,6 +131,7 @@ pub struct Behaviour {
     pub(crate) mode: ResponseMode,
     /// Whether to reject requests that real providers reject.
     pub(crate) is_strict: bool,
+    pub(crate) has_accounts: bool,
     pub(crate) generation: GenerationOptions,
     pub(crate) latency: Duration,
     /// Time per output token.
@@ -164,6 +171,7 @@ impl Default for Behaviour {
             aws_key: None,
             mode: ResponseMode::Generated,
             is_strict: false,
+            has_accounts: false,
             generation: DEFAULT_GENERATION,
             latency: Duration::ZERO,
             token_interval: Duration::ZERO,
@@ -181,6 +189,7 @@ impl From<&Options> for Behaviour {
             aws_key: options.aws_key.clone(),
             mode: if options.canned { ResponseMode::Canned } else { ResponseMode::Generated },
             is_strict: options.strict,
+            has_accounts: options.accounts,
             generation: GenerationOptions {
                 seed: options.seed,
                 tokens: options.tokens,

@@ -60,6 +60,11 @@ pub(crate) async fn respond(
     });
     server.stats.record(request.clone());
     let exchange = Exchange { server: &server, request: &request, reset_flag };
+    if let Some(result) = server.accounts.as_ref().and_then(|accounts| accounts.respond(&request)) {
+        return Ok(
+            result.map_or_else(|error| exchange.refusal(&error), |body| plain(StatusCode::OK, JSON, body))
+        );
+    }
     let prepared = too_long.map_or_else(|| prepare(&server, &request), Err);
     match prepared {
         Ok(Prepared::Models(body)) => Ok(plain(StatusCode::OK, JSON, body)),
@@ -144,12 +149,19 @@ impl Exchange<'_> {
             },
             cache: &self.server.cache,
         };
+        self.server.accounts.iter().try_for_each(|accounts| accounts.check(self.request, body))?;
         match endpoint {
             Endpoint::Chat => openai::chat::reply(&context),
             Endpoint::Completions => openai::completions::reply(&context),
             Endpoint::Embeddings => openai::embeddings::reply(&context),
             Endpoint::Embed(api) => embeddings::reply(&context, *api),
-            Endpoint::Responses => openai::responses::reply(&context),
+            Endpoint::Responses => openai::responses::reply(&context).map(|mut reply| {
+                self.server
+                    .accounts
+                    .as_ref()
+                    .inspect(|accounts| accounts.store_response(self.request, body, &mut reply));
+                reply
+            }),
             Endpoint::Rerank => cohere::reply(&context),
             Endpoint::CohereChat => cohere::chat::reply(&context),
             Endpoint::Images => openai::images::generation(&context),

@@ -13,6 +13,7 @@ use hyper_util::server::conn::auto;
 use tokio::net::{TcpListener, TcpStream};
 use tokio::task::JoinSet;
 
+use super::accounts::Accounts;
 use super::canned::Canned;
 use super::connection::{ResetFlag, ResettableStream};
 use super::options::{Behaviour, Dialects, Options, ResponseMode, StartError};
@@ -31,6 +32,7 @@ pub(crate) struct Server {
     pub(crate) behaviour: Behaviour,
     pub(crate) canned: Option<Canned>,
     pub(crate) stats: Stats,
+    pub(crate) accounts: Option<Accounts>,
     pub(crate) cache: Mutex<PrefixCache>,
     schedule: RwLock<Arc<Schedule>>,
     pub(crate) next_request_number: AtomicU64,
@@ -89,6 +91,7 @@ impl Server {
         Ok(Self {
             canned,
             stats: Stats::default(),
+            accounts: behaviour.has_accounts.then(Accounts::default),
             cache: Mutex::default(),
             schedule: RwLock::new(Arc::new(Schedule::new(behaviour.script.clone()))),
             next_request_number: AtomicU64::new(1),

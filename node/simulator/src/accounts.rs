@@ -1,0 +1,191 @@
+//! Stored objects. With `--accounts`, the part of an API key before its first `.` is an account, and an account knows
+//! only its own responses, conversations, files, vector stores and encrypted reasoning.
+
+use std::sync::{Mutex, MutexGuard, PoisonError};
+use std::time::{Duration, Instant};
+
+use bytes::Bytes;
+use http::StatusCode;
+use serde_json::{Value, json};
+
+use super::error::ApiError;
+use super::multipart;
+use super::reply::{Payload, Reply};
+use super::stats::RecordedRequest;
+
+/// How long a background response takes, unless its `metadata` has `takes_s`.
+const BACKGROUND_S: u64 = 1;
+/// Lists have small pages, so that a test with a few objects needs several.
+const MAX_PAGE: usize = 3;
+const REFERENCES: [&str; 6] =
+    ["previous_response_id", "conversation", "file_id", "file_ids", "vector_store_ids", "encrypted_content"];
+
+/// The objects of all accounts, oldest first.
+#[derive(Default)]
+pub(crate) struct Accounts(Mutex<Vec<Stored>>);
+
+struct Stored {
+    account: String,
+    collection: String,
+    object: Value,
+    /// The form that uploaded a file, or the items of a response or conversation.
+    content: Value,
+    /// When a background response ends.
+    done_at: Option<Instant>,
+}
+
+impl Accounts {
+    /// Responds to a request about stored objects. Returns `None` for other paths.
+    pub(crate) fn respond(&self, request: &RecordedRequest) -> Option<Result<Bytes, ApiError>> {
+        let is_collection =
+            |segment: &&str| matches!(*segment, "responses" | "conversations" | "files" | "vector_stores");
+        let path: Vec<&str> =
+            request.uri.path().split('/').skip_while(|segment| !is_collection(segment)).collect();
+        if matches!(path[..], [] | ["responses"] | ["responses", "input_tokens"]) {
+            return None;
+        }
+        let result = self.serve(request, &path);
+        Some(result.map(|body| body.as_str().map_or_else(|| body.to_string(), str::to_owned).into()))
+    }
+
+    fn serve(&self, request: &RecordedRequest, path: &[&str]) -> Result<Value, ApiError> {
+        let form = multipart::read(&request.headers, &request.body)?;
+        let body = form.unwrap_or_else(|| serde_json::from_slice(&request.body).unwrap_or_default());
+        self.check(request, &body)?;
+        let (account, mut all) = (account(request), self.lock());
+        let at = match (request.method.as_str(), path) {
+            ("GET", [collection]) => return Ok(list(&all, request, collection)),
+            ("POST", [collection]) => {
+                let stored = create(request, collection, &body);
+                let object = stored.object.clone();
+                all.push(stored);
+                return Ok(object);
+            }
+            (_, [_, id, ..]) => position(&all, &account, id)?,
+            _ => return Err(ApiError::new(StatusCode::METHOD_NOT_ALLOWED, "method not allowed")),
+        };
+        let Stored { object, content, done_at, .. } = &mut all[at];
+        let is_running = done_at.is_some_and(|done_at| Instant::now() < done_at);
+        match (request.method.as_str(), &path[2..]) {
+            ("GET", []) if is_running => Ok(unfinished(object, "in_progress")),
+            ("GET", []) => Ok(object.clone()),
+            ("DELETE", []) => Ok(json!({"id": all.remove(at).object["id"], "deleted": true})),
+            ("POST", ["cancel"]) => {
+                (object["status"], *done_at) = ("cancelled".into(), None);
+                Ok(object.clone())
+            }
+            ("GET", ["content"]) => Ok(content.clone()),
+            ("GET", ["items" | "input_items"]) => {
+                Ok(json!({"object": "list", "data": content, "has_more": false}))
+            }
+            ("POST", ["files"]) => Ok(json!({"id": body["file_id"], "vector_store_id": object["id"]})),
+            _ => Err(ApiError::new(StatusCode::NOT_FOUND, "unknown path").code("unknown_url")),
+        }
+    }
+
+    /// Fails if a body names an object that the request's account does not have.
+    pub(crate) fn check(&self, request: &RecordedRequest, body: &Value) -> Result<(), ApiError> {
+        let Value::Object(members) = body else {
+            return body
+                .as_array()
+                .into_iter()
+                .flatten()
+                .try_for_each(|element| self.check(request, element));
+        };
+        for (name, value) in members.iter().filter(|(name, _)| *name != "metadata") {
+            let ids = value
+                .as_array()
+                .map_or(std::slice::from_ref(value), Vec::as_slice)
+                .iter()
+                .filter_map(Value::as_str);
+            for id in ids.filter(|_| REFERENCES.contains(&name.as_str())) {
+                position(&self.lock(), &account(request), id)?;
+            }
+            self.check(request, value)?;
+        }
+        Ok(())
+    }
+
+    /// Stores a reply of the Responses API. A whole one gains encrypted reasoning, or is queued, if the request says so.
+    pub(crate) fn store_response(&self, request: &RecordedRequest, body: &Value, reply: &mut Reply) {
+        let parse = |bytes: &[u8]| {
+            let start = bytes.iter().position(|byte| *byte == b'{').unwrap_or(0);
+            serde_json::from_slice::<Value>(&bytes[start..]).unwrap_or_default()
+        };
+        let mut object = match &reply.payload {
+            Payload::Json(bytes) | Payload::Text(bytes) => parse(bytes),
+            Payload::Events(events) => {
+                events.frames.last().map(|last| parse(&last.bytes)["response"].take()).unwrap_or_default()
+            }
+        };
+        let stored = |object, done_at| {
+            let collection = "responses".to_owned();
+            Stored { account: account(request), collection, object, content: body["input"].clone(), done_at }
+        };
+        if let (true, Some(output)) =
+            (body["include"][0] == "reasoning.encrypted_content", object["output"].as_array_mut())
+        {
+            let content = format!("gAAAA{}", request.number);
+            output.insert(0, json!({"type": "reasoning", "summary": [], "encrypted_content": content}));
+            self.lock().push(stored(json!({"id": content}), None));
+        }
+        object["background"] = (body["background"] == true).into();
+        let takes = Duration::from_secs(body["metadata"]["takes_s"].as_u64().unwrap_or(BACKGROUND_S));
+        let done_at = (body["background"] == true).then(|| Instant::now() + takes);
+        if let Payload::Json(bytes) = &mut reply.payload {
+            *bytes = done_at
+                .map_or_else(|| object.to_string(), |_| unfinished(&object, "queued").to_string())
+                .into();
+        }
+        self.lock().extend((body["store"] != false).then(|| stored(object, done_at)));
+    }
+
+    fn lock(&self) -> MutexGuard<'_, Vec<Stored>> {
+        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+}
+
+fn account(request: &RecordedRequest) -> String {
+    let key = ["authorization", "x-api-key", "api-key"]
+        .iter()
+        .find_map(|name| request.headers.get(*name)?.to_str().ok());
+    key.unwrap_or_default().split('.').next().unwrap_or_default().to_owned()
+}
+
+fn position(all: &[Stored], account: &str, id: &str) -> Result<usize, ApiError> {
+    let found = all.iter().position(|stored| stored.account == account && stored.object["id"] == id);
+    found.ok_or_else(|| ApiError::new(StatusCode::NOT_FOUND, format!("No object with id '{id}' found.")))
+}
+
+fn unfinished(response: &Value, status: &str) -> Value {
+    let mut response = response.clone();
+    (response["status"], response["output"], response["usage"]) = (status.into(), json!([]), Value::Null);
+    response
+}
+
+fn create(request: &RecordedRequest, collection: &str, body: &Value) -> Stored {
+    let (prefix, mut object, content) = match collection {
+        "files" => (
+            "file-",
+            json!({"filename": body["file"]["file"], "bytes": body["file"]["bytes"], "purpose": body["purpose"]}),
+            String::from_utf8_lossy(&request.body).into(),
+        ),
+        "vector_stores" => ("vs_", json!({"name": body["name"]}), Value::Null),
+        _ => ("conv_", json!({"metadata": body["metadata"]}), body["items"].clone()),
+    };
+    (object["id"], object["created_at"]) =
+        (format!("{prefix}{:016x}", request.number).into(), request.number.into());
+    Stored { account: account(request), collection: collection.to_owned(), object, content, done_at: None }
+}
+
+fn list(all: &[Stored], request: &RecordedRequest, collection: &str) -> Value {
+    let mut pairs =
+        request.uri.query().unwrap_or_default().split('&').filter_map(|pair| pair.split_once('='));
+    let after = pairs.find(|(name, _)| name.starts_with("after")).map(|(_, id)| id);
+    let account = account(request);
+    let own = all.iter().rev().filter(|stored| stored.account == account && stored.collection == collection);
+    let objects: Vec<&Value> = own.map(|stored| &stored.object).collect();
+    let rest = &objects
+        [after.and_then(|id| objects.iter().position(|object| object["id"] == id)).map_or(0, |at| at + 1)..];
+    json!({"object": "list", "data": rest[..rest.len().min(MAX_PAGE)], "has_more": rest.len() > MAX_PAGE})
+}
