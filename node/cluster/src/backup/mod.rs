@@ -130,6 +130,8 @@ impl Backup {
                 (plain.as_slice(), name.as_str()),
             )))
         })?;
+        let object_key = self.state.object_key(self.cluster, &self.secret);
+        self.state.set_object_key(Ciphertext(secret.encrypt(cluster, Purpose::Resources, &object_key)));
         (self.cluster, self.secret) = (cluster, secret);
         Ok(())
     }

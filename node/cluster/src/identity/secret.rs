@@ -27,6 +27,8 @@ pub enum Purpose {
     Backup,
     /// The tags that bind MCP task IDs to their owners.
     Tasks,
+    /// The IDs of objects that providers store.
+    Objects,
 }
 
 /// The first byte of encrypted data. It is followed by a random nonce, the ciphertext and the tag.
@@ -115,6 +117,7 @@ impl Purpose {
             Self::Sessions => "tollgate sessions v1",
             Self::Backup => "tollgate backup v1",
             Self::Tasks => "tollgate tasks v1",
+            Self::Objects => "tollgate objects v1",
         }
     }
 }

@@ -182,6 +182,12 @@ impl Node {
         lock(&self.identity)
     }
 
+    /// Returns the key of the IDs that clients get for objects that providers store.
+    pub fn object_key(&self) -> [u8; 32] {
+        let identity = self.identity();
+        self.replica().with_state(|state| state.object_key(identity.name().cluster, identity.secret()))
+    }
+
     /// Returns the connections to other nodes.
     pub const fn peers(&self) -> &Peers {
         &self.global.peers

@@ -45,6 +45,8 @@ pub struct State {
     quota: Ledger,
     resources: Resources,
     history: History,
+    /// The key of the IDs that clients hold, if the cluster was restored from a backup.
+    object_key: Option<ciphertext::Ciphertext>,
 }
 
 /// The result of applying an entry.
@@ -90,6 +92,7 @@ impl State {
             quota: Ledger::new(seed),
             resources: Resources::default(),
             history: History::default(),
+            object_key: None,
         }
     }
 

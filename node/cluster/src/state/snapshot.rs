@@ -23,6 +23,8 @@ const NODES: u8 = 102;
 const FORGOTTEN: u8 = 103;
 const RESOURCES: u8 = 104;
 const REVISION: u8 = 105;
+/// Only in backups and in restored clusters.
+const OBJECT_KEY: u8 = 120;
 
 /// The first section, so that a newer format is detected before the rest is parsed.
 #[derive(Serialize, Deserialize)]
@@ -76,7 +78,7 @@ impl RestoreError {
 impl State {
     /// Writes the whole state. `position` is the caller's encoding of the log position.
     pub fn write<W: Write>(&self, position: Vec<u8>, output: W) -> Result<W, SnapshotError> {
-        let Self { cluster, nodes, quota, resources, history } = self;
+        let Self { cluster, nodes, quota, resources, history, object_key } = self;
         let mut out = Writer::begin(self.cluster_id(), output)?;
         let format = cluster.as_ref().map_or(FORMAT, |cluster| cluster.format);
         out.item(METADATA, &Metadata { format, position })?;
@@ -86,6 +88,7 @@ impl State {
         resources.all().try_for_each(|(key, resource)| out.item(RESOURCES, &(key, resource.as_ref())))?;
         out.item(REVISION, &resources.revision())?;
         history.write(&mut out)?;
+        object_key.iter().try_for_each(|key| out.item(OBJECT_KEY, key))?;
         quota.write(&mut out)?;
         out.finish()
     }
@@ -122,6 +125,7 @@ impl State {
                 resources.for_each(|(key, resource)| self.resources.restore(key, resource));
             }
             REVISION => self.resources.revision = chunk.items::<u64>()?.pop().unwrap_or_default(),
+            OBJECT_KEY => self.object_key = chunk.items()?.pop(),
             _ => self.history.restore_chunk(chunk)?,
         }
         Ok(())
