@@ -121,6 +121,7 @@ pub(super) fn compile(
                     retry_policy: RetryPolicy::default(),
                     costs: Vec::new(),
                     tags: super::tags::read(loaded, problems),
+                    objects: crate::ObjectPolicy::default(),
                     index: table.next_index(),
                 });
                 table.add_rule(&rule);

@@ -27,6 +27,7 @@ mod index;
 mod keys;
 mod listener_conflicts;
 mod mcp_routes;
+mod objects;
 mod oidc;
 mod openai;
 mod pools;

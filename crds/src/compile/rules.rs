@@ -51,6 +51,7 @@ pub(super) fn compile(
     let AiGatewayRouteSpec { parent_refs: _, hostnames: _, rules, llm_request_costs } = route.spec;
     let costs = costs::compile(route.loaded, "spec.llmRequestCosts", llm_request_costs, problems);
     let tags = super::tags::read(route.loaded, problems);
+    let objects = super::objects::read(route.loaded, problems);
     for (i, rule) in rules.iter().enumerate() {
         let path = format!("spec.rules[{i}]");
         let RouteRule {
@@ -97,6 +98,7 @@ pub(super) fn compile(
                 retry_policy: RetryPolicy { headers_timeout: timeouts.headers, ..policy.retry_policy },
                 costs: costs::merge(&costs, &gateway.costs),
                 tags: tags.clone(),
+                objects,
                 index: table.next_index(),
             });
             table.add_rule(&compiled);

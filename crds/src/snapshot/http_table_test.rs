@@ -18,6 +18,7 @@ fn rule(index: usize) -> Arc<HttpRule> {
         attempt_timeout: None,
         stream_idle_timeout: None,
         tags: crate::Tags::default(),
+        objects: crate::ObjectPolicy::default(),
         retry_policy: crate::RetryPolicy::default(),
         costs: Vec::new(),
         index,

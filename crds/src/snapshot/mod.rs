@@ -14,6 +14,7 @@ mod locality;
 mod matching;
 mod mcp;
 mod model_override;
+mod objects;
 mod quota;
 mod references;
 mod specificity;
@@ -51,6 +52,7 @@ pub use mcp::{
     McpOperation, McpRoute, McpServer, McpTransport, NameFilter, Permissions, TokenExchange, Verdict,
 };
 pub use model_override::ModelOverride;
+pub use objects::{ObjectIds, ObjectPolicy, ObjectSharing, SessionAffinity};
 pub use quota::{
     Access, Allowlist, ApiKeyAccess, BudgetRequest, BudgetTable, ClaimHeader, CompiledBudget, Consumer,
     ConsumerTable, Cors, ExtAuth, ExtAuthProtocol, Forbidden, Issuer, IssuerTable, Jwks, JwtAccess,
@@ -165,6 +167,8 @@ pub struct Rule {
     pub costs: Vec<Cost>,
     /// The tags for the rule's ledger rows.
     pub tags: Tags,
+    /// The settings for stored objects and session affinity.
+    pub objects: ObjectPolicy,
     /// The rule's index in this snapshot. Indexes are contiguous.
     pub index: usize,
 }

@@ -146,6 +146,30 @@ impl RouteTable {
         None
     }
 
+    /// Returns the rules that serve some model for a host, in order of precedence. If `headers` is given, a rule's other
+    /// conditions must match them. Scans all rules of the host.
+    pub fn rules_of_host(
+        &self,
+        listener_id: ListenerId,
+        host: &str,
+        headers: Option<&HeaderMap>,
+    ) -> Vec<Arc<Rule>> {
+        let is_match = |entry: &&Entry| {
+            let mut conditions = entry.headers.iter().filter(|header| header.name != super::MODEL_HEADER);
+            entry.listener_ids.contains(&listener_id)
+                && headers.is_none_or(|headers| conditions.all(|header| header.matches("", headers)))
+        };
+        let (mut rules, mut seen) = (Vec::new(), HashSet::new());
+        for (_, table) in self.hosts.matching(host) {
+            let mut entries: Vec<_> =
+                table.by_model.values().flatten().chain(&table.other).filter(is_match).collect();
+            entries.sort_by_key(|entry| entry.rank);
+            let distinct = entries.into_iter().filter(|entry| seen.insert(entry.rule.index));
+            rules.extend(distinct.map(|entry| Arc::clone(&entry.rule)));
+        }
+        rules
+    }
+
     /// Returns the distinct models of this host for the model list, in order of precedence.
     pub fn models(&self, listener_id: ListenerId, host: &str) -> Vec<ListedModel> {
         let mut seen = HashSet::new();

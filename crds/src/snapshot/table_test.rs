@@ -21,6 +21,7 @@ fn add(table: &mut TableBuilder, name: &str, (host, listener_id): (&str, Listene
         attempt_timeout: None,
         stream_idle_timeout: None,
         tags: crate::Tags::default(),
+        objects: crate::ObjectPolicy::default(),
         retry_policy: crate::RetryPolicy::default(),
         costs: Vec::new(),
         index: table.next_index(),

@@ -122,6 +122,7 @@ fn add_entries(
             retry_policy: RetryPolicy::default(),
             costs: Vec::new(),
             tags: tags.clone(),
+            objects: crate::ObjectPolicy::default(),
             index: table.next_index(),
         });
         table.add_rule(&rule);

@@ -1,0 +1,38 @@
+//! Reads a route's settings for stored objects from its annotations. The route's schema has no fields for them.
+
+use crate::snapshot::{ObjectIds, ObjectPolicy, ObjectSharing, SessionAffinity};
+use crate::{Loaded, Problem};
+
+/// Reads the settings. An invalid value is reported, and the route is served with the most restrictive one.
+pub(super) fn read(route: &Loaded, problems: &mut Vec<Problem>) -> ObjectPolicy {
+    let ids = [
+        ("gateway-only", ObjectIds::GatewayOnly),
+        ("gateway", ObjectIds::Gateway),
+        ("provider", ObjectIds::Provider),
+    ];
+    let sharing = [("consumer", ObjectSharing::Consumer), ("team", ObjectSharing::Team)];
+    let affinity = [("enabled", SessionAffinity::Enabled), ("disabled", SessionAffinity::Disabled)];
+    ObjectPolicy {
+        ids: choice(route, "tollgate.dev/object-ids", &ids, problems),
+        sharing: choice(route, "tollgate.dev/object-sharing", &sharing, problems),
+        affinity: choice(route, "tollgate.dev/session-affinity", &affinity, problems),
+    }
+}
+
+/// The first of `values` applies if the annotation is invalid.
+fn choice<T: Copy + Default>(
+    route: &Loaded,
+    annotation: &str,
+    values: &[(&str, T)],
+    problems: &mut Vec<Problem>,
+) -> T {
+    let Some(given) = route.metadata.annotations.get(annotation) else { return T::default() };
+    let known = values.iter().find(|(name, _)| name.eq_ignore_ascii_case(given.trim()));
+    let (_, value) = known.unwrap_or_else(|| {
+        let names: Vec<&str> = values.iter().map(|(name, _)| *name).collect();
+        let expected = format!("one of {} ({} applies)", names.join(", "), names[0]);
+        problems.push(route.not_honoured(&format!("metadata.annotations[{annotation}]"), expected));
+        &values[0]
+    });
+    *value
+}
