@@ -43,6 +43,8 @@ const MESSAGE_TOKENS: u64 = 6;
 const TOOLS_TOKENS: u64 = 804;
 /// Output tokens of an image at the largest size and best quality. gpt-image-1 reports 6,240.
 pub const GENERATED_IMAGE_TOKENS: u64 = 8_000;
+/// A compaction request has no output cap, so its bound is the max output of OpenAI's models.
+const COMPACTION_TOKENS: u64 = 128_000;
 /// Bytes per token of typical English text.
 pub const TYPICAL_BYTES_PER_TOKEN: u64 = 4;
 
@@ -160,7 +162,7 @@ pub fn is_exact(model: &str) -> bool {
 }
 
 fn bound_with(endpoint: Endpoint, body: &[u8], mut counter: TextCounter<'_>) -> Bound {
-    if endpoint.only_counts() {
+    if endpoint.only_counts() || endpoint == Endpoint::Moderations {
         return Bound::from_input(0);
     }
     if let Some(contents) = MediaRequest::from_json(endpoint, body) {
@@ -186,6 +188,7 @@ fn bound_with(endpoint: Endpoint, body: &[u8], mut counter: TextCounter<'_>) -> 
     }
     // A System One response is little more than the question names from the request.
     bound.uncapped_output += if endpoint == Endpoint::SystemOne { length(body) } else { 0 };
+    bound.uncapped_output += if endpoint == Endpoint::Compact { COMPACTION_TOKENS } else { 0 };
     Bound { input, choices: bound.choices.max(1).saturating_mul(prompts), ..bound }
 }
 

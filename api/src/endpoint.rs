@@ -1,9 +1,9 @@
 //! Identifiers for client endpoints, client dialects and upstream API schemas.
 
 use Endpoint::{
-    ChatCompletions, CohereChat, Completions, CountContents, CountTokens, Embeddings, GenerateContent,
-    ImageEdits, ImageGenerations, ImageVariations, InputTokens, Messages, Rerank, Responses, Speech,
-    SystemOne, Tokenize, Transcriptions, Translations,
+    ChatCompletions, CohereChat, Compact, Completions, CountContents, CountTokens, Embeddings,
+    GenerateContent, ImageEdits, ImageGenerations, ImageVariations, InputTokens, Messages, Moderations,
+    Rerank, Responses, Speech, SystemOne, Tokenize, Transcriptions, Translations,
 };
 
 /// The API family that a client uses. It determines the format of errors and headers.
@@ -60,11 +60,15 @@ pub enum Endpoint {
     ImageVariations,
     /// `POST /typesafe/v1/systemone`
     SystemOne,
+    /// `POST /v1/responses/compact`
+    Compact,
+    /// `POST /v1/moderations`
+    Moderations,
 }
 
 impl Endpoint {
     /// Every endpoint.
-    pub const ALL: [Self; 19] = [
+    pub const ALL: [Self; 21] = [
         ChatCompletions,
         Completions,
         Embeddings,
@@ -84,6 +88,8 @@ impl Endpoint {
         ImageEdits,
         ImageVariations,
         SystemOne,
+        Compact,
+        Moderations,
     ];
 
     /// The path after the version prefix. It is the same for clients and for providers of the same dialect.
@@ -109,6 +115,8 @@ impl Endpoint {
             ImageEdits => "/images/edits",
             ImageVariations => "/images/variations",
             SystemOne => "/systemone",
+            Compact => "/responses/compact",
+            Moderations => "/moderations",
         }
     }
 
@@ -117,7 +125,7 @@ impl Endpoint {
         match self {
             ChatCompletions | Completions | Embeddings | Responses | ImageGenerations | InputTokens
             | Tokenize | Speech | Transcriptions | Translations | ImageEdits | ImageVariations
-            | SystemOne => Dialect::OpenAi,
+            | SystemOne | Compact | Moderations => Dialect::OpenAi,
             Messages | CountTokens => Dialect::Anthropic,
             GenerateContent | CountContents => Dialect::Gemini,
             Rerank | CohereChat => Dialect::Cohere,
@@ -144,6 +152,8 @@ impl Endpoint {
             ImageEdits => "image_edit",
             ImageVariations => "image_variation",
             SystemOne => "system_one",
+            Compact => "responses_compact",
+            Moderations => "moderation",
         }
     }
 
@@ -152,7 +162,8 @@ impl Endpoint {
         match self {
             ChatCompletions | Completions | Responses | Messages | GenerateContent | CohereChat => true,
             Embeddings | ImageGenerations | InputTokens | CountTokens | Tokenize | Rerank | CountContents
-            | Speech | Transcriptions | Translations | ImageEdits | ImageVariations | SystemOne => false,
+            | Speech | Transcriptions | Translations | ImageEdits | ImageVariations | SystemOne | Compact
+            | Moderations => false,
         }
     }
 

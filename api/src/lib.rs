@@ -20,6 +20,7 @@ pub mod exchange;
 pub mod mcp;
 pub mod modalities;
 pub mod models;
+pub mod objects;
 pub mod peek;
 pub mod providers;
 pub mod searches;

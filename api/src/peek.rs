@@ -21,6 +21,9 @@ use crate::error::Malformed;
 use crate::form::{self, Form};
 use crate::terms::{BillingTerms, TermValue};
 
+/// The model of a moderation request that names none, according to the `openai` package.
+const DEFAULT_MODERATION_MODEL: &str = "omni-moderation-latest";
+
 /// The request fields that routing and admission need, read in one pass.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 #[expect(clippy::struct_excessive_bools, reason = "the flags are independent")]
@@ -128,6 +131,9 @@ pub fn peek(endpoint: Endpoint, body: &[u8]) -> Result<Peek, Malformed> {
         endpoint == Endpoint::Responses && fields.read("background", "a boolean")?.unwrap_or(false);
     let wants_usage = fields.wants_usage(endpoint)?;
     let model = match fields.model() {
+        Err(_) if endpoint == Endpoint::Moderations && fields.value("model").is_none() => {
+            DEFAULT_MODERATION_MODEL.to_owned()
+        }
         Err(missing) => {
             stored_prompt(endpoint, text).filter(|_| fields.value("model").is_none()).ok_or(missing)?
         }
@@ -183,9 +189,9 @@ const fn supports_stream(endpoint: Endpoint) -> bool {
 /// The output cap fields of `endpoint`, with the preferred field first.
 pub(crate) const fn output_cap_fields(endpoint: Endpoint) -> &'static [&'static str] {
     use Endpoint::{
-        ChatCompletions, CohereChat, Completions, CountContents, CountTokens, Embeddings, GenerateContent,
-        ImageEdits, ImageGenerations, ImageVariations, InputTokens, Messages, Rerank, Responses, Speech,
-        SystemOne, Tokenize, Transcriptions, Translations,
+        ChatCompletions, CohereChat, Compact, Completions, CountContents, CountTokens, Embeddings,
+        GenerateContent, ImageEdits, ImageGenerations, ImageVariations, InputTokens, Messages, Moderations,
+        Rerank, Responses, Speech, SystemOne, Tokenize, Transcriptions, Translations,
     };
     match endpoint {
         ChatCompletions => &["max_completion_tokens", "max_tokens"],
@@ -194,7 +200,7 @@ pub(crate) const fn output_cap_fields(endpoint: Endpoint) -> &'static [&'static 
         // Gemini's cap is nested: see `gemini`.
         Embeddings | GenerateContent | ImageGenerations | InputTokens | CountTokens | Tokenize | Rerank
         | CountContents | Speech | Transcriptions | Translations | ImageEdits | ImageVariations
-        | SystemOne => &[],
+        | SystemOne | Compact | Moderations => &[],
     }
 }
 

@@ -1,10 +1,10 @@
 //! The wire formats of upstream APIs. Most correspond to a client endpoint, but some are only used upstream.
 
 use Wire::{
-    AmazonEmbeddings, ChatCompletions, CohereChat, CohereEmbeddings, Completions, Converse, CountContents,
-    CountConverse, CountInvoke, CountTokens, Embeddings, GenerateContent, GoogleEmbeddings, ImageEdits,
-    ImageGenerations, ImageVariations, InputTokens, Messages, Rerank, Responses, Speech, SystemOne, Tokenize,
-    Transcriptions, Translations,
+    AmazonEmbeddings, ChatCompletions, CohereChat, CohereEmbeddings, Compact, Completions, Converse,
+    CountContents, CountConverse, CountInvoke, CountTokens, Embeddings, GenerateContent, GoogleEmbeddings,
+    ImageEdits, ImageGenerations, ImageVariations, InputTokens, Messages, Moderations, Rerank, Responses,
+    Speech, SystemOne, Tokenize, Transcriptions, Translations,
 };
 
 use crate::dialects::{self, Codec, embeddings};
@@ -32,6 +32,8 @@ pub(crate) enum Wire {
     ImageEdits,
     ImageVariations,
     SystemOne,
+    Compact,
+    Moderations,
     /// Amazon Bedrock's Converse API. Upstream only.
     Converse,
     /// Bedrock's token counting, for a Converse request or an Anthropic-format request.
@@ -66,6 +68,8 @@ impl Wire {
             Endpoint::ImageEdits => Self::ImageEdits,
             Endpoint::ImageVariations => Self::ImageVariations,
             Endpoint::SystemOne => Self::SystemOne,
+            Endpoint::Compact => Self::Compact,
+            Endpoint::Moderations => Self::Moderations,
         }
     }
 
@@ -97,7 +101,7 @@ impl Wire {
             Completions | Embeddings | ImageGenerations | InputTokens | CountTokens | Tokenize | Rerank
             | CountContents | CountConverse | CountInvoke | GoogleEmbeddings | AmazonEmbeddings
             | CohereEmbeddings | Speech | Transcriptions | Translations | ImageEdits | ImageVariations
-            | SystemOne => None,
+            | SystemOne | Compact | Moderations => None,
         }
     }
 
@@ -109,8 +113,8 @@ impl Wire {
             CohereEmbeddings => Some(&embeddings::cohere::CODEC),
             ChatCompletions | Completions | Embeddings | Responses | Messages | GenerateContent
             | ImageGenerations | InputTokens | CountTokens | Tokenize | Rerank | CohereChat | Speech
-            | Transcriptions | Translations | ImageEdits | ImageVariations | SystemOne | CountContents
-            | Converse | CountConverse | CountInvoke => None,
+            | Transcriptions | Translations | ImageEdits | ImageVariations | SystemOne | Compact
+            | Moderations | CountContents | Converse | CountConverse | CountInvoke => None,
         }
     }
 }

@@ -72,6 +72,15 @@ impl Member {
         })
     }
 
+    /// Whether all nodes can read the gateway's IDs for stored objects. Not so during an upgrade from a release that
+    /// cannot.
+    pub(crate) fn issues_object_ids(&self) -> bool {
+        const SINCE_FORMAT: u32 = 5;
+        self.node
+            .replica()
+            .with_state(|state| state.cluster().is_some_and(|cluster| cluster.format >= SINCE_FORMAT))
+    }
+
     /// Asks the node to stop and leave the cluster permanently. Fails if it is the only voter.
     pub(crate) fn request_leave(&self) -> Result<(), String> {
         let metrics = self.node.metrics();

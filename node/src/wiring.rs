@@ -197,6 +197,7 @@ impl Node {
         let gateway = Arc::new(Gateway {
             config: config.clone(),
             mcp: McpState::new(&member, settings.files()),
+            objects: std::sync::OnceLock::new(),
             member,
             history,
             slots: Slots::new(settings.max_running),

@@ -81,7 +81,7 @@ async fn unpriced_requests_are_distinguished_from_free_ones() {
     assert!(line.ends_with(",0.00,1,,0,0,0,0"), "{line}");
 }
 
-/// In OpenAI's Responses API, a stored prompt selects the model, and a background response reports no usage.
+/// In OpenAI's Responses API, a stored prompt selects the model, and a background response with an unusual ID is not polled.
 #[tokio::test]
 async fn stored_prompts_and_background_responses_are_recorded() {
     let completed = r#""model":"gpt-5.5-2026-04-23","status":"completed","output":[],"usage":{"input_tokens":1000,"output_tokens":100,"total_tokens":1100}"#;
@@ -93,7 +93,7 @@ async fn stored_prompts_and_background_responses_are_recorded() {
         (r#"{"model":"gpt-5.5","input":"Hi","background":true,"max_output_tokens":1000}"#, queued, "gpt-5.5", 1, 30_000_000, "the maximum output is charged"),
     ];
     for (request_body, response, model, unknown, at_least, why) in rows {
-        let body = format!(r#"{{"id":"resp_1","object":"response",{response}}}"#);
+        let body = format!(r#"{{"id":"unknown_1","object":"response",{response}}}"#);
         let head =
             "HTTP/1.1 200 OK\r\ncontent-type: application/json\r\nconnection: close\r\ncontent-length:";
         let response = format!("{head} {}\r\n\r\n{body}", body.len());

@@ -42,9 +42,9 @@ const CONVERSE_FIELDS: &[&str] = &["messages", "system", "toolConfig"];
 /// Returns `None` if `wire` is not a token counting format.
 pub(super) fn envelope(wire: Wire) -> Option<&'static Envelope> {
     use Wire::{
-        AmazonEmbeddings, ChatCompletions, CohereChat, CohereEmbeddings, Completions, Converse, Embeddings,
-        GenerateContent, GoogleEmbeddings, ImageEdits, ImageGenerations, ImageVariations, Messages, Rerank,
-        Responses, Speech, SystemOne, Transcriptions, Translations,
+        AmazonEmbeddings, ChatCompletions, CohereChat, CohereEmbeddings, Compact, Completions, Converse,
+        Embeddings, GenerateContent, GoogleEmbeddings, ImageEdits, ImageGenerations, ImageVariations,
+        Messages, Moderations, Rerank, Responses, Speech, SystemOne, Transcriptions, Translations,
     };
     match wire {
         Wire::InputTokens => Some(&Envelope {
@@ -97,9 +97,8 @@ pub(super) fn envelope(wire: Wire) -> Option<&'static Envelope> {
         }),
         ChatCompletions | Completions | Embeddings | Responses | Messages | GenerateContent
         | ImageGenerations | Rerank | CohereChat | Speech | Transcriptions | Translations | ImageEdits
-        | ImageVariations | SystemOne | Converse | GoogleEmbeddings | AmazonEmbeddings | CohereEmbeddings => {
-            None
-        }
+        | ImageVariations | SystemOne | Compact | Moderations | Converse | GoogleEmbeddings
+        | AmazonEmbeddings | CohereEmbeddings => None,
     }
 }
 

@@ -1,6 +1,7 @@
 //! Builds the upstream request (`prepare`) and processes the upstream's response (`ResponseContext`).
 
 mod adapt;
+mod adapter;
 mod additions;
 mod billing_line;
 mod body_buffer;
@@ -18,6 +19,7 @@ mod turn_order;
 
 pub use crate::providers::Project;
 pub use crate::stats::ResponseStats;
+pub use adapter::{Adapter, ResponseAdapter};
 pub use additions::Additions;
 pub use client_stream::ClientStream;
 pub use estimate::{cannot_count, estimate};
@@ -27,7 +29,7 @@ pub use prepare::{
     without_betas,
 };
 pub use refusal::{effective_status, exceeds_context, is_cap_too_large};
-pub use reply::{Mode, ResponseContext, ResponseProcessor};
+pub use reply::{Mode, ResponseContext, ResponseProcessor, stored_response_stats};
 
 #[cfg(test)]
 mod bedrock_test;

@@ -231,10 +231,10 @@ impl ResponseContext {
 
     fn observer(&self, wire: Wire) -> Option<Box<dyn StreamObserver + Send>> {
         use Wire::{
-            AmazonEmbeddings, ChatCompletions, CohereChat, CohereEmbeddings, Completions, Converse,
+            AmazonEmbeddings, ChatCompletions, CohereChat, CohereEmbeddings, Compact, Completions, Converse,
             CountContents, CountConverse, CountInvoke, CountTokens, Embeddings, GenerateContent,
-            GoogleEmbeddings, ImageEdits, ImageGenerations, ImageVariations, InputTokens, Messages, Rerank,
-            Responses, Speech, SystemOne, Tokenize, Transcriptions, Translations,
+            GoogleEmbeddings, ImageEdits, ImageGenerations, ImageVariations, InputTokens, Messages,
+            Moderations, Rerank, Responses, Speech, SystemOne, Tokenize, Transcriptions, Translations,
         };
         let usage_chunk = if self.wants_usage { UsageChunk::Shown } else { UsageChunk::Hidden };
         match wire {
@@ -249,9 +249,17 @@ impl ResponseContext {
             }
             Embeddings | InputTokens | CountTokens | Tokenize | Rerank | CountContents | Converse
             | CountConverse | CountInvoke | GoogleEmbeddings | AmazonEmbeddings | CohereEmbeddings
-            | ImageVariations | SystemOne => None,
+            | ImageVariations | SystemOne | Compact | Moderations => None,
         }
     }
+}
+
+/// Meters a stored response of the Responses API. One that ended without usage counts as incomplete.
+pub fn stored_response_stats(body: &Bytes) -> Option<ResponseStats> {
+    let mut processor = ResponseContext::new(Wire::Responses, Wire::Responses, false).begin(false);
+    processor.feed(body.clone(), &mut Vec::new()).and_then(|()| processor.finish(&mut Vec::new())).ok()?;
+    let stats = processor.stats().clone();
+    stats.response_id.is_some().then(|| ResponseStats { complete: stats.usage.is_some(), ..stats })
 }
 
 impl ResponseProcessor {

@@ -169,26 +169,24 @@ fn length(bytes: &mut &[u8]) -> Option<usize> {
     bytes.split_off(..2).map(|taken| usize::from(u16::from_be_bytes([taken[0], taken[1]])))
 }
 
-/// Encodes a frame, for tests.
-#[cfg(test)]
+/// Encodes a frame.
 pub(crate) fn frame(headers: &[(&str, &str)], payload: &[u8]) -> Vec<u8> {
     let mut block = Vec::new();
     for (name, value) in headers {
-        block.push(u8::try_from(name.len()).unwrap());
+        block.push(u8::try_from(name.len()).expect("headers are short"));
         block.extend_from_slice(name.as_bytes());
         block.push(TEXT);
-        block.extend_from_slice(&u16::try_from(value.len()).unwrap().to_be_bytes());
+        block.extend_from_slice(&u16::try_from(value.len()).expect("headers are short").to_be_bytes());
         block.extend_from_slice(value.as_bytes());
     }
     framed(&block, payload)
 }
 
 /// Encodes a frame whose headers are already encoded.
-#[cfg(test)]
 fn framed(headers: &[u8], payload: &[u8]) -> Vec<u8> {
     let total = PRELUDE_BYTES + headers.len() + payload.len() + TRAILER_BYTES;
-    let mut frame = u32::try_from(total).unwrap().to_be_bytes().to_vec();
-    frame.extend_from_slice(&u32::try_from(headers.len()).unwrap().to_be_bytes());
+    let mut frame = u32::try_from(total).expect("an event is below 4 GiB").to_be_bytes().to_vec();
+    frame.extend_from_slice(&u32::try_from(headers.len()).expect("headers are short").to_be_bytes());
     frame.extend_from_slice(&crc32fast::hash(&frame).to_be_bytes());
     frame.extend_from_slice(headers);
     frame.extend_from_slice(payload);

@@ -41,9 +41,17 @@ pub(crate) fn record(wire: Wire, body: &[u8], stats: &mut ResponseStats) -> Resu
             serde_json::from_slice::<reranked::Ranking>(body).map(|response| response.record(stats))
         }
         Wire::Transcriptions | Wire::Translations => media::record_transcript(body, stats),
+        Wire::Moderations => {
+            stats.free = true; // <https://platform.openai.com/docs/guides/moderation>
+            serde_json::from_slice::<Response<'_>>(body).map(|response| response.record(stats))
+        }
         // Audio is not buffered, so there is nothing to parse.
         Wire::Speech => Ok(()),
-        Wire::ImageGenerations | Wire::ImageEdits | Wire::ImageVariations | Wire::SystemOne => {
+        Wire::ImageGenerations
+        | Wire::ImageEdits
+        | Wire::ImageVariations
+        | Wire::SystemOne
+        | Wire::Compact => {
             serde_json::from_slice::<Response<'_>>(body).map(|response| response.record(stats))
         }
         // The last three formats are always translated, and the translation reads their usage.

@@ -6,9 +6,10 @@ use crate::wire::Wire;
 
 pub(super) const PROVIDER: Provider = Provider {
     name: "azure.openai",
-    // Azure has no tokenize or image variations endpoint.
+    // Azure has no tokenize, image variations or moderations endpoint.
     wire: |endpoint| {
-        let is_supported = |wire: &Wire| !matches!(wire, Wire::Tokenize | Wire::ImageVariations);
+        let is_supported =
+            |wire: &Wire| !matches!(wire, Wire::Tokenize | Wire::ImageVariations | Wire::Moderations);
         (openai::PROVIDER.wire)(endpoint).filter(is_supported)
     },
     path,
@@ -24,7 +25,7 @@ fn path(address: &Address<'_>) -> Result<String, Untranslatable> {
     })?;
     let (endpoint, version) = (address.wire.path(), encoded(version));
     // These endpoints take the model from the body instead of the path.
-    let deployment = if matches!(address.wire, Wire::Responses | Wire::InputTokens) {
+    let deployment = if matches!(address.wire, Wire::Responses | Wire::InputTokens | Wire::Compact) {
         String::new()
     } else {
         format!("/deployments/{}", encoded(address.model))

@@ -101,7 +101,7 @@ const RESERVED_CHARS: &AsciiSet = &CONTROLS
     .add(b'>').add(b'?').add(b'[').add(b'\\').add(b']').add(b'^').add(b'`').add(b'{').add(b'|').add(b'}');
 
 /// Percent-encodes `text` as one path segment or query value.
-fn encoded(text: &str) -> String {
+pub(crate) fn encoded(text: &str) -> String {
     match text {
         // Unencoded, these would be relative path segments.
         "." => "%2E".to_owned(),

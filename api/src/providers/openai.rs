@@ -25,6 +25,8 @@ fn wire(endpoint: Endpoint) -> Option<Wire> {
         | Endpoint::Completions
         | Endpoint::Embeddings
         | Endpoint::Responses
+        | Endpoint::Compact
+        | Endpoint::Moderations
         | Endpoint::ImageGenerations
         | Endpoint::InputTokens
         | Endpoint::Tokenize

@@ -1,6 +1,6 @@
 //! The node-wide state that all requests share.
 
-use std::sync::Arc;
+use std::sync::{Arc, OnceLock};
 use std::time::{Duration, Instant};
 
 use tokio::sync::Semaphore;
@@ -10,6 +10,7 @@ use tollgate_upstream::retry::RetryBudget;
 use super::accept::body_memory::BodyMemory;
 use super::admit::LargeReservations;
 use super::mcp::McpState;
+use super::objects::ObjectCipher;
 use crate::config::Config;
 use crate::history::History;
 use crate::identity::key_sets::KeySetCache;
@@ -58,6 +59,8 @@ pub(crate) struct Gateway {
     pub(crate) limits: Limits,
     pub(crate) key_sets: KeySetCache,
     pub(crate) mcp: McpState,
+    /// Created at its first use, because its key may be in the replicated state.
+    pub(crate) objects: OnceLock<Arc<ObjectCipher>>,
     pub(crate) started: Instant,
 }
 
@@ -66,6 +69,11 @@ pub(crate) struct Gateway {
 const ADMISSION_WAIT: (Duration, u32) = (Duration::from_millis(250), 10);
 
 impl Gateway {
+    /// The cipher for the IDs of stored objects.
+    pub(crate) fn cipher(&self) -> &Arc<ObjectCipher> {
+        self.objects.get_or_init(|| Arc::new(ObjectCipher::new(self.member.node.object_key())))
+    }
+
     /// How long a request waits for the cluster to grant a lease.
     pub(crate) fn admission_wait(&self) -> Duration {
         let measured = || ADMISSION_WAIT.0 + ADMISSION_WAIT.1 * self.member.node.round_trip();

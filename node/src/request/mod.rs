@@ -18,6 +18,7 @@ pub(crate) mod gateway;
 mod identify;
 pub(crate) mod mcp;
 mod meter;
+pub(crate) mod objects;
 pub(crate) mod refusal;
 mod route;
 mod settle;
@@ -46,10 +47,14 @@ pub(crate) async fn handle(gateway: &Arc<Gateway>, mut incoming: Incoming) -> Re
     context.span = gateway.telemetry.begin_span(incoming.request.headers_mut());
 
     let ingress = Ingress { gateway, config: &config, listener };
+    let adapter = if let Ok(Target::Upstream(upstream)) = &target { upstream.adapter.clone() } else { None };
     let result = match target {
         Ok(Target::Upstream(upstream)) => serve(ingress, incoming, upstream, &mut context).await,
         Ok(Target::Models { model_id, .. }) => {
             route::models::list(ingress, incoming, dialect, model_id.as_deref()).await
+        }
+        Ok(Target::Object(route)) => {
+            Box::pin(objects::endpoint::serve(ingress, incoming, *route, &mut context)).await
         }
         Ok(Target::McpMetadata(document)) => Ok(document.serve(gateway, incoming.request.method()).await),
         Ok(Target::Preflight(response)) => Ok(response.map(|()| ResponseBody::from_chunks(Vec::new()))),
@@ -60,6 +65,9 @@ pub(crate) async fn handle(gateway: &Arc<Gateway>, mut incoming: Incoming) -> Re
         Some(format) => format.render(refusal, &mut context).map(ResponseBody::from_bytes),
         None => refusal.into_response(dialect, &mut context),
     });
+    if let Some(adapter) = adapter {
+        response = stream::filter::adapted(response, &adapter);
+    }
     if let Some(cors) = cors {
         cors.write_headers(response.headers_mut());
         if is_mcp {

@@ -9,7 +9,11 @@ use std::task::{Context, Poll};
 
 use bytes::Bytes;
 use hyper::body::{Body, Frame, Incoming, SizeHint};
+use tokio::sync::mpsc;
 use tollgate_api::edit::Segments;
+
+/// Why a body could not be read to its end.
+pub type BodyError = Box<dyn std::error::Error + Send + Sync>;
 
 /// The body of an upstream request.
 pub enum UpstreamBody {
@@ -17,6 +21,8 @@ pub enum UpstreamBody {
     Buffered(SegmentsBody),
     /// A body that is still arriving from the client.
     Streaming(Incoming),
+    /// A body that arrives in chunks, and ends with `None`. Closing the channel before that aborts the request.
+    Channel(mpsc::Receiver<Option<Bytes>>),
 }
 
 impl From<Segments> for UpstreamBody {
@@ -34,15 +40,19 @@ impl UpstreamBody {
 
 impl Body for UpstreamBody {
     type Data = Bytes;
-    type Error = hyper::Error;
+    type Error = BodyError;
 
     fn poll_frame(
         self: Pin<&mut Self>,
         context: &mut Context<'_>,
-    ) -> Poll<Option<Result<Frame<Bytes>, hyper::Error>>> {
+    ) -> Poll<Option<Result<Frame<Bytes>, BodyError>>> {
         match self.get_mut() {
             Self::Buffered(body) => Pin::new(body).poll_frame(context).map_err(|never| match never {}),
-            Self::Streaming(body) => Pin::new(body).poll_frame(context),
+            Self::Streaming(body) => Pin::new(body).poll_frame(context).map_err(Into::into),
+            Self::Channel(chunks) => chunks.poll_recv(context).map(|next| match next {
+                Some(chunk) => chunk.map(|chunk| Ok(Frame::data(chunk))),
+                None => Some(Err("the client's body is incomplete".into())),
+            }),
         }
     }
 
@@ -50,6 +60,7 @@ impl Body for UpstreamBody {
         match self {
             Self::Buffered(body) => body.is_end_stream(),
             Self::Streaming(body) => body.is_end_stream(),
+            Self::Channel(_) => false,
         }
     }
 
@@ -57,6 +68,7 @@ impl Body for UpstreamBody {
         match self {
             Self::Buffered(body) => body.size_hint(),
             Self::Streaming(body) => body.size_hint(),
+            Self::Channel(_) => SizeHint::default(),
         }
     }
 }

@@ -34,6 +34,20 @@ pub struct CandidateState {
     pub readiness: Readiness,
     /// Whether this request has already tried the candidate.
     pub tried: bool,
+    /// The candidate's [`session_draw`], if the request belongs to a session. It replaces the random draw.
+    pub session_draw: Option<u32>,
+}
+
+/// A number that is uniform over sessions, independent between names, and the same on every node and in every version.
+pub fn session_draw(session: u32, name: impl IntoIterator<Item = u8>) -> u32 {
+    // The finalizer of MurmurHash3.
+    let mix = |state: u32, byte: u8| {
+        let state = state.wrapping_add(u32::from(byte) + 1);
+        let state = (state ^ (state >> 16)).wrapping_mul(0x85eb_ca6b);
+        let state = (state ^ (state >> 13)).wrapping_mul(0xc2b2_ae35);
+        state ^ (state >> 16)
+    };
+    name.into_iter().fold(mix(session, 0), mix)
 }
 
 /// Returns the index of the next candidate. `random` is uniform in 0..2^32.
@@ -66,6 +80,15 @@ fn pick(
     let in_tier = move |candidate: &CandidateState| {
         (candidate.priority, candidate.distance) == tier && eligible(candidate)
     };
+    // Weighted rendezvous hashing: a session moves only if its own candidate becomes ineligible.
+    let scores = candidates.clone().enumerate().filter(|(_, candidate)| in_tier(candidate));
+    let scores = scores.filter_map(|(index, candidate)| {
+        let uniform = (f64::from(candidate.session_draw?) + 0.5) / (f64::from(u32::MAX) + 1.0);
+        Some((index, uniform.ln() / f64::from(candidate.weight)))
+    });
+    if let Some((index, _)) = scores.max_by(|(_, a), (_, b)| a.total_cmp(b)) {
+        return Some(index);
+    }
     let total: u64 = candidates.clone().filter(in_tier).map(|candidate| u64::from(candidate.weight)).sum();
     let mut point = (u64::from(random) * total) >> 32;
     for (index, candidate) in candidates.enumerate() {
@@ -84,7 +107,7 @@ mod tests {
     use super::*;
 
     const fn candidate(priority: u32, weight: u32, readiness: Readiness, tried: bool) -> CandidateState {
-        CandidateState { priority, distance: Distance::Far, weight, readiness, tried }
+        CandidateState { priority, distance: Distance::Far, weight, readiness, tried, session_draw: None }
     }
 
     #[test]
@@ -123,6 +146,28 @@ mod tests {
         for (candidates, draw, expected, why) in cases {
             assert_eq!(next(candidates.iter().copied(), draw), expected, "{why}");
         }
+    }
+
+    #[test]
+    fn sessions_follow_the_weights_and_leave_only_a_failed_candidate() {
+        let choose = |session, last| {
+            let all = [("a", 3, Readiness::Ready), ("b", 1, Readiness::Ready), ("c", 4, last)];
+            let states = all.map(|(name, weight, readiness)| CandidateState {
+                session_draw: Some(session_draw(session, name.bytes())),
+                ..candidate(0, weight, readiness, false)
+            });
+            next(states.into_iter(), session.wrapping_mul(0x9e37_79b9)).unwrap()
+        };
+        let mut counts = [0_u32; 3];
+        for session in 0..8_000 {
+            let (before, after) = (choose(session, Readiness::Ready), choose(session, Readiness::Unhealthy));
+            assert!(after != 2 && (before == after || before == 2));
+            counts[before] += 1;
+        }
+        assert!(
+            counts.iter().zip([3_000, 1_000, 4_000]).all(|(got, want)| got.abs_diff(want) < 150),
+            "{counts:?}"
+        );
     }
 
     #[test]

@@ -12,6 +12,7 @@ use std::sync::atomic::{AtomicU32, AtomicU64, Ordering};
 
 use tollgate_crds::{ApiKey, Sensitive};
 
+use crate::choice::session_draw;
 use crate::per_model::PerModel;
 
 /// Caps the pause that a provider asks for, because some overstate it.
@@ -22,6 +23,19 @@ pub struct ApiKeyPool {
     keys: Vec<Arc<Key>>,
     /// Incremented on each selection. Among equally busy keys, the least recently used is next.
     sequence: AtomicU64,
+}
+
+/// Which key a request should use. Keys of one backend may belong to different accounts.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum KeyAffinity {
+    /// The least busy key.
+    None,
+    /// The same key for all requests of a session, unless it is paused.
+    Session(u32),
+    /// The key with this number, unless it is paused.
+    Preferred(u32),
+    /// The key with this number, even if it is rate limited. Another key replaces one that is removed or invalid.
+    Required(u32),
 }
 
 struct Key {
@@ -81,15 +95,32 @@ impl ApiKeyPool {
     /// Selects the least busy key that is not paused. If all are paused, selects the key whose pause ends first,
     /// because the request would otherwise certainly fail.
     pub fn choose(&self, model: &str, now_ms: u64) -> Option<KeyGuard> {
+        self.choose_with(KeyAffinity::None, model, now_ms)
+    }
+
+    /// Like `choose`, but `affinity` ranks before the keys' load.
+    pub fn choose_with(&self, affinity: KeyAffinity, model: &str, now_ms: u64) -> Option<KeyGuard> {
         let key = self.keys.iter().min_by_key(|key| {
-            let in_flight = key.in_flight.load(Ordering::Relaxed);
-            (key.model_pause_ms(model, now_ms), in_flight, key.last_used.load(Ordering::Relaxed))
+            let is_required =
+                affinity == KeyAffinity::Required(key.number) && key.remaining_pause_ms(now_ms) == 0;
+            let rank = match affinity {
+                KeyAffinity::None => 0,
+                KeyAffinity::Session(session) => session_draw(session, key.number.to_le_bytes()),
+                KeyAffinity::Preferred(number) | KeyAffinity::Required(number) => key.number.abs_diff(number),
+            };
+            let load = (key.in_flight.load(Ordering::Relaxed), key.last_used.load(Ordering::Relaxed));
+            (!is_required, key.model_pause_ms(model, now_ms), rank, load)
         })?;
         let sequence = self.sequence.fetch_add(1, Ordering::Relaxed) + 1;
         key.last_used.store(sequence, Ordering::Relaxed);
         key.in_flight.fetch_add(1, Ordering::Relaxed);
         key.requests.fetch_add(1, Ordering::Relaxed);
         Some(KeyGuard { key: Arc::clone(key) })
+    }
+
+    /// The numbers of the keys.
+    pub fn numbers(&self) -> impl Iterator<Item = u32> {
+        self.keys.iter().map(|key| key.number)
     }
 
     /// Returns the statistics of each key.

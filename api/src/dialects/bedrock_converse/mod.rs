@@ -1,7 +1,7 @@
 //! Amazon Bedrock's Converse and ConverseStream APIs, which serve the models of all vendors.
 //!
-//! Bedrock's stream frames arrive here converted to server-sent events of the same name. Converse is not a client
-//! format: request decoding and response encoding exist for the simulated provider and the round-trip tests.
+//! Bedrock's stream frames arrive here converted to server-sent events of the same name. Converse clients are
+//! served through `exchange::adapter`.
 
 mod decode_message;
 mod decode_request;

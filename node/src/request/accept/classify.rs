@@ -3,15 +3,22 @@
 //! If both an AIGatewayRoute and an HTTPRoute or MCPRoute match a model API path, the route with the more specific
 //! hostname wins, and the AIGatewayRoute wins a tie. All other paths belong to HTTPRoutes and MCPRoutes.
 
+use std::sync::Arc;
+
 use http::{HeaderMap, Method, Request, Response, header};
 use tollgate_api::endpoint::{Dialect, Endpoint};
+use tollgate_api::exchange::Adapter;
+use tollgate_api::objects::routes::{self, Route};
 use tollgate_api::peek::PathParams;
 use tollgate_crds::{HttpMatchInput, ListenerId, MatchedHttpRule, McpEndpoint};
 
 use super::{Incoming, Kind, cors, listener};
 use crate::config::ActiveConfig;
 use crate::request::mcp::{self, ErrorFormat, MetadataDocument};
+use crate::request::objects;
 use crate::request::refusal::Refusal;
+
+const AZURE_PREFIX: &str = "/openai";
 
 /// What the request line and headers determine about a request.
 pub(crate) struct Classified {
@@ -35,6 +42,8 @@ pub(crate) enum Target {
         dialect: Option<Dialect>,
         model_id: Option<String>,
     },
+    /// An endpoint for stored objects.
+    Object(Box<Route>),
     McpMetadata(MetadataDocument),
     /// A CORS preflight, with its response.
     Preflight(Box<Response<()>>),
@@ -45,11 +54,29 @@ pub(crate) struct UpstreamTarget {
     pub(crate) kind: Kind,
     /// The model and the streaming mode, for APIs that have them in the path.
     pub(crate) path_params: Option<PathParams>,
+    /// Set for the paths of cloud SDKs.
+    pub(crate) adapter: Option<Arc<Adapter>>,
 }
 
 impl From<Endpoint> for UpstreamTarget {
     fn from(endpoint: Endpoint) -> Self {
-        Self { kind: Kind::Model(endpoint), path_params: None }
+        Self { kind: Kind::Model(endpoint), path_params: None, adapter: None }
+    }
+}
+
+impl Target {
+    /// Released versions left these paths to HTTPRoutes. A path with one of the gateway's IDs means nothing elsewhere.
+    fn yields_to_http_routes(&self, path: &str) -> bool {
+        match self {
+            Self::Object(route) => !objects::endpoint::has_gateway_id(route),
+            Self::Upstream(
+                UpstreamTarget { kind: Kind::Model(Endpoint::Compact | Endpoint::Moderations), .. }
+                | UpstreamTarget { adapter: Some(_), .. },
+            ) => true,
+            Self::Upstream(_) | Self::Models { .. } | Self::McpMetadata(_) | Self::Preflight(_) => {
+                is_azure(path)
+            }
+        }
     }
 }
 
@@ -66,7 +93,7 @@ pub(crate) fn classify(config: &ActiveConfig, incoming: &Incoming) -> Classified
     };
     let route = listener.and_then(|listener| http_route(config, listener, request, &target));
     let cors = cors::allowed_origin(config, listener, route.as_ref(), request.headers());
-    let upstream = |kind| Target::Upstream(UpstreamTarget { kind, path_params: None });
+    let upstream = |kind| Target::Upstream(UpstreamTarget { kind, path_params: None, adapter: None });
     let mut mcp_errors = None;
     let target = match (&cors, route.as_ref().map(|route| &route.rule.mcp)) {
         (Some(cors), _) if cors::is_preflight(request.method(), request.headers()) => {
@@ -103,8 +130,9 @@ fn http_route<B>(
     let (host, path, query) = (&super::host_of(uri, headers), uri.path(), uri.query().unwrap_or_default());
     let input = HttpMatchInput { host, listener_id: listener, method, path, query, headers };
     let found = config.snapshot.http.find(&input)?;
+    let model_specificity = model_api.as_ref().ok().filter(|target| !target.yields_to_http_routes(path));
     let model_specificity =
-        model_api.as_ref().ok().and_then(|_| config.snapshot.routes.host_specificity(listener, host));
+        model_specificity.and_then(|_| config.snapshot.routes.host_specificity(listener, host));
     // A tenant's HTTPRoute must not take model requests by naming a more specific host.
     let is_tenant = || config.snapshot.tenants.has_route(&found.rule.rule.route);
     model_specificity
@@ -129,7 +157,12 @@ fn model_endpoint<B>(request: &Request<B>) -> Result<Target, Refusal> {
     if let Some(endpoint) = provider_endpoint {
         return require_method((method, path), Method::POST, Target::Upstream(endpoint.into()));
     }
-    let rest = strip_version(rest);
+    if let Some(adapter) = Adapter::of_path(path) {
+        let (kind, adapter) = (Kind::Model(adapter.endpoint), Some(Arc::new(adapter)));
+        let target = Target::Upstream(UpstreamTarget { kind, path_params: None, adapter });
+        return require_method((method, path), Method::POST, target);
+    }
+    let rest = strip_version(if is_azure(rest) { &rest[AZURE_PREFIX.len()..] } else { rest });
     let (google, rest) = match strip_google(rest) {
         Some(rest) => (true, rest),
         None => (false, strip_version(rest)),
@@ -143,6 +176,8 @@ fn model_endpoint<B>(request: &Request<B>) -> Result<Target, Refusal> {
         "/responses" if dialect.is_none() && is_websocket(request) => return Err(Refusal::NoWebSocket),
         "/responses" if dialect.is_none() => post(Endpoint::Responses),
         "/responses/input_tokens" if dialect.is_none() => post(Endpoint::InputTokens),
+        "/responses/compact" if dialect.is_none() => post(Endpoint::Compact),
+        "/moderations" if dialect.is_none() => post(Endpoint::Moderations),
         "/images/generations" if dialect.is_none() => post(Endpoint::ImageGenerations),
         "/tokenize" if dialect.is_none() => post(Endpoint::Tokenize),
         "/audio/speech" if dialect.is_none() => post(Endpoint::Speech),
@@ -158,10 +193,25 @@ fn model_endpoint<B>(request: &Request<B>) -> Result<Target, Refusal> {
                 Some(upstream) => (Method::POST, Target::Upstream(upstream)),
                 None => (Method::GET, Target::Models { dialect, model_id: Some(percent_decode(model_id)) }),
             },
-            None => return Err(Refusal::UnknownPath { path: path.to_owned() }),
+            None => return object_endpoint(request, dialect, rest),
         },
     };
     require_method((method, path), expected, target)
+}
+
+/// `rest` is the path without its version prefix. OpenAI and Anthropic have the same paths for files.
+fn object_endpoint<B>(request: &Request<B>, dialect: Option<Dialect>, rest: &str) -> Result<Target, Refusal> {
+    let (method, path) = (request.method(), request.uri().path().to_owned());
+    let dialect = dialect.unwrap_or_else(|| dialect_of_headers(request.headers()));
+    match routes::find(dialect, method, rest) {
+        Some(Ok(route)) => Ok(Target::Object(Box::new(route))),
+        Some(Err(expected)) => Err(Refusal::WrongMethod { got: method.to_string(), path, expected }),
+        None => Err(Refusal::UnknownPath { path }),
+    }
+}
+
+fn is_azure(path: &str) -> bool {
+    path.strip_prefix(AZURE_PREFIX).is_some_and(|rest| rest.starts_with('/'))
 }
 
 fn is_websocket<B>(request: &Request<B>) -> bool {
@@ -192,7 +242,7 @@ fn gemini_target(suffix: &str) -> Option<UpstreamTarget> {
         _ => return None,
     };
     let path_params = Some(PathParams { model: percent_decode(model), stream });
-    Some(UpstreamTarget { kind: Kind::Model(endpoint), path_params })
+    Some(UpstreamTarget { kind: Kind::Model(endpoint), path_params, adapter: None })
 }
 
 /// Strips the Gemini API's `/v1beta` prefix, or Vertex AI's version, project and publisher. None for other paths.
@@ -209,11 +259,19 @@ fn dialect(target: &Result<Target, Refusal>, headers: &HeaderMap) -> Dialect {
     match target {
         Ok(Target::Upstream(UpstreamTarget { kind: Kind::Model(endpoint), .. })) => endpoint.dialect(),
         Ok(Target::Models { dialect: Some(dialect), .. }) => *dialect,
-        // All dialects list models at the same path. Only Anthropic's and Google's SDKs send these headers.
-        _ if headers.contains_key("anthropic-version") => Dialect::Anthropic,
-        _ if headers.contains_key("x-goog-api-key") => Dialect::Gemini,
-        _ if headers.contains_key("x-goog-api-client") => Dialect::Gemini,
-        Ok(_) | Err(_) => Dialect::OpenAi,
+        Ok(Target::Object(route)) => route.dialect,
+        Ok(_) | Err(_) => dialect_of_headers(headers),
+    }
+}
+
+/// For paths that several dialects share. Only Anthropic's and Google's SDKs send these headers.
+fn dialect_of_headers(headers: &HeaderMap) -> Dialect {
+    if headers.contains_key("anthropic-version") {
+        Dialect::Anthropic
+    } else if headers.contains_key("x-goog-api-key") || headers.contains_key("x-goog-api-client") {
+        Dialect::Gemini
+    } else {
+        Dialect::OpenAi
     }
 }
 

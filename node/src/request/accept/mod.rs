@@ -19,7 +19,7 @@ use http::request::Parts;
 use http::{HeaderMap, HeaderName, HeaderValue, Method, Request, Uri, header};
 use hyper::body::Incoming as IncomingBody;
 use tollgate_api::endpoint::Endpoint;
-use tollgate_api::error::Malformed;
+use tollgate_api::error::{Malformed, Untranslatable};
 use tollgate_api::peek::{PathParams, Peek};
 use tollgate_crds::{InboundPort, ListenerId};
 
@@ -57,6 +57,8 @@ pub(crate) enum Kind {
     Http,
     /// A request to the endpoint of an MCPRoute.
     Mcp,
+    /// A request about stored objects, through the AIGatewayRoute rule with this index.
+    Object(usize),
 }
 
 /// A request that passed the accept step.
@@ -99,15 +101,24 @@ pub(crate) struct Ingress<'a> {
 /// Splits the request into its parts. For a model call, also reads and inspects the body.
 pub(crate) async fn read(
     incoming: Incoming,
-    UpstreamTarget { kind, path_params }: UpstreamTarget,
+    UpstreamTarget { kind, path_params, adapter }: UpstreamTarget,
     ingress: Ingress<'_>,
     context: &mut RequestContext,
 ) -> Result<Accepted, Refusal> {
     let (mut parts, body) = incoming.request.into_parts();
     let (body, permit, peek, unread_body) = if let Kind::Model(endpoint) = kind {
         context.operation = endpoint.operation();
-        let (body, permit) = read_model_body(ingress, &mut parts, body).await?;
+        let (mut body, permit) = read_model_body(ingress, &mut parts, body).await?;
         context.request_bytes = body.len();
+        if let Some(adapter) = adapter {
+            // Translation takes CPU and memory, so authenticate the client first.
+            Box::pin(identify::authenticate_for_listener(ingress, (&parts.headers, &parts.uri), None))
+                .await?;
+            let adapted = adapter.request(&mut parts.headers, body);
+            body = adapted.map_err(|Untranslatable { message, param }| {
+                Refusal::Malformed(Malformed { message, param })
+            })?;
+        }
         let peek = peek(endpoint, path_params.as_ref(), &parts, &body)?;
         context.original_model.clone_from(&peek.model);
         context.streamed = peek.stream;

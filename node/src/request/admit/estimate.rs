@@ -171,7 +171,7 @@ impl<'a> CostEstimate<'a> {
     fn generating_endpoint(&self) -> Option<Endpoint> {
         match self.routed.accepted.kind {
             Kind::Model(endpoint) => endpoint.has_output().then_some(endpoint),
-            Kind::Http | Kind::Mcp => None,
+            Kind::Http | Kind::Mcp | Kind::Object(_) => None,
         }
     }
 

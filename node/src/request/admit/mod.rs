@@ -129,8 +129,13 @@ pub(crate) async fn reserve(routed: Routed<'_>, context: &mut RequestContext) ->
     let started = Instant::now();
     let slot = gateway.slots.reserve();
     let slot = slot.map_err(|tollgate_ratelimit::Refused::Busy { limit }| Refusal::Busy { limit })?;
-    let mut skipped: Tried =
-        plan.rule.candidates.iter().map(|candidate| candidate.is_context_fallback).collect();
+    let needs_fallback = plan.affinity.needs_context_fallback(&plan.rule.candidates);
+    let mut skipped: Tried = plan
+        .rule
+        .candidates
+        .iter()
+        .map(|candidate| candidate.is_context_fallback && !needs_fallback)
+        .collect();
     let (candidate, active) = reserve_any(routed, &mut skipped, context).await?;
     skipped[candidate] = false;
     context.admission_duration = Some(started.elapsed());

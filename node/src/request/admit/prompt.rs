@@ -44,7 +44,7 @@ impl Prompt {
                 bound::bound_peeked(endpoint, peek, body, account.facts.images())
             }
             Kind::Model(_) => Bound::from_input(body.len() as u64),
-            Kind::Http | Kind::Mcp => Bound::from_input(0),
+            Kind::Http | Kind::Mcp | Kind::Object(_) => Bound::from_input(0),
         };
         let conversation = || account.usage_stats.conversation(&bound::previous_response(body)?);
         let stored = if request.is_continuation { conversation() } else { Some(0) };

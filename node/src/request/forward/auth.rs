@@ -6,10 +6,10 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use http::{HeaderMap, Method, StatusCode, Uri};
-use tollgate_crds::AwsKeys;
+use tollgate_crds::{AwsKeys, Backend};
 use tollgate_runtime::clock;
 use tollgate_upstream::aws::{Signer, UnsignedRequest};
-use tollgate_upstream::credentials;
+use tollgate_upstream::credentials::{self, NoCredential};
 use tollgate_upstream::keys::KeyGuard;
 use tollgate_upstream::tokens::{Token, Tokens};
 use tollgate_upstream::{Endpoint, Upstream};
@@ -41,7 +41,27 @@ pub(super) enum Credential {
 }
 
 impl Credential {
-    fn is_gateway_owned(&self) -> bool {
+    /// Sets the headers for an access token.
+    pub(super) fn from_token(token: Token, backend: &Backend, headers: &mut HeaderMap) -> Self {
+        token.set_headers(headers);
+        for (name, value) in backend.openai.iter().flat_map(|account| &account.headers) {
+            headers.insert(name, value.clone());
+        }
+        Self::Token(token)
+    }
+
+    /// Sets the header for an API key, if the backend has one.
+    pub(super) fn from_key(
+        key: Option<KeyGuard>,
+        backend: &Backend,
+        headers: &mut HeaderMap,
+    ) -> Result<Self, NoCredential> {
+        let Some(key) = key else { return Ok(Self::ClientOrNone) };
+        credentials::set_key_header(backend, key.expose(), headers)?;
+        Ok(Self::Key(key))
+    }
+
+    pub(super) fn is_gateway_owned(&self) -> bool {
         !matches!(self, Self::ClientOrNone)
     }
 
@@ -67,6 +87,11 @@ impl Credential {
     }
 }
 
+/// Skips a key that the provider has rejected, while other keys are available.
+pub(super) fn pause_rejected(key: &KeyGuard, now_ms: u64) {
+    key.record_rejection(now_ms, milliseconds(REJECTED_KEY_PAUSE));
+}
+
 impl Attempt<'_> {
     /// Adds the backend's credential to the request. The request must be otherwise complete, because it may be signed.
     pub(super) async fn authenticate(
@@ -84,19 +109,13 @@ impl Attempt<'_> {
         }
         if let Some(tokens) = &upstream.auth.tokens {
             let token = self.access_token(tokens, endpoint).await?;
-            token.set_headers(&mut outgoing.headers);
-            for (name, value) in backend.openai.iter().flat_map(|account| &account.headers) {
-                outgoing.headers.insert(name, value.clone());
-            }
-            return Ok(Credential::Token(token));
+            return Ok(Credential::from_token(token, backend, &mut outgoing.headers));
         }
-        let now_ms = self.gateway.elapsed_ms();
-        let Some(key) = upstream.auth.keys.as_ref().and_then(|keys| keys.choose(&self.model, now_ms)) else {
-            return Ok(Credential::ClientOrNone);
-        };
-        credentials::set_key_header(backend, key.expose(), &mut outgoing.headers)
-            .map_err(|_| self.unreachable("its API key is not a valid header value"))?;
-        Ok(Credential::Key(key))
+        let (affinity, now_ms) = (self.plan.affinity.key(self.index), self.gateway.elapsed_ms());
+        let key =
+            upstream.auth.keys.as_ref().and_then(|keys| keys.choose_with(affinity, &self.model, now_ms));
+        Credential::from_key(key, backend, &mut outgoing.headers)
+            .map_err(|_| self.unreachable("its API key is not a valid header value"))
     }
 
     /// Returns the current access token for the backend.

@@ -74,6 +74,7 @@ impl Attempt<'_> {
             deadline,
             idle_timeout,
             truncated_by: None,
+            key: None,
             guards: None,
         })
     }

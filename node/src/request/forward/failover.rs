@@ -111,12 +111,19 @@ pub(crate) fn choose(gateway: &Gateway, plan: &Plan, model: &str, tried: &[bool]
         return (only.weight > 0).then_some(0); // The only candidate is used even if it is unhealthy.
     }
     let now_ms = gateway.elapsed_ms();
-    let states = plan.rule.candidates.iter().zip(tried).map(|(candidate, tried)| CandidateState {
-        priority: candidate.priority,
-        distance: plan.config.upstream(candidate).map(Upstream::distance).unwrap_or_default(),
-        weight: candidate.weight,
-        readiness: readiness(plan, candidate, model, now_ms),
-        tried: *tried,
+    let states = plan.rule.candidates.iter().zip(tried).enumerate().map(|(index, (candidate, tried))| {
+        plan.affinity.apply(
+            index,
+            candidate,
+            CandidateState {
+                priority: candidate.priority,
+                distance: plan.config.upstream(candidate).map(Upstream::distance).unwrap_or_default(),
+                weight: candidate.weight,
+                readiness: readiness(plan, candidate, model, now_ms),
+                tried: *tried,
+                session_draw: None,
+            },
+        )
     });
     // Collected because `choice::next` iterates more than once.
     let states: SmallVec<[CandidateState; INLINE_CANDIDATES]> = states.collect();

@@ -2,6 +2,7 @@
 //! rule) until one responds or none is left. The client has received no output yet, so a failed attempt needs no
 //! rollback.
 
+pub(super) mod account;
 mod auth;
 mod batch;
 mod error;
@@ -71,6 +72,8 @@ pub(crate) struct ModelResponse {
     pub(crate) idle_timeout: Option<Duration>,
     /// The budget that truncated the response, if the response was assembled from a stream.
     pub(crate) truncated_by: Option<ExhaustedBudget>,
+    /// The number of the API key, or 0 without one. `None` if the response is translated.
+    key: Option<u32>,
     guards: Option<ResponseGuards>,
 }
 
@@ -227,6 +230,12 @@ impl<'a> Attempt<'a> {
         let mut result = self.call_with_field_retry(body, options).await;
         for _ in 1..MAX_KEYS_PER_ATTEMPT {
             match &result {
+                // The account's rate limit must be waited out. Only an invalid key is replaced.
+                Err(AttemptError { refusal: Refusal::Upstream { .. }, .. })
+                    if self.plan.affinity.is_bound() =>
+                {
+                    break;
+                }
                 Err(failure) if failure.retry == RetryDecision::WithAnotherKey => {}
                 Ok(_) | Err(_) => break,
             }
@@ -336,13 +345,14 @@ impl<'a> Attempt<'a> {
             let reply = self
                 .read_response(response, &call, prepared.response_context.with_id(self.request_id))
                 .await?;
+            let key = (!prepared.is_translated).then(|| call.credential.key().map_or(0, KeyGuard::number));
             let guards = ResponseGuards {
                 _in_flight: in_flight,
                 _permit: permit,
                 key: call.credential.into_key(),
                 breaker: Arc::clone(&endpoint.breaker),
             };
-            Ok(ModelResponse { guards: Some(guards), ..reply })
+            Ok(ModelResponse { guards: Some(guards), key, ..reply })
         } else if status.is_client_error() || status.is_server_error() {
             Err(Box::pin(self.read_error(response, &call, &prepared)).await)
         } else {

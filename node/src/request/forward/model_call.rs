@@ -9,13 +9,16 @@ use http::Response;
 use tollgate_api::endpoint::Endpoint;
 use tollgate_api::exchange::ClientStream;
 
-use super::{ClientLink, Failover, first_output};
+use super::account::AccountClient;
+use super::{ClientLink, Failover, ModelResponse, first_output};
 use crate::request::accept::Accepted;
 use crate::request::admit::Admission;
 use crate::request::gateway::Gateway;
+use crate::request::objects::background::Poller;
+use crate::request::objects::scope::{Involvement, Scope};
 use crate::request::refusal::Refusal;
 use crate::request::route::{Plan, Routed};
-use crate::request::stream::{ResponseBody, detach, waiting};
+use crate::request::stream::{ResponseBody, detach, filter, waiting};
 use crate::request::{meter, settle};
 use crate::telemetry::context::RequestContext;
 
@@ -63,7 +66,7 @@ pub(in crate::request) struct Admitted {
 /// Returns when the first output arrives. For a stream, may return earlier if the backend is slow.
 pub(in crate::request) async fn run(
     gateway: Arc<Gateway>,
-    Admitted { plan, accepted, endpoint, mut admission }: Admitted,
+    Admitted { mut plan, accepted, endpoint, mut admission }: Admitted,
     context: &mut RequestContext,
 ) -> Result<Response<ResponseBody>, Refusal> {
     let stream =
@@ -78,9 +81,14 @@ pub(in crate::request) async fn run(
             let failover = Failover::new(routed, endpoint, admission.skipped.clone(), &client);
             let output = first_output(failover, &mut admission, &mut context).await;
             context.is_abandoned = client.is_gone.load(Ordering::Relaxed);
-            let respond =
-                |output| settle::when_done(&gateway, meter::observe(output, plan), admission, &mut context);
-            (output.map(respond), context)
+            let Some(objects) = plan.objects.take() else {
+                let respond = |output| {
+                    settle::when_done(&gateway, meter::observe(output, plan), (admission, None), &mut context)
+                };
+                return (output.map(respond), context);
+            };
+            let admitted = Admitted { plan, accepted, endpoint, admission };
+            (respond_with_objects(&gateway, (admitted, *objects), output, &mut context), context)
         }
     });
     let forwarding = Forwarding { future: Some(future), client, was_sent };
@@ -90,4 +98,31 @@ pub(in crate::request) async fn run(
     let response;
     (response, *context) = forwarding.await;
     response
+}
+
+/// Responds to a call that uses or creates stored objects.
+fn respond_with_objects(
+    gateway: &Arc<Gateway>,
+    (admitted, (scope, involvement)): (Admitted, (Scope, Involvement)),
+    output: Result<ModelResponse, Refusal>,
+    context: &mut RequestContext,
+) -> Result<Response<ResponseBody>, Refusal> {
+    let Admitted { plan, accepted, admission, .. } = admitted;
+    let output = output.map_err(|refusal| scope.hide_ids(refusal))?;
+    let candidate = admission.candidate;
+    let rewriter = match (involvement, output.key) {
+        (Involvement::Response(own_ids), Some(key)) if gateway.member.issues_object_ids() => {
+            scope.for_model_response((&plan.rule.candidates[candidate], key), own_ids)
+        }
+        _ => None,
+    };
+    let poller = output.key.filter(|_| accepted.peek.background).map(|key| {
+        let (gateway, config, rule) = (Arc::clone(gateway), Arc::clone(&plan.config), Arc::clone(&plan.rule));
+        Box::new(Poller(AccountClient { gateway, config, rule, candidate, key, headers: accepted.headers }))
+    });
+    let response = settle::when_done(gateway, meter::observe(output, plan), (admission, poller), context);
+    Ok(match rewriter {
+        Some(rewriter) => filter::with_ids(response, rewriter),
+        None => response,
+    })
 }

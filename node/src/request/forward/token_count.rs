@@ -83,6 +83,7 @@ impl Attempt<'_> {
             deadline,
             idle_timeout,
             truncated_by,
+            key: None,
             guards: None,
         })
     }

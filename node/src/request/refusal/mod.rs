@@ -28,7 +28,7 @@ pub(crate) const SHOULD_RETRY: HeaderName = HeaderName::from_static("x-should-re
 pub(crate) enum Refusal {
     #[error(
         "unknown path {path}; supported paths include /v1/chat/completions, /v1/completions, \
-         /v1/embeddings, /v1/responses, /v1/messages, /v1/audio/…, /v1/images/… and /v1/models"
+         /v1/embeddings, /v1/responses, /v1/messages, /v1/files, /v1/audio/…, /v1/images/… and /v1/models"
     )]
     UnknownPath { path: String },
     /// The request's host belongs to a different listener than the connection's SNI.
@@ -51,6 +51,11 @@ pub(crate) enum Refusal {
     Malformed(Malformed),
     #[error("no route serves the model `{model}`; GET /v1/models lists the available models")]
     UnknownModel { model: String },
+    /// The object does not exist, or belongs to somebody else. The client must not learn which.
+    #[error("no object with ID `{id}` was found")]
+    UnknownObject { id: String, param: Option<String> },
+    #[error("no route that you may use has a backend that stores {collection} for this API{}", .model.as_ref().map(|model| format!(" and serves the model `{model}`")).unwrap_or_default())]
+    NoStorage { collection: &'static str, model: Option<String> },
     #[error("route {route} has no usable backend; see the route's status for details")]
     NoBackend { route: String },
     #[error("{0}")]
@@ -125,6 +130,14 @@ impl From<BudgetRefusal> for Refusal {
 }
 
 impl Refusal {
+    pub(crate) fn unknown_object(id: &str, param: Option<&str>) -> Self {
+        const MAX_QUOTED_CHARS: usize = 256;
+        Self::UnknownObject {
+            id: id.chars().take(MAX_QUOTED_CHARS).collect(),
+            param: param.map(str::to_owned),
+        }
+    }
+
     /// Builds the error response in the client's dialect, with the headers that control SDK retries.
     pub(crate) fn into_response(
         self,
@@ -194,6 +207,8 @@ impl Refusal {
             Self::UnreadableBody { .. } => "broken_body",
             Self::Malformed(_) => "malformed",
             Self::UnknownModel { .. } => "unknown_model",
+            Self::UnknownObject { .. } => "unknown_object",
+            Self::NoStorage { .. } => "no_storage",
             Self::NoBackend { .. } => "no_backend",
             Self::Untranslatable(_) => "untranslatable",
             Self::MissingCredential { .. } => "missing_credential",
@@ -232,6 +247,11 @@ impl Refusal {
         if matches!(self, Self::UnknownModel { .. }) {
             error.code = Some("model_not_found".to_owned());
             error.param = Some("model".to_owned());
+        } else if let Self::UnknownObject { param, .. } = self {
+            // Agents send their whole history again when they see this code.
+            let is_previous = param.as_deref() == Some("previous_response_id");
+            (error.code, error.param) =
+                (is_previous.then(|| "previous_response_not_found".to_owned()), param);
         } else if let Self::Malformed(Malformed { param, .. })
         | Self::Untranslatable(Untranslatable { param, .. }) = self
         {
@@ -246,7 +266,10 @@ impl Refusal {
         use Retry::{After, ByStatus, Never};
         use StatusCode as Code;
         match self {
-            Self::UnknownPath { .. } | Self::UnknownModel { .. } => (Code::NOT_FOUND, Kind::NotFound, Never),
+            Self::UnknownPath { .. }
+            | Self::UnknownModel { .. }
+            | Self::UnknownObject { .. }
+            | Self::NoStorage { .. } => (Code::NOT_FOUND, Kind::NotFound, Never),
             Self::Misdirected { .. } => (Code::MISDIRECTED_REQUEST, Kind::InvalidRequest, Never),
             Self::WrongMethod { .. } => (Code::METHOD_NOT_ALLOWED, Kind::InvalidRequest, Never),
             Self::NoWebSocket => (Code::UPGRADE_REQUIRED, Kind::InvalidRequest, Never),

@@ -13,6 +13,8 @@ use super::accept::{Accepted, Ingress, Kind, path};
 use super::gateway::Gateway;
 use super::identify::Caller;
 use super::mcp::{self, McpRequest};
+use super::objects::affinity::{self, Affinity};
+use super::objects::scope::{Involvement, Scope};
 use super::refusal::Refusal;
 use crate::config::ActiveConfig;
 use crate::telemetry::context::RequestContext;
@@ -26,6 +28,17 @@ pub(crate) struct Plan {
     pub(crate) terms: BillingTerms,
     /// Set for requests that budgets and the ledger ignore: redirects, and MCP messages other than tool calls.
     pub(crate) is_free: bool,
+    pub(crate) affinity: Affinity,
+    /// Set for a model call that may use or create stored objects.
+    pub(crate) objects: Option<Box<(Scope, Involvement)>>,
+}
+
+impl Plan {
+    /// The plan for a request that is not a model call.
+    pub(crate) fn new(config: Arc<ActiveConfig>, rule: Arc<Rule>, caller: Caller) -> Self {
+        let (terms, affinity) = (BillingTerms::default(), Affinity::default());
+        Self { config, rule, caller, terms, is_free: false, affinity, objects: None }
+    }
 }
 
 /// What the forward step needs besides the plan, for each kind of request.
@@ -49,6 +62,8 @@ pub(crate) enum Matched {
     Model(Endpoint, Arc<Rule>),
     /// A rule of an HTTPRoute or an MCPRoute.
     Http(MatchedHttpRule),
+    /// A rule with a backend that stores objects.
+    Object(Arc<Rule>),
 }
 
 impl Matched {
@@ -63,7 +78,7 @@ impl Matched {
 
     fn rule(&self) -> &Arc<Rule> {
         match self {
-            Self::Model(_, rule) => rule,
+            Self::Model(_, rule) | Self::Object(rule) => rule,
             Self::Http(found) => &found.rule.rule,
         }
     }
@@ -76,6 +91,8 @@ pub(crate) fn find(config: &ActiveConfig, accepted: &Accepted) -> Option<Matched
     if let Kind::Model(endpoint) = *kind {
         let rule = config.snapshot.routes.find_including_protected(listener, host, &peek.model, headers)?;
         return Some(Matched::Model(endpoint, Arc::clone(rule)));
+    } else if let Kind::Object(index) = *kind {
+        return config.snapshot.routes.rules().get(index).cloned().map(Matched::Object);
     }
     let query = uri.query().unwrap_or_default();
     let find = |path| {
@@ -115,10 +132,14 @@ pub(crate) async fn plan(
         request.other_models().try_for_each(|model| caller.authorize(&rule, model))?;
     }
     let config = Arc::clone(ingress.config);
-    let mut plan = Plan { config, rule, caller, terms: accepted.peek.terms, is_free: false };
+    let mut plan = Plan { terms: accepted.peek.terms, ..Plan::new(config, rule, caller) };
     let no_backend = |plan: &Plan| Refusal::NoBackend { route: plan.rule.route.to_string() };
     let destination = match matched {
-        Matched::Model(endpoint, _) => Destination::Model(endpoint),
+        Matched::Model(endpoint, _) => {
+            affinity::prepare(ingress.gateway, endpoint, &mut plan, accepted)?;
+            Destination::Model(endpoint)
+        }
+        Matched::Object(_) => return Err(not_found(accepted)),
         Matched::Http(found) if accepted.kind == Kind::Mcp => {
             // Claims that authentication added as headers can select a rule of another kind.
             let Some(McpEndpoint::Servers(route)) = &found.rule.mcp else { return Err(not_found(accepted)) };
@@ -143,7 +164,9 @@ pub(crate) async fn plan(
 fn not_found(accepted: &Accepted) -> Refusal {
     match accepted.kind {
         Kind::Model(_) => Refusal::UnknownModel { model: accepted.peek.model.clone() },
-        Kind::Http | Kind::Mcp => Refusal::UnknownPath { path: accepted.uri.path().to_owned() },
+        Kind::Http | Kind::Mcp | Kind::Object(_) => {
+            Refusal::UnknownPath { path: accepted.uri.path().to_owned() }
+        }
     }
 }
 

@@ -59,7 +59,7 @@ pub(crate) async fn list(
     Ok(json(body))
 }
 
-fn json(body: Bytes) -> Response<ResponseBody> {
+pub(crate) fn json(body: Bytes) -> Response<ResponseBody> {
     let mut response = Response::new(ResponseBody::from_bytes(body));
     response.headers_mut().insert(header::CONTENT_TYPE, HeaderValue::from_static("application/json"));
     response

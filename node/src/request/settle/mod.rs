@@ -15,6 +15,7 @@ use super::forward::Content;
 use super::gateway::Gateway;
 use super::mcp::Charge;
 use super::meter::Metered;
+use super::objects::background::Poller;
 use super::refusal::Refusal;
 use super::stream::relay::{Relay, Source, Unmetered};
 use super::stream::{ModelStream, ResponseBody};
@@ -32,6 +33,8 @@ const EXTRA_HEADERS: usize = 8;
 /// usage so far.
 pub(crate) struct SettlementGuard {
     admission: Option<Admission>,
+    /// Takes over the reservation if the provider continues the response in the background.
+    poller: Option<Box<Poller>>,
     context: RequestContext,
 }
 
@@ -39,7 +42,7 @@ pub(crate) struct SettlementGuard {
 pub(crate) fn when_done(
     gateway: &Gateway,
     mut metered: Metered,
-    admission: Admission,
+    (admission, poller): (Admission, Option<Box<Poller>>),
     context: &mut RequestContext,
 ) -> Response<ResponseBody> {
     let status = metered.response.status;
@@ -49,7 +52,7 @@ pub(crate) fn when_done(
     admission.write_budget_headers(gateway, context.dialect(), &mut headers);
     drop(upstream);
     context.status = status;
-    let mut settlement = SettlementGuard { admission: Some(admission), context: context.take() };
+    let mut settlement = SettlementGuard { admission: Some(admission), poller, context: context.take() };
 
     let body = match std::mem::replace(&mut metered.response.content, Content::Complete(Vec::new())) {
         Content::Complete(chunks) => {
@@ -89,7 +92,8 @@ pub(crate) fn unmetered(
         }
     })?;
     context.status = response.status();
-    let mut settlement = SettlementGuard { admission: Some(admission), context: context.take() };
+    let mut settlement =
+        SettlementGuard { admission: Some(admission), poller: None, context: context.take() };
     // An MCP stream decides later whether its call ran.
     if !matches!(response.body(), Unmetered::Stream(Source::Mcp(_))) {
         settlement.decide(Charge::Due);
@@ -159,6 +163,9 @@ impl SettlementGuard {
     pub(crate) fn finish(&mut self, metered: &Metered) {
         let Some(mut admission) = self.admission.take() else { return };
         let stats = metered.response.processor.stats();
+        if let Some(poller) = self.poller.take().filter(|_| stats.in_background) {
+            return poller.spawn(admission, stats.clone(), &self.context);
+        }
         let (mut counted, rule) = (admission.count(stats), &metered.plan.rule);
         let capped_by = admission.capped_by(&counted).filter(|_| self.context.end == EndReason::Complete);
         self.context.cost_nano_usd = admission.settle(&mut counted, stats, metered.timing);

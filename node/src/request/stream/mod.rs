@@ -4,6 +4,7 @@
 //! provider would bill the whole response anyway, the rest is read in the background instead.
 
 mod coalesce;
+pub(super) mod filter;
 mod keep_alive;
 pub(super) mod relay;
 pub(super) mod timeouts;
@@ -28,6 +29,7 @@ use super::meter::{self, Metered};
 use super::settle::SettlementGuard;
 use crate::telemetry::context::EndReason;
 use coalesce::Coalescer;
+use filter::FilteredBody;
 use keep_alive::KeepAlive;
 use relay::Relay;
 use timeouts::Timeouts;
@@ -43,6 +45,8 @@ pub(crate) enum ResponseBody {
     Streaming(Box<ModelStream>),
     /// The response to an HTTPRoute request or an MCP message.
     Relay(Box<Relay>),
+    /// Another body, changed for the client.
+    Filtered(Box<FilteredBody>),
 }
 
 /// Forwards a model response while metering it and enforcing its budgets and timeouts.
@@ -321,13 +325,14 @@ impl Body for ResponseBody {
             }
             Self::Streaming(stream) => stream.poll_chunk(cx),
             Self::Relay(relay) => relay.poll(cx),
+            Self::Filtered(body) => body.poll(cx),
         }
     }
 
     fn is_end_stream(&self) -> bool {
         match self {
             Self::Complete { chunks, .. } => chunks.is_empty(),
-            Self::Waiting(_) => false,
+            Self::Waiting(_) | Self::Filtered(_) => false,
             Self::Streaming(stream) => stream.state == State::Ended && stream.buffer.is_empty(),
             Self::Relay(relay) => relay.is_end_stream(),
         }
@@ -336,7 +341,7 @@ impl Body for ResponseBody {
     fn size_hint(&self) -> SizeHint {
         match self {
             Self::Complete { remaining_bytes, .. } => SizeHint::with_exact(*remaining_bytes),
-            Self::Waiting(_) => SizeHint::default(),
+            Self::Waiting(_) | Self::Filtered(_) => SizeHint::default(),
             Self::Streaming(stream) => match stream.metered.response.processor.mode() {
                 Mode::Pass => stream.upstream.size_hint().exact().map_or_else(SizeHint::default, |unread| {
                     SizeHint::with_exact(unread + stream.buffer.bytes() as u64)

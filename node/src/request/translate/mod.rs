@@ -10,7 +10,7 @@ use http::{HeaderMap, HeaderName, HeaderValue, header};
 use tollgate_api::edit::Segments;
 use tollgate_api::endpoint::{Dialect, Endpoint};
 use tollgate_api::exchange::{self, Additions, ApiSupport, Project, ResponseContext, Target};
-use tollgate_crds::{AwsKeys, BetaFilter, Candidate, Rule};
+use tollgate_crds::{AwsKeys, Backend, BetaFilter, Candidate, Rule};
 use tollgate_upstream::credentials::{self, NoCredential};
 
 use super::accept::{Accepted, MODEL_HEADER};
@@ -28,6 +28,7 @@ pub(crate) struct PreparedRequest {
     pub(crate) may_fall_back_to_chat: bool,
     /// Fields that the gateway added to the body. If the upstream rejects one, the request is retried without it.
     pub(crate) added_fields: Additions,
+    pub(crate) is_translated: bool,
 }
 
 /// The request for one endpoint of a backend.
@@ -119,31 +120,14 @@ pub(crate) fn prepare(
 
     let mut headers =
         forwarded_headers(&client, rule, candidate, upstream.translated.then(|| endpoint.dialect()));
-    // A compressed response would have to be decompressed for metering.
-    headers.insert(header::ACCEPT_ENCODING, HeaderValue::from_static("identity"));
-    for (name, value) in &upstream.headers {
-        headers.insert(name.clone(), value.clone());
-    }
     if candidate.model_override.is_some()
         && let Ok(value) = HeaderValue::from_str(target.model)
     {
         headers.insert(MODEL_HEADER, value);
     }
-    for name in &candidate.headers.remove {
-        headers.remove(name);
-    }
-    for (name, value) in &candidate.headers.set {
-        headers.insert(name.clone(), value.clone());
-    }
-    let to_refusal = |reason| match reason {
-        NoCredential::NotSent(header) => Refusal::MissingCredential { header },
-        NoCredential::InvalidKey => Refusal::Unreachable {
-            backend: backend.name.to_string(),
-            reason: "its API key is not a valid header value",
-        },
-    };
-    credentials::inject(backend, &accepted.headers, &mut headers).map_err(to_refusal)?;
-    let client_aws_keys = credentials::client_aws_keys(backend, &accepted.headers).map_err(to_refusal)?;
+    complete_headers(&mut headers, upstream.headers, (candidate, &accepted.headers))?;
+    let client_aws_keys = credentials::client_aws_keys(backend, &accepted.headers)
+        .map_err(|reason| no_credential(backend, reason))?;
     Ok(PreparedRequest {
         path: upstream.path,
         headers,
@@ -152,7 +136,51 @@ pub(crate) fn prepare(
         client_aws_keys,
         may_fall_back_to_chat: upstream.may_fall_back_to_chat,
         added_fields: upstream.added,
+        is_translated: upstream.translated,
     })
+}
+
+/// The headers of a request that is not a model call. `required` are those of the backend's API.
+pub(crate) fn untranslated_headers(
+    client: &HeaderMap,
+    (rule, candidate): (&Rule, &Candidate),
+    required: Vec<(HeaderName, HeaderValue)>,
+) -> Result<HeaderMap, Refusal> {
+    let filtered = filter_betas(client, &candidate.backend.beta_filters);
+    let mut headers = forwarded_headers(&filtered, rule, candidate, None);
+    complete_headers(&mut headers, required, (candidate, client))?;
+    Ok(headers)
+}
+
+/// Adds the headers that the backend requires, the operator's changes and the client's own credential.
+fn complete_headers(
+    headers: &mut HeaderMap,
+    required: Vec<(HeaderName, HeaderValue)>,
+    (candidate, client): (&Candidate, &HeaderMap),
+) -> Result<(), Refusal> {
+    // A compressed response would have to be decompressed for metering.
+    headers.insert(header::ACCEPT_ENCODING, HeaderValue::from_static("identity"));
+    for (name, value) in required {
+        headers.insert(name, value);
+    }
+    for name in &candidate.headers.remove {
+        headers.remove(name);
+    }
+    for (name, value) in &candidate.headers.set {
+        headers.insert(name.clone(), value.clone());
+    }
+    credentials::inject(&candidate.backend, client, headers)
+        .map_err(|reason| no_credential(&candidate.backend, reason))
+}
+
+pub(crate) fn no_credential(backend: &Backend, reason: NoCredential) -> Refusal {
+    match reason {
+        NoCredential::NotSent(header) => Refusal::MissingCredential { header },
+        NoCredential::InvalidKey => Refusal::Unreachable {
+            backend: backend.name.to_string(),
+            reason: "its API key is not a valid header value",
+        },
+    }
 }
 
 /// Returns the client's headers without hop-by-hop headers, credentials, control headers, and headers of a dialect that

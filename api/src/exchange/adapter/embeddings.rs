@@ -1,0 +1,127 @@
+//! Converts the embedding requests of Amazon's and Google's SDKs to OpenAI's format, and the responses back.
+
+use bytes::Bytes;
+use serde::Deserialize;
+use serde_json::value::RawValue;
+use serde_json::{Value, json};
+
+use crate::error::Untranslatable;
+
+/// <https://docs.aws.amazon.com/bedrock/latest/userguide/model-parameters-titan-embed-text.html>
+#[derive(Deserialize)]
+#[serde(rename_all = "camelCase", deny_unknown_fields)]
+struct Titan {
+    input_text: String,
+    dimensions: Option<u64>,
+    normalize: Option<bool>,
+    embedding_types: Option<Vec<String>>,
+}
+
+/// <https://ai.google.dev/api/embeddings#EmbedContentRequest>
+#[derive(Deserialize)]
+#[serde(rename_all = "camelCase", deny_unknown_fields)]
+struct Gemini {
+    #[serde(rename = "model")]
+    _model: Option<String>,
+    content: Content,
+    #[serde(alias = "task_type")]
+    task_type: Option<String>,
+    #[serde(alias = "output_dimensionality")]
+    output_dimensionality: Option<u64>,
+}
+
+#[derive(Deserialize)]
+struct Content {
+    parts: Vec<Part>,
+}
+
+#[derive(Deserialize)]
+#[serde(deny_unknown_fields)]
+struct Part {
+    text: String,
+}
+
+pub(super) fn from_titan(body: &[u8]) -> Result<Bytes, Untranslatable> {
+    let Titan { input_text, dimensions, normalize, embedding_types } = parse(body)?;
+    if normalize == Some(false) || embedding_types.is_some_and(|types| types != ["float"]) {
+        return Err(Untranslatable::new("only normalized embeddings of type `float` are supported"));
+    }
+    Ok(request(&[input_text], dimensions, None))
+}
+
+pub(super) fn from_gemini_batch(body: &[u8]) -> Result<Bytes, Untranslatable> {
+    #[derive(Deserialize)]
+    struct Batch<'a> {
+        #[serde(borrow)]
+        requests: Vec<&'a RawValue>,
+    }
+    let requests: Vec<&[u8]> =
+        parse::<Batch<'_>>(body)?.requests.iter().map(|request| request.get().as_bytes()).collect();
+    from_gemini(&requests)
+}
+
+pub(super) fn from_gemini(requests: &[&[u8]]) -> Result<Bytes, Untranslatable> {
+    let requests: Vec<Gemini> = requests.iter().map(|request| parse(request)).collect::<Result<_, _>>()?;
+    let first = requests.first().ok_or_else(|| Untranslatable::at("requests", "`requests` is empty"))?;
+    let settings = |request: &Gemini| (request.task_type.clone(), request.output_dimensionality);
+    if requests.iter().any(|request| settings(request) != settings(first)) {
+        return Err(Untranslatable::at(
+            "requests",
+            "all requests must have the same `taskType` and `outputDimensionality`",
+        ));
+    }
+    let text = |request: &Gemini| {
+        request.content.parts.iter().map(|part| &*part.text).collect::<Vec<_>>().join("\n")
+    };
+    Ok(request(
+        &requests.iter().map(text).collect::<Vec<_>>(),
+        first.output_dimensionality,
+        first.task_type.as_deref(),
+    ))
+}
+
+fn parse<'a, T: Deserialize<'a>>(body: &'a [u8]) -> Result<T, Untranslatable> {
+    serde_json::from_slice(body)
+        .map_err(|error| Untranslatable::new(format!("unsupported embedding request: {error}")))
+}
+
+fn request(texts: &[String], dimensions: Option<u64>, task_type: Option<&str>) -> Bytes {
+    let optional = [("dimensions", dimensions.map(Value::from)), ("task_type", task_type.map(Value::from))];
+    let fields = optional.into_iter().filter_map(|(name, value)| Some((name, value?)));
+    fields.chain([("input", json!(texts))]).collect::<Value>().to_string().into()
+}
+
+/// OpenAI's response.
+#[derive(Deserialize)]
+pub(super) struct Reply<'a> {
+    #[serde(borrow)]
+    data: Vec<Item<'a>>,
+    #[serde(default)]
+    usage: Value,
+}
+
+#[derive(Deserialize)]
+struct Item<'a> {
+    #[serde(borrow)]
+    embedding: &'a RawValue,
+}
+
+impl Reply<'_> {
+    pub(super) fn to_titan(&self) -> Option<String> {
+        let (vector, tokens) =
+            (self.data.first()?.embedding, self.usage["prompt_tokens"].as_u64().unwrap_or(0));
+        Some(format!(
+            r#"{{"embedding":{vector},"embeddingsByType":{{"float":{vector}}},"inputTextTokenCount":{tokens}}}"#
+        ))
+    }
+
+    pub(super) fn to_gemini(&self) -> Option<String> {
+        Some(format!(r#"{{"embedding":{{"values":{}}}}}"#, self.data.first()?.embedding))
+    }
+
+    pub(super) fn to_gemini_batch(&self) -> String {
+        let items: Vec<String> =
+            self.data.iter().map(|item| format!(r#"{{"values":{}}}"#, item.embedding)).collect();
+        format!(r#"{{"embeddings":[{}]}}"#, items.join(","))
+    }
+}

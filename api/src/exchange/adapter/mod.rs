@@ -1,0 +1,181 @@
+//! Adapts the requests of cloud SDKs to the gateway's endpoints, so that they pass through the same pipeline and can be
+//! served by any backend.
+//!
+//! | Client | Endpoint |
+//! | --- | --- |
+//! | Azure OpenAI deployments | the same endpoint, with the deployment as the model |
+//! | Anthropic at Vertex AI, Bedrock's `InvokeModel` | Messages, or embeddings for Titan |
+//! | Bedrock's Converse | Messages for Claude, otherwise Chat Completions |
+//! | Gemini's embeddings | embeddings |
+
+mod embeddings;
+mod response;
+
+use std::collections::BTreeMap;
+
+use bytes::Bytes;
+use http::{HeaderMap, HeaderValue, header};
+use percent_encoding::percent_decode_str;
+use serde_json::Value;
+use serde_json::value::RawValue;
+
+use super::prepare::{self, ApiSupport, Target};
+use crate::edit::{BodyEdits, Draft};
+use crate::endpoint::{Endpoint, Schema};
+use crate::error::Untranslatable;
+use crate::form::{self, Form, FormDraft};
+use crate::peek::Peek;
+use crate::wire::Wire;
+
+pub use response::ResponseAdapter;
+
+/// A request path of a cloud SDK.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Adapter {
+    /// The endpoint that serves the request.
+    pub endpoint: Endpoint,
+    client: Client,
+    model: String,
+    stream: bool,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum Client {
+    Azure,
+    Vertex,
+    Invoke,
+    Titan,
+    Converse,
+    GeminiEmbedding,
+    GeminiEmbeddings,
+}
+
+/// The endpoints that Azure serves under a deployment.
+const DEPLOYED: [Endpoint; 8] = [
+    Endpoint::ChatCompletions,
+    Endpoint::Completions,
+    Endpoint::Embeddings,
+    Endpoint::ImageGenerations,
+    Endpoint::ImageEdits,
+    Endpoint::Speech,
+    Endpoint::Transcriptions,
+    Endpoint::Translations,
+];
+
+impl Adapter {
+    /// Returns `None` if no cloud SDK uses the path.
+    pub fn of_path(path: &str) -> Option<Self> {
+        let (model, client, endpoint, stream) = if let Some(rest) = path.strip_prefix("/openai/deployments/")
+        {
+            let (deployment, rest) = rest.split_at(rest.find('/')?);
+            (deployment, Client::Azure, DEPLOYED.into_iter().find(|endpoint| endpoint.path() == rest)?, false)
+        } else if let Some(rest) = path.strip_prefix("/model/") {
+            let (model, operation) = rest.rsplit_once('/')?;
+            let (client, endpoint) = match operation {
+                "invoke" if model.contains("titan-embed") => (Client::Titan, Endpoint::Embeddings),
+                "invoke" | "invoke-with-response-stream" => (Client::Invoke, Endpoint::Messages),
+                "converse" | "converse-stream" if model.contains("claude") => {
+                    (Client::Converse, Endpoint::Messages)
+                }
+                "converse" | "converse-stream" => (Client::Converse, Endpoint::ChatCompletions),
+                _ => return None,
+            };
+            (model, client, endpoint, operation.ends_with("stream"))
+        } else {
+            let (parent, rest) = path.split_once("/models/")?;
+            let (model, verb) = rest.rsplit_once(':')?;
+            let is_anthropic = parent.ends_with("/publishers/anthropic");
+            let (client, endpoint) = match (verb, is_anthropic) {
+                ("rawPredict", true) if model == "count-tokens" => (Client::Vertex, Endpoint::CountTokens),
+                ("rawPredict" | "streamRawPredict", true) => (Client::Vertex, Endpoint::Messages),
+                ("embedContent", false) => (Client::GeminiEmbedding, Endpoint::Embeddings),
+                ("batchEmbedContents", false) => (Client::GeminiEmbeddings, Endpoint::Embeddings),
+                _ => return None,
+            };
+            (model, client, endpoint, verb == "streamRawPredict")
+        };
+        Some(Self {
+            endpoint,
+            client,
+            model: percent_decode_str(model).decode_utf8_lossy().into_owned(),
+            stream,
+        })
+    }
+
+    /// Converts the client's request into one for `endpoint`.
+    pub fn request(&self, headers: &mut HeaderMap, body: Bytes) -> Result<Bytes, Untranslatable> {
+        let content_type = headers.get(header::CONTENT_TYPE).and_then(|value| value.to_str().ok());
+        if let Some(content_type) =
+            content_type.filter(|text| self.client == Client::Azure && form::is_form(text))
+        {
+            let form = Form::read(content_type, &body).map_err(|error| Untranslatable::new(error.message))?;
+            let mut draft = FormDraft::new(&form, &body);
+            draft.set("model", self.model.clone().into());
+            return Ok(draft.finish()?.concat());
+        }
+        let not_json = |error| Untranslatable::new(format!("the body is not a JSON object: {error}"));
+        serde_json::from_slice::<BTreeMap<String, &RawValue>>(&body).map_err(not_json)?;
+        let mut draft = Draft::read(match self.client {
+            Client::Azure | Client::Vertex | Client::Invoke => body,
+            Client::Converse => self.translate_converse(&body)?,
+            Client::Titan => embeddings::from_titan(&body)?,
+            Client::GeminiEmbedding => embeddings::from_gemini(&[&body])?,
+            Client::GeminiEmbeddings => embeddings::from_gemini_batch(&body)?,
+        });
+        if self.client == Client::Invoke && draft.value("anthropic_version").is_none() {
+            let message = "InvokeModel takes only Anthropic's format and Titan text embeddings; use Converse for other models";
+            return Err(Untranslatable::at("anthropic_version", message));
+        }
+        if matches!(self.client, Client::Vertex | Client::Invoke) {
+            move_to_headers(&mut draft, headers)?;
+        }
+        if self.endpoint != Endpoint::CountTokens {
+            draft.set("model", Value::from(self.model.as_str()).to_string().into());
+        }
+        if self.stream {
+            draft.set("stream", Bytes::from_static(b"true"));
+        } else if self.client == Client::Invoke {
+            draft.remove("stream");
+        }
+        Ok(draft.finish().concat())
+    }
+
+    fn translate_converse(&self, body: &Bytes) -> Result<Bytes, Untranslatable> {
+        let peek = Peek { model: self.model.clone(), stream: self.stream, ..Peek::default() };
+        let target = Target {
+            schema: if self.endpoint == Endpoint::Messages { Schema::AwsAnthropic } else { Schema::OpenAi },
+            version: None,
+            prefix: None,
+            project: None,
+            model: &self.model,
+            edits: &BodyEdits::default(),
+            output_cap: None,
+            api_support: ApiSupport::ChatOnly,
+            rejected_fields: super::Additions::default(),
+            gathers: false,
+        };
+        let translated = prepare::translate((Wire::Converse, Wire::of(self.endpoint)), body, &peek, &target);
+        Ok(translated.expect("all three formats have a codec")?.0)
+    }
+}
+
+/// At the clouds, Anthropic's version and beta flags are in the body.
+fn move_to_headers(draft: &mut Draft, headers: &mut HeaderMap) -> Result<(), Untranslatable> {
+    draft.remove("anthropic_version");
+    let Some(betas) = draft.value("anthropic_beta") else { return Ok(()) };
+    let betas = serde_json::from_slice::<Vec<String>>(&betas)
+        .ok()
+        .and_then(|betas| HeaderValue::try_from(betas.join(",")).ok());
+    let invalid = || Untranslatable::at("anthropic_beta", "`anthropic_beta` must be a list of beta names");
+    headers.extend(
+        Some(betas.ok_or_else(invalid)?)
+            .filter(|betas| !betas.is_empty())
+            .map(|betas| (header::HeaderName::from_static("anthropic-beta"), betas)),
+    );
+    draft.remove("anthropic_beta");
+    Ok(())
+}
+
+#[cfg(test)]
+#[path = "adapter_test.rs"]
+mod tests;

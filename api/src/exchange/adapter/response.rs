@@ -1,0 +1,139 @@
+//! Converts the gateway's response into the one that a cloud SDK expects.
+
+use base64::Engine;
+use base64::prelude::BASE64_STANDARD;
+use bytes::Bytes;
+use http::{HeaderMap, HeaderValue, StatusCode, header};
+use serde_json::json;
+
+use super::embeddings::Reply;
+use super::{Adapter, Client};
+use crate::endpoint::Dialect;
+use crate::error::{ApiError, ErrorKind, Malformed};
+use crate::exchange::{ResponseContext, ResponseProcessor};
+use crate::framing::Framing;
+use crate::framing::aws_event_stream::frame;
+use crate::framing::sse::{Event, Splitter};
+use crate::wire::Wire;
+
+/// Converts one response body.
+pub struct ResponseAdapter {
+    client: Client,
+    status: StatusCode,
+    /// Translates to Converse.
+    processor: Option<ResponseProcessor>,
+    /// Set for a stream.
+    events: Option<Splitter>,
+}
+
+impl Adapter {
+    /// Changes the response headers. Returns `None` if the body needs no change.
+    pub fn response(&self, status: StatusCode, headers: &mut HeaderMap) -> Option<ResponseAdapter> {
+        let content_type = headers.get(header::CONTENT_TYPE).and_then(|value| value.to_str().ok());
+        let is_stream = content_type.and_then(Framing::of).is_some();
+        let is_bedrock = matches!(self.client, Client::Invoke | Client::Titan | Client::Converse);
+        if is_bedrock && !status.is_success() {
+            headers.insert("x-amzn-errortype", HeaderValue::from_static(exception(status)));
+        } else if is_bedrock && is_stream {
+            headers
+                .insert(header::CONTENT_TYPE, HeaderValue::from_static("application/vnd.amazon.eventstream"));
+        } else if matches!(self.client, Client::Azure | Client::Vertex | Client::Invoke) {
+            return None;
+        }
+        let processor = (self.client == Client::Converse && status.is_success())
+            .then(|| ResponseContext::new(Wire::Converse, Wire::of(self.endpoint), true).begin(is_stream));
+        Some(ResponseAdapter {
+            client: self.client,
+            status,
+            processor,
+            events: is_stream.then(Splitter::new),
+        })
+    }
+}
+
+impl ResponseAdapter {
+    /// Converts a part of a stream, or a whole body.
+    pub fn convert(&mut self, body: Bytes) -> Result<Bytes, Malformed> {
+        if !self.status.is_success() {
+            return Ok(self.error(&body));
+        }
+        let body = match &mut self.processor {
+            Some(processor) => {
+                let mut chunks = Vec::new();
+                processor.feed(body, &mut chunks)?;
+                if self.events.is_none() {
+                    processor.finish(&mut chunks)?;
+                }
+                chunks.concat().into()
+            }
+            None => body,
+        };
+        let Some(events) = &mut self.events else { return self.whole(body) };
+        let (mut frames, mut at) = (Vec::new(), 0);
+        while let Some(event) = events.next(&body, &mut at)? {
+            frames.extend(to_frame(self.client, &event));
+        }
+        Ok(frames.into())
+    }
+
+    fn whole(&self, body: Bytes) -> Result<Bytes, Malformed> {
+        let reply = || serde_json::from_slice::<Reply<'_>>(&body).ok();
+        let converted = match self.client {
+            Client::Titan => reply().and_then(|reply| reply.to_titan()),
+            Client::GeminiEmbedding => reply().and_then(|reply| reply.to_gemini()),
+            Client::GeminiEmbeddings => reply().map(|reply| reply.to_gemini_batch()),
+            Client::Azure | Client::Vertex | Client::Invoke | Client::Converse => return Ok(body),
+        };
+        converted.map(Bytes::from).ok_or_else(|| Malformed::new("the response has no embedding"))
+    }
+
+    fn error(&self, body: &[u8]) -> Bytes {
+        let error = ApiError {
+            status: self.status,
+            kind: ErrorKind::from_status(self.status),
+            ..ApiError::from_event(body)
+        };
+        if matches!(self.client, Client::GeminiEmbedding | Client::GeminiEmbeddings) {
+            return error.render(Dialect::Gemini, "");
+        }
+        json!({"message": error.message}).to_string().into()
+    }
+}
+
+/// Bedrock's streams have neither comments nor pings.
+fn to_frame(client: Client, event: &Event<'_>) -> Vec<u8> {
+    let json = (":content-type", "application/json");
+    let of_type =
+        |name, payload: &[u8]| frame(&[(":event-type", name), json, (":message-type", "event")], payload);
+    match event.name {
+        None | Some("ping") => Vec::new(),
+        Some("error") => {
+            let error = ApiError::from_event(&event.data);
+            let name = match error.status.as_u16() {
+                400..=428 => "validationException",
+                429 => "throttlingException",
+                503 | 529 => "serviceUnavailableException",
+                _ => "internalServerException",
+            };
+            let payload = json!({"message": error.message}).to_string();
+            frame(&[(":exception-type", name), json, (":message-type", "exception")], payload.as_bytes())
+        }
+        Some(name) if client == Client::Converse => of_type(name, &event.data),
+        Some(_) => {
+            of_type("chunk", json!({"bytes": BASE64_STANDARD.encode(&event.data)}).to_string().as_bytes())
+        }
+    }
+}
+
+/// The exceptions of `bedrock-runtime` in botocore.
+const fn exception(status: StatusCode) -> &'static str {
+    match status.as_u16() {
+        401 | 403 => "AccessDeniedException",
+        404 => "ResourceNotFoundException",
+        408 | 504 => "ModelTimeoutException",
+        429 => "ThrottlingException",
+        400..=499 => "ValidationException",
+        503 | 529 => "ServiceUnavailableException",
+        _ => "InternalServerException",
+    }
+}

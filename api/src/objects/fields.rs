@@ -1,0 +1,233 @@
+//! Finds the IDs of stored objects in a JSON text, and replaces them without changing any other byte.
+//!
+//! The field names are from the types of the `openai`, `anthropic` and `google-genai` packages. Subtrees that hold a
+//! user's own data are skipped, because a tool argument that is named `file_id` is not a provider's file.
+
+use std::borrow::Cow;
+use std::ops::Range;
+
+use memchr::memchr;
+use smallvec::SmallVec;
+
+use crate::scan;
+
+/// What a string in a request or response is.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Role {
+    /// The ID of the object that the text describes, or of an element of a list.
+    Own,
+    /// The ID of the response or conversation that a request continues.
+    History,
+    /// The ID of any other object, such as a file.
+    Reference,
+    /// Reasoning that only the account that produced it can decrypt.
+    Reasoning,
+    /// A compacted conversation, which is encrypted like reasoning.
+    Compaction,
+    /// An object's name, which its creator chose.
+    Name,
+}
+
+/// A string that identifies or names a stored object.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Field<'a> {
+    /// The member's name. For an element of an array, the array's name.
+    pub key: Cow<'a, str>,
+    /// What the string is.
+    pub role: Role,
+    /// The unescaped string.
+    pub value: Cow<'a, str>,
+    /// The string's position, including its quotes.
+    range: Range<usize>,
+}
+
+/// Members whose objects are a user's own data. `input` is also the array of a Responses request, which is not skipped.
+#[rustfmt::skip]
+const USER_DATA: [&str; 16] = [
+    "metadata", "attributes", "filters", "parameters", "schema", "input_schema", "json_schema", "input", "args",
+    "headers", "functionResponse", "function_response", "responseSchema", "responseJsonSchema", "labels",
+    "parametersJsonSchema",
+];
+#[rustfmt::skip]
+const REFERENCES: [&str; 10] = [
+    "file_id", "file_ids", "vector_store_id", "vector_store_ids", "container", "container_id", "cachedContent",
+    "cached_content", "fileUri", "file_uri",
+];
+const USER_DATA_LISTS: [&str; 3] = ["input_examples", "functionDeclarations", "function_declarations"];
+
+/// An object or array that is being read.
+struct Level<'a> {
+    /// The name of the member that it is, or is an element of.
+    key: Cow<'a, str>,
+    is_array: bool,
+    start: usize,
+}
+
+/// Returns the fields of one JSON value or one server-sent event, in order. Invalid JSON ends the search.
+pub fn find(text: &[u8]) -> Vec<Field<'_>> {
+    let (mut fields, mut levels) = (Vec::new(), SmallVec::<[Level<'_>; 8]>::new());
+    let (mut at, mut key) = (memchr(b'{', text).unwrap_or(text.len()), Cow::Borrowed(""));
+    while let Some(byte) = text.get(at) {
+        let end = match byte {
+            b'"' => scan::string_end(text, at).inspect(|end| {
+                if text.get(scan::skip_space(text, *end)) == Some(&b':') {
+                    key = unescape(&text[at..*end]).unwrap_or_default();
+                } else {
+                    fields.extend(field(text, at..*end, (&key, &levels)));
+                }
+            }),
+            b'{' if levels.last().is_some_and(|level| !level.is_array) && USER_DATA.contains(&&*key) => {
+                scan::value_end(text, at)
+            }
+            b'[' if USER_DATA_LISTS.contains(&&*key) => scan::value_end(text, at),
+            b'{' | b'[' => {
+                levels.push(Level { key: key.clone(), is_array: *byte == b'[', start: at });
+                Some(at + 1)
+            }
+            b'}' | b']' => {
+                key = levels.pop().map(|level| level.key).unwrap_or_default();
+                Some(at + 1)
+            }
+            _ => Some(at + 1),
+        };
+        let Some(end) = end else { break };
+        at = end;
+    }
+    fields
+}
+
+/// Whether a JSON object has a member with this name.
+pub fn has_member(text: &[u8], name: &str) -> bool {
+    let members = scan::object(text).map(|object| object.members).unwrap_or_default();
+    members.into_iter().any(|member| scan::key_is(&text[member.key], name))
+}
+
+/// Returns `text` with new values for some of its fields, which must be in order. `None` if there are none.
+pub fn replace<'a>(text: &[u8], changes: impl Iterator<Item = (&'a Field<'a>, String)>) -> Option<Vec<u8>> {
+    let (mut parts, mut copied) = (Vec::new(), 0);
+    for (field, value) in changes {
+        let quoted = serde_json::Value::from(value).to_string().into_bytes();
+        parts.extend([Cow::Borrowed(&text[copied..field.range.start]), Cow::Owned(quoted)]);
+        copied = field.range.end;
+    }
+    parts.push(Cow::Borrowed(&text[copied..]));
+    (copied > 0).then(|| parts.concat())
+}
+
+fn field<'a>(
+    text: &'a [u8],
+    range: Range<usize>,
+    (key, levels): (&Cow<'a, str>, &[Level<'a>]),
+) -> Option<Field<'a>> {
+    let level = levels.last()?;
+    let is_own = match levels {
+        [_] => true,
+        [_, event] => matches!(&*event.key, "response" | "message" | "file"),
+        [_, list, _] => list.is_array && matches!(&*list.key, "data" | "files" | "cachedContents"),
+        _ => false,
+    };
+    let role = match (&*level.key, &**key) {
+        (_, "previous_response_id" | "conversation")
+        | ("conversation", "id")
+        | ("thread", "previous_message_id") => Role::History,
+        (_, "id" | "first_id" | "last_id" | "response_id") if is_own => Role::Own,
+        (parent, key) if REFERENCES.contains(&key) || (parent, key) == ("container", "id") => Role::Reference,
+        (_, "encrypted_content") => encrypted_role(&text[level.start..])?,
+        (_, "filename" | "document_title") => Role::Name,
+        (_, "name" | "displayName") if is_own => Role::Name,
+        _ => return None,
+    };
+    let value = unescape(&text[range.clone()]).filter(|value| !value.is_empty())?;
+    let is_stored = match &**key {
+        "container" => value != "auto",
+        // A container's file is addressed through its container.
+        "file_id" => !value.starts_with("cfile"),
+        // Google also takes the URLs of web pages, videos and buckets.
+        "fileUri" | "file_uri" => value.starts_with("files/") || value.contains("/v1beta/files/"),
+        _ => true,
+    };
+    is_stored.then(|| Field { key: key.clone(), role, value, range })
+}
+
+/// The role of `encrypted_content` in the item that `text` starts with. Anthropic's search results have such a field too.
+fn encrypted_role(text: &[u8]) -> Option<Role> {
+    let members = scan::object(text)?.members;
+    let kind = members.into_iter().find(|member| scan::key_is(&text[member.key.clone()], "type"))?;
+    match &text[kind.value] {
+        b"\"reasoning\"" => Some(Role::Reasoning),
+        b"\"compaction\"" => Some(Role::Compaction),
+        _ => None,
+    }
+}
+
+fn unescape(string: &[u8]) -> Option<Cow<'_, str>> {
+    if memchr(b'\\', string).is_some() {
+        return serde_json::from_slice(string).ok().map(Cow::Owned);
+    }
+    std::str::from_utf8(&string[1..string.len() - 1]).ok().map(Cow::Borrowed)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use Role::{Compaction, History, Name, Own, Reasoning, Reference};
+
+    type Fields = &'static [(Role, &'static str)];
+
+    #[rustfmt::skip]
+    const ROWS: [(&str, Fields, &str); 14] = [
+        (r#"{"id":"a","output":[{"id":"msg"}],"previous_response_id":"b"}"#, &[(Own, "a"), (History, "b")], "item IDs stay"),
+        ("event: x\ndata: {\"response\":{\"id\":\"a\"},\"item\":{\"id\":\"b\"}}\n\n", &[(Own, "a")], "an event"),
+        (r#"{"conversation":{"id":"a"},"x":{"conversation":"b"}}"#, &[(History, "a"), (History, "b")], "both spellings"),
+        (r#"{"previous_response_\u0069d" : "\u0061"}"#, &[(History, "a")], "escapes hide nothing"),
+        (r#"{"tools":[{"vector_store_ids":["a",{"k":1},"b"]}]}"#, &[(Reference, "a"), (Reference, "b")], "a list"),
+        (r#"{"input":[{"content":[{"file_id":"a"}]}]}"#, &[(Reference, "a")], "the input array"),
+        (r#"{"content":[{"input":{"file_id":"a"}}],"metadata":{"file_id":"b"}}"#, &[], "a user's data"),
+        (r#"{"text":"{\"file_id\":\"a\"}","file_id":null}"#, &[], "JSON in a string"),
+        (r#"{"data":[{"id":"a","filename":"b"}],"last_id":"a"}"#, &[(Own, "a"), (Name, "b"), (Own, "a")], "a page"),
+        (r#"{"tools":[{"name":"a","container":"auto"},{"container":"b"}]}"#, &[(Reference, "b")], "a tool's name"),
+        (r#"{"input":[{"encrypted_content":"a","type":"reasoning"},{"type":"compaction","encrypted_content":"b"}]}"#, &[(Reasoning, "a"), (Compaction, "b")], "any order"),
+        (r#"{"x":[{"type":"web_search_result","encrypted_content":"a"}]}"#, &[], "a search result"),
+        (r#"{"x":[{"fileUri":"gs://a"},{"fileUri":"https://g/v1beta/files/b"}]}"#, &[(Reference, "https://g/v1beta/files/b")], "only uploads"),
+        (r#"{"thread":{"previous_message_id":"a"},"file_id":"cfile_b"}"#, &[(History, "a")], "a thread"),
+    ];
+
+    #[test]
+    fn ids_are_found_outside_the_users_data() {
+        for (text, expected, why) in ROWS {
+            let fields = find(text.as_bytes());
+            let got: Vec<_> = fields.iter().map(|field| (field.role, &*field.value)).collect();
+            assert_eq!(got, expected, "{why}");
+        }
+    }
+
+    #[test]
+    fn replacing_keeps_every_other_byte() {
+        let text = br#"{ "id" : "a", "n": 1.50, "file_id":"b" }"#;
+        let fields = find(text);
+        let changed = replace(text, fields.iter().map(|field| (field, format!("{}\"", field.value))));
+        assert_eq!(changed.unwrap(), br#"{ "id" : "a\"", "n": 1.50, "file_id":"b\"" }"#);
+        assert_eq!(replace(text, std::iter::empty()), None);
+    }
+
+    #[test]
+    fn damaged_text_keeps_its_fields_when_they_are_replaced() {
+        let mut seed = 38_usize;
+        let mut draw = |below: usize| {
+            seed = seed.wrapping_mul(1_103_515_245).wrapping_add(12_345);
+            (seed >> 16) % below
+        };
+        for _ in 0..20_000 {
+            let mut text = ROWS[draw(ROWS.len())].0.as_bytes().to_vec();
+            for _ in 0..=draw(3) {
+                let at = draw(text.len());
+                text[at] = b"\"\\{}[]:, a\xff"[draw(11)];
+            }
+            let values =
+                |text| find(text).into_iter().map(|field| field.value.into_owned()).collect::<Vec<_>>();
+            let fields = find(&text);
+            let same = replace(&text, fields.iter().map(|field| (field, field.value.to_string())));
+            assert_eq!(values(same.as_ref().unwrap_or(&text)), values(&text));
+        }
+    }
+}

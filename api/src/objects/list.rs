@@ -1,0 +1,121 @@
+//! Reads a provider's list of objects, and writes one page of a list that the gateway has filtered and merged.
+
+use std::cmp::Reverse;
+
+use serde::Deserialize;
+use serde_json::{Value, json};
+
+use crate::endpoint::Dialect;
+use crate::error::Malformed;
+
+/// The page size if the client sets none. OpenAI's list of files is the exception: its default is its max.
+const DEFAULT_LIMIT: u32 = 20;
+
+/// One page of a provider's list.
+#[derive(Debug, Deserialize)]
+pub struct Page {
+    /// The objects.
+    pub data: Vec<Value>,
+    /// Whether another page follows.
+    #[serde(default)]
+    pub has_more: bool,
+}
+
+/// The part of a list that a client requests.
+#[derive(Debug, Default)]
+pub struct Query {
+    limit: usize,
+    is_ascending: bool,
+    after: Option<String>,
+    before: Option<String>,
+    /// The other parameters, which the provider evaluates.
+    pub filters: Vec<(String, String)>,
+}
+
+/// The query parameter that continues a provider's list after an object.
+pub fn cursor_parameter(dialect: Dialect) -> &'static str {
+    if dialect == Dialect::Anthropic { "after_id" } else { "after" }
+}
+
+impl Query {
+    /// Reads the paging parameters of OpenAI's and Anthropic's lists.
+    pub fn read(pairs: Vec<(String, String)>, max_limit: u32) -> Result<Self, Malformed> {
+        let default = if max_limit > 1_000 { max_limit } else { DEFAULT_LIMIT };
+        let mut query = Self { limit: default as usize, ..Self::default() };
+        for (name, value) in pairs {
+            match (name.as_str(), value.as_str()) {
+                ("limit", _) => {
+                    let limit = value.parse().ok().filter(|limit| (1..=max_limit).contains(limit));
+                    let invalid = || Malformed::at("limit", format!("`limit` must be from 1 to {max_limit}"));
+                    query.limit = limit.ok_or_else(invalid)? as usize;
+                }
+                ("order", "asc" | "desc") => query.is_ascending = value == "asc",
+                ("order", _) => return Err(Malformed::at("order", "`order` must be `asc` or `desc`")),
+                ("after" | "after_id" | "page", _) => query.after = Some(value),
+                ("before" | "before_id", _) => query.before = Some(value),
+                _ => query.filters.push((name, value)),
+            }
+        }
+        Ok(query)
+    }
+
+    /// Returns the requested page of `objects`, in which each account's objects are newest first. If the cursor's object
+    /// has been deleted, the list starts again, which suits a client that deletes what it lists.
+    pub fn page(&self, mut objects: Vec<Value>) -> Value {
+        // OpenAI's times are numbers, and Anthropic's are RFC 3339 in UTC.
+        let time = |time: &Value| (time.as_u64(), time.as_str().map(str::to_owned));
+        objects.sort_by_cached_key(|object| Reverse(time(&object["created_at"])));
+        if self.is_ascending {
+            objects.reverse();
+        }
+        let position = |id: &String| objects.iter().position(|object| object["id"] == **id);
+        let start = self.after.as_ref().and_then(position).map_or(0, |at| at + 1);
+        let end = self.before.as_ref().and_then(position).unwrap_or(objects.len()).max(start);
+        let length = self.limit.min(end - start);
+        let is_backwards = self.before.is_some() && self.after.is_none();
+        let data = if is_backwards { &objects[end - length..end] } else { &objects[start..start + length] };
+        let [first, last] = [data.first(), data.last()].map(|object| object.map(|object| &object["id"]));
+        let has_more = length < end - start;
+        let next_page = last.filter(|_| has_more && !is_backwards);
+        json!({
+            "object": "list", "data": data, "first_id": first, "last_id": last,
+            "has_more": has_more, "next_page": next_page,
+        })
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_page_follows_the_cursor() {
+        #[rustfmt::skip]
+        let rows = [
+            ("",                    Ok(("dcba", false)), "newest first"),
+            ("limit=2",             Ok(("dc", true)),    "the first page"),
+            ("limit=2&after=c",     Ok(("ba", false)),   "the last page"),
+            ("limit=1&before_id=b", Ok(("c", true)),     "backwards"),
+            ("order=asc&after=c",   Ok(("d", false)),    "oldest first"),
+            ("limit=1&after=gone",  Ok(("d", true)),     "a deleted cursor"),
+            ("limit=0",             Err("limit"),        "too small"),
+            ("order=up",            Err("order"),        "no such order"),
+        ];
+        for (query, expected, why) in rows {
+            let objects =
+                [("c", 3), ("a", 1), ("d", 4), ("b", 2)].map(|(id, at)| json!({"id": id, "created_at": at}));
+            let query = Query::read(form_urlencoded::parse(query.as_bytes()).into_owned().collect(), 100);
+            let got = query.map_err(|error| error.param.unwrap()).map(|query| {
+                let page = query.page(objects.to_vec());
+                let ids =
+                    page["data"].as_array().unwrap().iter().map(|object| object["id"].as_str().unwrap());
+                (ids.collect::<String>(), page["has_more"] == true)
+            });
+            assert_eq!(
+                got,
+                expected.map(|(ids, more)| (ids.to_owned(), more)).map_err(str::to_owned),
+                "{why}"
+            );
+        }
+    }
+}

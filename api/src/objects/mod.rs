@@ -1,0 +1,8 @@
+//! Objects that providers store, such as responses, files and vector stores: their endpoints, and where their IDs
+//! appear in requests and responses.
+
+pub mod fields;
+pub mod list;
+pub mod routes;
+pub mod session;
+pub mod upload;

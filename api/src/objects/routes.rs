@@ -1,0 +1,201 @@
+//! The endpoints that create, read, change and delete stored objects without calling a model. The paths are from the
+//! `openai` and `anthropic` packages.
+
+use http::{HeaderMap, HeaderName, HeaderValue, Method};
+
+use crate::endpoint::{Dialect, Schema};
+use crate::error::Untranslatable;
+use crate::providers::{self, Address};
+use crate::wire::Wire;
+
+/// What an endpoint does, as far as that matters to a gateway.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Action {
+    /// Takes and returns JSON or events. The `id` fields are those of stored objects.
+    Object,
+    /// Like `Object`, but the `id` fields are those of items within the object.
+    Items,
+    /// Like `Object`. The request's `name` is the name of an object that can be listed.
+    Named,
+    /// Takes a form with a file.
+    Upload,
+    /// Returns the bytes of a file.
+    Download,
+    /// Lists all objects of an account, with at most this many in one page.
+    List(u32),
+}
+
+/// A request to one of the endpoints.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Route {
+    /// The client's API.
+    pub dialect: Dialect,
+    /// What the endpoint does.
+    pub action: Action,
+    /// The first segment of the path, such as `files`.
+    pub collection: &'static str,
+    /// The path after the version prefix.
+    pub segments: Vec<Segment>,
+}
+
+/// A segment of an endpoint's path.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum Segment {
+    /// A fixed word, or the ID of something that only exists within an object.
+    Text(String),
+    /// The ID of a stored object.
+    Id(String),
+}
+
+/// In a pattern, `$` is an object's ID and `*` is any segment.
+type Row = (&'static str, &'static [(Method, Action)]);
+
+const GET: Method = Method::GET;
+const POST: Method = Method::POST;
+const DELETE: Method = Method::DELETE;
+
+#[rustfmt::skip]
+static OPENAI: [Row; 24] = [
+    ("responses/$",                            &[(GET, Action::Object), (DELETE, Action::Object)]),
+    ("responses/$/cancel",                     &[(POST, Action::Object)]),
+    ("responses/$/input_items",                &[(GET, Action::Items)]),
+    ("conversations",                          &[(POST, Action::Object)]),
+    ("conversations/$",                        &[(GET, Action::Object), (POST, Action::Object), (DELETE, Action::Object)]),
+    ("conversations/$/items",                  &[(GET, Action::Items), (POST, Action::Items)]),
+    ("conversations/$/items/*",                &[(GET, Action::Items), (DELETE, Action::Object)]),
+    ("files",                                  &[(GET, Action::List(10_000)), (POST, Action::Upload)]),
+    ("files/$",                                &[(GET, Action::Object), (DELETE, Action::Object)]),
+    ("files/$/content",                        &[(GET, Action::Download)]),
+    ("vector_stores",                          &[(GET, Action::List(100)), (POST, Action::Named)]),
+    ("vector_stores/$",                        &[(GET, Action::Object), (POST, Action::Named), (DELETE, Action::Object)]),
+    ("vector_stores/$/search",                 &[(POST, Action::Object)]),
+    ("vector_stores/$/files",                  &[(GET, Action::Object), (POST, Action::Object)]),
+    ("vector_stores/$/files/$",                &[(GET, Action::Object), (POST, Action::Object), (DELETE, Action::Object)]),
+    ("vector_stores/$/files/$/content",        &[(GET, Action::Object)]),
+    ("vector_stores/$/file_batches",           &[(POST, Action::Object)]),
+    ("vector_stores/$/file_batches/$",         &[(GET, Action::Object)]),
+    ("vector_stores/$/file_batches/$/cancel",  &[(POST, Action::Object)]),
+    ("vector_stores/$/file_batches/$/files",   &[(GET, Action::Object)]),
+    ("containers/$",                           &[(GET, Action::Object), (DELETE, Action::Object)]),
+    ("containers/$/files",                     &[(GET, Action::Items)]),
+    ("containers/$/files/*",                   &[(GET, Action::Items), (DELETE, Action::Items)]),
+    ("containers/$/files/*/content",           &[(GET, Action::Download)]),
+];
+
+#[rustfmt::skip]
+static ANTHROPIC: [Row; 3] = [
+    ("files",           &[(GET, Action::List(1_000)), (POST, Action::Upload)]),
+    ("files/$",         &[(GET, Action::Object), (DELETE, Action::Object)]),
+    ("files/$/content", &[(GET, Action::Download)]),
+];
+
+/// Matches a path without its version prefix. If only the method is wrong, the error is one that the path takes.
+pub fn find(dialect: Dialect, method: &Method, path: &str) -> Option<Result<Route, Method>> {
+    let rows = match dialect {
+        Dialect::OpenAi => &OPENAI[..],
+        Dialect::Anthropic => &ANTHROPIC[..],
+        Dialect::Gemini | Dialect::Cohere => &[],
+    };
+    let given: Vec<&str> = path.strip_prefix('/')?.split('/').collect();
+    let is_match = |(pattern, given): (&str, &&str)| {
+        pattern == *given || (matches!(pattern, "$" | "*") && is_plain(given))
+    };
+    let (pattern, methods) = rows.iter().find(|(pattern, _)| {
+        pattern.split('/').count() == given.len() && pattern.split('/').zip(&given).all(is_match)
+    })?;
+    let Some((_, action)) = methods.iter().find(|(allowed, _)| allowed == method) else {
+        return Some(Err(methods.first()?.0.clone()));
+    };
+    let segment = |(pattern, given): (&str, &str)| {
+        if pattern == "$" { Segment::Id(given.to_owned()) } else { Segment::Text(given.to_owned()) }
+    };
+    let segments = pattern.split('/').zip(given).map(segment).collect();
+    Some(Ok(Route { dialect, action: *action, collection: pattern.split('/').next()?, segments }))
+}
+
+/// Whether a segment cannot lead an upstream to another path, however it decodes and normalizes it.
+fn is_plain(segment: &str) -> bool {
+    !segment.is_empty() && segment.bytes().all(|byte| byte.is_ascii_alphanumeric() || b"-_".contains(&byte))
+}
+
+/// Whether a backend with this schema stores the objects of a client's API. They are never translated.
+pub const fn is_served(dialect: Dialect, schema: Schema) -> bool {
+    matches!(
+        (dialect, schema),
+        (Dialect::OpenAi, Schema::OpenAi | Schema::AzureOpenAi | Schema::AwsOpenAi)
+            | (Dialect::Anthropic, Schema::Anthropic)
+    )
+}
+
+/// A backend's API.
+#[derive(Clone, Copy, Debug)]
+pub struct Api<'a> {
+    /// `schema.name`
+    pub schema: Schema,
+    /// `schema.version`
+    pub version: Option<&'a str>,
+    /// `schema.prefix`
+    pub prefix: Option<&'a str>,
+}
+
+impl Api<'_> {
+    /// The path and query of an endpoint. The endpoints are siblings of the backend's Responses or Messages endpoint.
+    pub fn path(self, segments: &[&str], query: &[(String, String)]) -> Result<String, Untranslatable> {
+        let Self { schema, version, prefix } = self;
+        let wire = if schema == Schema::Anthropic { Wire::Messages } else { Wire::Responses };
+        let address =
+            Address { wire, model: "", version, prefix, project: None, stream: false, client: None };
+        let sibling = (providers::provider(schema).path)(&address)?;
+        let (sibling, own_query) = sibling.split_once('?').unwrap_or((&sibling, ""));
+        let mut path = sibling.strip_suffix(wire.path()).unwrap_or(sibling).to_owned();
+        for segment in segments {
+            path.extend(["/", &providers::encoded(segment)]);
+        }
+        let mut pairs = form_urlencoded::Serializer::for_suffix(own_query.to_owned(), 0);
+        let query = pairs.extend_pairs(query).finish();
+        Ok(if query.is_empty() { path } else { format!("{path}?{query}") })
+    }
+
+    /// The headers that the backend requires in addition to the client's.
+    pub fn headers(self, client: &HeaderMap) -> Vec<(HeaderName, HeaderValue)> {
+        (providers::provider(self.schema).headers)(Some(client))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_known_paths_with_plain_ids_match() {
+        #[rustfmt::skip]
+        let rows = [
+            (GET,  "/responses/a",                  Some(Ok(Action::Object)), "an object"),
+            (POST, "/responses/a",                  Some(Err(GET)),           "the wrong method"),
+            (GET,  "/conversations/a/items/b",      Some(Ok(Action::Items)),  "an item"),
+            (GET,  "/conversations/a/items/..%2Fb", None,                     "no way out of the object"),
+            (GET,  "/responses/",                   None,                     "no ID"),
+            (POST, "/containers",                   None,                     "a container has a fee"),
+        ];
+        for (method, path, expected, why) in rows {
+            let got = find(Dialect::OpenAi, &method, path).map(|route| route.map(|route| route.action));
+            assert_eq!(got, expected, "{why}");
+        }
+    }
+
+    #[test]
+    fn each_backend_has_its_own_prefix() {
+        let query = [("include[]".to_owned(), "a b".to_owned())];
+        #[rustfmt::skip]
+        let rows = [
+            (Schema::OpenAi,      None,          "/v1/files/a%2Fb?include%5B%5D=a+b"),
+            (Schema::OpenAi,      Some("api/v2"), "/api/v2/files/a%2Fb?include%5B%5D=a+b"),
+            (Schema::Anthropic,   None,          "/v1/files/a%2Fb?include%5B%5D=a+b"),
+            (Schema::AzureOpenAi, None,          "/openai/files/a%2Fb?api-version=7&include%5B%5D=a+b"),
+        ];
+        for (schema, prefix, expected) in rows {
+            let api = Api { schema, version: Some("7"), prefix };
+            assert_eq!(api.path(&["files", "a/b"], &query).unwrap(), expected);
+        }
+    }
+}

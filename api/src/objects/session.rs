@@ -1,0 +1,125 @@
+//! Identifies the conversation that a request belongs to, so that its turns can use one provider's prompt cache.
+
+use crc32fast::Hasher;
+use http::HeaderMap;
+
+use crate::endpoint::Endpoint;
+use crate::scan;
+
+/// The headers in which Codex names its session. Claude Code and other agents send one that ends in `-session-id`.
+const CODEX_HEADERS: [&str; 4] = ["session-id", "thread-id", "session_id", "conversation_id"];
+/// Providers cache prompts from 1,024 tokens on. Shorter requests are balanced one by one.
+const MIN_CACHED_BYTES: usize = 4 * 1024;
+const SYSTEM_FIELDS: [&str; 4] = ["system", "instructions", "systemInstruction", "system_instruction"];
+const MESSAGE_FIELDS: [&str; 3] = ["messages", "input", "contents"];
+/// The max nesting of the text in a message.
+const MAX_DEPTH: u8 = 6;
+
+/// Returns a hash of the consumer and the conversation, which is the same on every node. A conversation is identified by
+/// a session header, by `prompt_cache_key`, or by its text up to the first user message.
+pub fn hash(consumer: &str, endpoint: Endpoint, headers: &HeaderMap, body: &[u8]) -> Option<u32> {
+    if !endpoint.is_chat() && endpoint != Endpoint::Compact {
+        return None;
+    }
+    let mut hasher = Hasher::new();
+    hasher.update(consumer.as_bytes());
+    let is_session = |name: &str| CODEX_HEADERS.contains(&name) || name.ends_with("-session-id");
+    let named = headers.iter().filter(|(name, value)| is_session(name.as_str()) && !value.is_empty());
+    if let Some((_, value)) = named.min_by_key(|(name, _)| name.as_str()) {
+        hasher.update(value.as_bytes());
+        return Some(hasher.finalize());
+    }
+    let members = members(body);
+    let field = |names: &[&str]| {
+        let mut named = members.iter().filter(|(key, _)| names.iter().any(|name| scan::key_is(key, name)));
+        named.find(|(_, value)| !matches!(*value, b"null" | b"\"\"")).map(|(_, value)| *value)
+    };
+    if let Some(key) = field(&["prompt_cache_key"]) {
+        hasher.update(key);
+        return Some(hasher.finalize());
+    }
+    // A later Responses request may refer to this one's items, which only this account has.
+    if body.len() < MIN_CACHED_BYTES && endpoint != Endpoint::Responses {
+        return None;
+    }
+    field(&SYSTEM_FIELDS).inspect(|system| add_text(system, MAX_DEPTH, &mut hasher));
+    for message in elements(field(&MESSAGE_FIELDS)?) {
+        add_text(message, MAX_DEPTH, &mut hasher);
+        if !self::members(message).iter().any(|member| is_system_role(*member)) {
+            break;
+        }
+    }
+    Some(hasher.finalize())
+}
+
+fn is_system_role((key, value): (&[u8], &[u8])) -> bool {
+    scan::key_is(key, "role") && matches!(value, b"\"system\"" | b"\"developer\"")
+}
+
+/// Adds only the text, because clients move cache markers and turn strings into blocks between turns.
+fn add_text(value: &[u8], depth: u8, hasher: &mut Hasher) {
+    match (value.first(), depth.checked_sub(1)) {
+        (Some(b'"'), _) => hasher.update(value),
+        (Some(b'['), Some(depth)) => elements(value).for_each(|element| add_text(element, depth, hasher)),
+        (Some(b'{'), Some(depth)) => {
+            for (key, value) in members(value) {
+                if ["text", "content", "parts"].iter().any(|name| scan::key_is(key, name)) {
+                    add_text(value, depth, hasher);
+                }
+            }
+        }
+        _ => {}
+    }
+}
+
+fn members(object: &[u8]) -> Vec<(&[u8], &[u8])> {
+    let members = scan::object(object).map(|object| object.members).unwrap_or_default();
+    members.into_iter().map(|member| (&object[member.key], &object[member.value])).collect()
+}
+
+/// The elements of an array. Any other value is its own only element.
+fn elements(array: &[u8]) -> impl Iterator<Item = &[u8]> {
+    let mut next = Some(scan::after(array, 0, b'[').unwrap_or(0));
+    std::iter::from_fn(move || {
+        let start = scan::skip_space(array, next?);
+        let end = scan::value_end(array, start).filter(|end| *end > start)?;
+        next = scan::after(array, scan::skip_space(array, end), b',');
+        Some(&array[start..end])
+    })
+}
+
+#[cfg(test)]
+mod tests {
+    use serde_json::{Value, json};
+
+    use super::*;
+
+    fn session(consumer: &str, header: Option<(&'static str, &str)>, body: &Value) -> Option<u32> {
+        let headers = header.into_iter().map(|(name, value)| (name.parse().unwrap(), value.parse().unwrap()));
+        hash(consumer, Endpoint::Messages, &headers.collect(), body.to_string().as_bytes())
+    }
+
+    #[test]
+    fn the_turns_of_a_conversation_have_one_hash() {
+        let system = json!({"role": "system", "content": "Mind the rules. ".repeat(300)});
+        let block = json!([{"type": "text", "text": "Hi", "cache_control": {"type": "ephemeral"}}]);
+        let first = json!({"messages": [system, {"role": "user", "content": block}]});
+        let second = json!({"messages": [system, {"role": "user", "content": "Hi"}, {"role": "assistant", "content": "Yes"}]});
+        let other = json!({"messages": [system, {"role": "user", "content": "Hello"}]});
+        assert_eq!(session("a", None, &first), session("a", None, &second));
+        assert_ne!(session("a", None, &first), session("a", None, &other));
+        assert_ne!(session("a", None, &first), session("b", None, &first));
+
+        let header = |id| Some(("x-claude-code-session-id", id));
+        assert_eq!(session("a", header("1"), &first), session("a", header("1"), &other));
+        assert_ne!(session("a", header("1"), &first), session("a", header("2"), &first));
+    }
+
+    #[test]
+    fn a_short_request_has_a_session_only_if_it_names_one() {
+        let short =
+            |key: Value| json!({"prompt_cache_key": key, "messages": [{"role": "user", "content": "Hi"}]});
+        assert_eq!(session("a", None, &short(Value::Null)), None);
+        assert_ne!(session("a", None, &short(json!("x"))), session("a", None, &short(json!("y"))));
+    }
+}

@@ -1,0 +1,89 @@
+//! Finds the rules through which a client may reach stored objects. Such a request names no model, so it may use any rule
+//! that has the right backend and whose authentication it passes.
+
+use std::sync::Arc;
+
+use http::HeaderMap;
+use tollgate_crds::{Candidate, Rule};
+
+use crate::request::accept::{Accepted, Ingress, Kind};
+use crate::request::identify::{self, Caller};
+use crate::request::refusal::Refusal;
+use crate::telemetry::context::RequestContext;
+
+/// A client that passed one way of authentication, and the rules that it may then use.
+pub(super) struct Grant {
+    pub(super) caller: Caller,
+    /// The request's headers without the client's credentials.
+    pub(super) headers: HeaderMap,
+    /// The query string without the client's credentials.
+    pub(super) query: Vec<(String, String)>,
+    /// In order of precedence. Never empty.
+    pub(super) rules: Vec<Arc<Rule>>,
+}
+
+/// Authenticates the client for `rules`, once per SecurityPolicy and namespace. The result is empty if the client is
+/// known, but may use none of them.
+pub(super) async fn grants(
+    ingress @ Ingress { gateway, config, listener }: Ingress<'_>,
+    (accepted, mut rules): (&Accepted, Vec<Arc<Rule>>),
+    context: &mut RequestContext,
+) -> Result<Vec<Grant>, Refusal> {
+    let mut grants = Vec::new();
+    let mut refusal = None;
+    while let Some((first, listener)) = rules.first().cloned().zip(listener) {
+        let scope = |rule: &Rule| (rule.access.as_ref().map(Arc::as_ptr), rule.route.namespace.clone());
+        let mut group: Vec<_> = rules.extract_if(.., |rule| scope(rule) == scope(&first)).collect();
+        let mut request = accepted.without_body(gateway);
+        request.kind = Kind::Object(first.index);
+        let caller = match identify::caller(gateway, config, &mut request, context).await {
+            Ok(caller) => caller,
+            Err(error) => {
+                refusal.get_or_insert(error);
+                continue;
+            }
+        };
+        // Authentication sets and removes the headers that stand for claims, so conditions are checked after it.
+        let matching = config.snapshot.routes.rules_of_host(listener, &request.host, Some(&request.headers));
+        let matching: hashbrown::HashSet<usize> = matching.iter().map(|rule| rule.index).collect();
+        group.retain(|rule| matching.contains(&rule.index) && may_use(&caller, rule));
+        let query =
+            form_urlencoded::parse(request.uri.query().unwrap_or_default().as_bytes()).into_owned().collect();
+        grants.extend((!group.is_empty()).then_some(Grant {
+            caller,
+            headers: request.headers,
+            query,
+            rules: group,
+        }));
+    }
+    if grants.is_empty() {
+        identify::authenticate_for_listener(ingress, (&accepted.headers, &accepted.uri), None).await?;
+        // A refusal by one rule would tell a known client that the object exists.
+        if let Some(
+            refusal @ (Refusal::ExternalAuthFailed { .. }
+            | Refusal::ExternalAuthDenied { .. }
+            | Refusal::JwksUnavailable { .. }),
+        ) = refusal
+        {
+            return Err(refusal);
+        }
+    }
+    Ok(grants)
+}
+
+/// The rules of the request's host that have a suitable candidate.
+pub(super) fn rules_with(
+    Ingress { config, listener, .. }: Ingress<'_>,
+    host: &str,
+    is_suitable: impl Fn(&Candidate) -> bool,
+) -> Vec<Arc<Rule>> {
+    let mut rules =
+        listener.map(|id| config.snapshot.routes.rules_of_host(id, host, None)).unwrap_or_default();
+    rules.retain(|rule| rule.candidates.iter().any(&is_suitable));
+    rules
+}
+
+fn may_use(caller: &Caller, rule: &Rule) -> bool {
+    let allows = |model: &String| caller.authorize(rule, model).is_ok();
+    caller.authorize_route(rule).is_ok() && (rule.any_model || rule.models.iter().any(allows))
+}

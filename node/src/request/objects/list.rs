@@ -1,0 +1,106 @@
+//! Lists a caller's objects. A provider lists those of a whole account, so the gateway reads the list of each account
+//! that the caller can reach, and keeps the objects whose names it has marked for the caller.
+
+use std::sync::Arc;
+
+use futures_util::{StreamExt as _, TryStreamExt as _, stream};
+use hashbrown::HashSet;
+use http::{Response, StatusCode};
+use serde_json::Value;
+use tollgate_api::objects::list::{self, Page, Query};
+use tollgate_api::objects::routes::{self, Route};
+use tollgate_crds::{ObjectIds, ObjectPolicy};
+
+use super::access::Grant;
+use super::endpoint::GATEWAY_PARAMETERS;
+use super::scope::{OwnIds, Scope};
+use crate::request::accept::Ingress;
+use crate::request::forward::account::AccountClient;
+use crate::request::refusal::Refusal;
+use crate::request::route::models::json;
+use crate::request::stream::ResponseBody;
+
+/// The max number of pages that are read from one account.
+const MAX_PAGES: usize = 100;
+const CONCURRENT_ACCOUNTS: usize = 8;
+
+/// Responds with one page.
+pub(super) async fn serve(
+    Ingress { gateway, config, .. }: Ingress<'_>,
+    (route, max_limit): (&Route, u32),
+    grants: &[Grant],
+) -> Result<Response<ResponseBody>, Refusal> {
+    let mut pairs = grants.first().map(|grant| grant.query.clone()).unwrap_or_default();
+    pairs.retain(|(name, _)| !GATEWAY_PARAMETERS.contains(&name.as_str()));
+    let query = Query::read(pairs, max_limit).map_err(Refusal::Malformed)?;
+    let (mut reads, mut seen) = (Vec::new(), HashSet::new());
+    for (grant, rule) in grants.iter().flat_map(|grant| grant.rules.iter().map(move |rule| (grant, rule))) {
+        for (index, candidate) in rule.candidates.iter().enumerate() {
+            let is_new = rule.objects.ids != ObjectIds::Provider
+                && routes::is_served(route.dialect, candidate.backend.schema)
+                && seen.insert(&candidate.backend.name);
+            let Some(upstream) = config.upstream(candidate).filter(|_| is_new) else { continue };
+            for key in upstream.auth.keys.as_ref().map_or_else(|| vec![0], |keys| keys.numbers().collect()) {
+                let (gateway, config, rule) = (Arc::clone(gateway), Arc::clone(config), Arc::clone(rule));
+                let scope = Scope::new(gateway.cipher(), &grant.caller.consumer, ObjectPolicy::default());
+                let account = AccountClient {
+                    gateway,
+                    config,
+                    rule,
+                    candidate: index,
+                    key,
+                    headers: grant.headers.clone(),
+                };
+                reads.push(read(account, scope, (route, max_limit), &query));
+            }
+        }
+    }
+    let mut objects: Vec<Value> = stream::iter(reads).buffered(CONCURRENT_ACCOUNTS).try_concat().await?;
+    // Several keys may belong to one account.
+    let mut ids = HashSet::new();
+    objects.retain(|object| ids.insert(object["id"].to_string()));
+    Ok(json(query.page(objects).to_string().into()))
+}
+
+/// Returns the caller's objects in one account, with the gateway's IDs.
+async fn read(
+    account: AccountClient,
+    scope: Scope,
+    (route, max_limit): (&Route, u32),
+    query: &Query,
+) -> Result<Vec<Value>, Refusal> {
+    let cipher = account.gateway.cipher();
+    let backend = cipher.backend(&account.candidate().backend.name);
+    let (mut owned, mut after) = (Vec::new(), None);
+    for _ in 0..MAX_PAGES {
+        let paging = [Some(("limit".to_owned(), max_limit.to_string())), after.take()];
+        let pairs: Vec<_> = query.filters.iter().cloned().chain(paging.into_iter().flatten()).collect();
+        let page = match account.get(&[route.collection], &pairs).await {
+            // The backend stores nothing, or nothing for this client.
+            Err(
+                Refusal::MissingCredential { .. }
+                | Refusal::Upstream {
+                    status:
+                        StatusCode::NOT_FOUND | StatusCode::METHOD_NOT_ALLOWED | StatusCode::NOT_IMPLEMENTED,
+                    ..
+                },
+            ) => return Ok(owned),
+            page => page?,
+        };
+        let page: Page = serde_json::from_slice(&page).map_err(|_| account.invalid("it is not a list"))?;
+        for object in &page.data {
+            let name = object["filename"].as_str().or_else(|| object["name"].as_str()).unwrap_or_default();
+            if let Some(origin) = scope.owners().find_map(|owner| cipher.origin_of_name(name, owner, backend))
+            {
+                let rewritten =
+                    scope.clone().into_rewriter(origin, OwnIds::Stored).rewrite(&object.to_string().into());
+                owned.extend(serde_json::from_slice::<Value>(&rewritten));
+            }
+        }
+        let last = page.data.last().and_then(|object| object["id"].as_str()).filter(|_| page.has_more);
+        let Some(last) = last else { return Ok(owned) };
+        after = Some((list::cursor_parameter(route.dialect).to_owned(), last.to_owned()));
+    }
+    Err(account
+        .invalid(&format!("the account's list of {} has more than {MAX_PAGES} pages", route.collection)))
+}

@@ -1,0 +1,98 @@
+//! Forwards an upload as it arrives. Only a few chunks of it are in memory at a time.
+
+use std::time::Duration;
+
+use bytes::Bytes;
+use http::{HeaderMap, header};
+use http_body_util::BodyExt as _;
+use hyper::body::{Body as _, Incoming};
+use tokio::sync::mpsc;
+use tollgate_api::error::Malformed;
+use tollgate_api::objects::upload::Head;
+use tollgate_upstream::body::UpstreamBody;
+
+use crate::request::forward::account::Payload;
+use crate::request::gateway::Gateway;
+use crate::request::refusal::Refusal;
+
+/// OpenAI takes files of 512 MB, and Anthropic of 500 MB.
+const MAX_BYTES: usize = 513 * 1024 * 1024;
+const QUEUED_CHUNKS: usize = 2;
+
+/// A form whose file has started to arrive.
+pub(super) struct Upload {
+    head: Head,
+    rest: Rest,
+}
+
+struct Rest {
+    body: Incoming,
+    received: usize,
+    idle_timeout: Duration,
+}
+
+impl Upload {
+    /// Reads the form up to the file's content.
+    pub(super) async fn start(
+        gateway: &Gateway,
+        headers: &HeaderMap,
+        body: Incoming,
+    ) -> Result<Self, Refusal> {
+        if body.size_hint().lower() > MAX_BYTES as u64 {
+            return Err(Refusal::TooLarge { limit: MAX_BYTES });
+        }
+        let content_type = headers.get(header::CONTENT_TYPE).and_then(|value| value.to_str().ok());
+        let mut rest = Rest { body, received: 0, idle_timeout: gateway.limits.client_timeout };
+        let mut start = Vec::new();
+        loop {
+            if let Some(head) =
+                Head::read(content_type.unwrap_or_default(), &start).map_err(Refusal::Malformed)?
+            {
+                return Ok(Self { head, rest });
+            }
+            let no_file = || Refusal::Malformed(Malformed::at("file", "the form has no file"));
+            start.extend_from_slice(&rest.next().await?.ok_or_else(no_file)?);
+        }
+    }
+
+    /// The form's `model` field.
+    pub(super) fn model(&self) -> Option<&str> {
+        self.head.model.as_deref()
+    }
+
+    /// Passes the form to `send`, with `prefix` before the file's name.
+    pub(super) async fn send<T, F>(self, prefix: &str, send: impl FnOnce(Payload) -> F) -> Result<T, Refusal>
+    where
+        F: Future<Output = Result<T, Refusal>>,
+    {
+        let (head, mut rest) = (Bytes::from(self.head.with_name_prefix(prefix)), self.rest);
+        let length = rest.body.size_hint().exact().map(|unread| unread + head.len() as u64);
+        let (sender, chunks) = mpsc::channel(QUEUED_CHUNKS);
+        let copy = async {
+            let mut next = Some(head);
+            while let Some(chunk) = next {
+                if sender.send(Some(chunk)).await.is_err() {
+                    break; // The provider has stopped reading, and its response tells why.
+                }
+                next = rest.next().await?;
+            }
+            let _stopped_reading = sender.send(None).await;
+            Ok(())
+        };
+        tokio::select! {
+            response = send(Payload::Form(UpstreamBody::Channel(chunks), length)) => response,
+            Err(refusal) = copy => Err(refusal),
+        }
+    }
+}
+
+impl Rest {
+    async fn next(&mut self) -> Result<Option<Bytes>, Refusal> {
+        let frame = tokio::time::timeout(self.idle_timeout, self.body.frame()).await;
+        let frame = frame.map_err(|_| Refusal::BodyTimeout { timeout: self.idle_timeout })?.transpose();
+        let frame = frame.map_err(|error| Refusal::UnreadableBody { reason: error.to_string() })?;
+        let chunk = frame.map(|frame| frame.into_data().unwrap_or_default());
+        self.received += chunk.as_ref().map_or(0, Bytes::len);
+        if self.received > MAX_BYTES { Err(Refusal::TooLarge { limit: MAX_BYTES }) } else { Ok(chunk) }
+    }
+}

@@ -1,0 +1,145 @@
+//! Files and vector stores.
+
+use serde_json::json;
+use tollgate_harness::manifest::{GATEWAY, openai, route, rule};
+use tollgate_harness::request::form;
+use tollgate_harness::{Gateway, Simulator, TestRequest};
+
+use super::{ask, create, delete, json, send, start};
+
+fn upload(content: &[u8]) -> TestRequest {
+    form("/v1/files", &[("purpose", "user_data")], ("file", content))
+}
+
+/// Reads a whole list in pages of two.
+async fn list(gateway: &Gateway, user: &str, collection: &str) -> Vec<String> {
+    let (mut ids, mut after) = (Vec::new(), String::new());
+    loop {
+        let page = json(gateway, user, TestRequest::get(&format!("/v1/{collection}?limit=2{after}"))).await;
+        assert!(!page.to_string().contains("tg0n"), "{page}");
+        ids.extend(
+            page["data"].as_array().unwrap().iter().map(|object| object["id"].as_str().unwrap().to_owned()),
+        );
+        if page["has_more"] == false {
+            return ids;
+        }
+        after = format!("&after={}", page["last_id"].as_str().unwrap());
+    }
+}
+
+#[tokio::test]
+async fn each_consumer_lists_and_uses_only_its_own_files() {
+    let (_simulator, gateway) = start("").await;
+    let mut owned = [("ann", Vec::new()), ("bob", Vec::new())];
+    for _ in 0..7 {
+        for (user, ids) in &mut owned {
+            ids.insert(0, create(&gateway, user, upload(b"text")).await);
+        }
+    }
+    for (user, ids) in &owned {
+        assert_eq!(&list(&gateway, user, "files").await, ids);
+    }
+    assert!(list(&gateway, "eve", "files").await.is_empty());
+
+    let (id, path) = (&owned[0].1[0], format!("/v1/files/{}", owned[0].1[0]));
+    let input = json!([{"role": "user", "content": [{"type": "input_file", "file_id": id}]}]);
+    for number in 0..8 {
+        let request = || ask().with("input", input.clone()).with("prompt_cache_key", number.to_string());
+        let response = create(&gateway, "ann", request()).await;
+        let items =
+            json(&gateway, "ann", TestRequest::get(&format!("/v1/responses/{response}/input_items"))).await;
+        assert_eq!(items["data"], input);
+        send(&gateway, "bob", request()).await.expect(404);
+    }
+    assert_eq!(json(&gateway, "ann", TestRequest::get(&path)).await["filename"], "f");
+    let content = || TestRequest::get(&format!("{path}/content"));
+    assert!(send(&gateway, "ann", content()).await.expect(200).text().contains("\r\ntext\r\n"));
+    send(&gateway, "bob", content()).await.expect(404);
+    assert_eq!(&create(&gateway, "ann", delete(&path)).await, id);
+    assert_eq!(list(&gateway, "ann", "files").await, owned[0].1[1..]);
+}
+
+#[tokio::test]
+async fn a_vector_store_takes_only_its_owners_files() {
+    let (_simulator, gateway) = start("").await;
+    let (own, foreign) =
+        (create(&gateway, "ann", upload(b"a")).await, create(&gateway, "bob", upload(b"b")).await);
+    let store = json(&gateway, "ann", TestRequest::post("/v1/vector_stores", r#"{"name":"notes"}"#)).await;
+    let id = store["id"].as_str().unwrap();
+    assert_eq!(store["name"], "notes");
+    let add =
+        |file: &str| TestRequest::post(&format!("/v1/vector_stores/{id}/files"), "{}").with("file_id", file);
+    assert_eq!(json(&gateway, "ann", add(&own)).await, json!({"id": own, "vector_store_id": id}));
+    for file in [&*foreign, "file-0000000000000002"] {
+        let refused = send(&gateway, "ann", add(file)).await.expect(404);
+        assert_eq!(gateway.logged(&refused).await["end"], "unknown_object");
+    }
+    assert_eq!(list(&gateway, "ann", "vector_stores").await, [id]);
+    assert!(list(&gateway, "bob", "vector_stores").await.is_empty());
+}
+
+#[tokio::test]
+async fn anthropics_files_go_to_anthropic() {
+    let (simulator, gateway) = start("").await;
+    let id = create(&gateway, "ann", upload(b"a").header("anthropic-version", "2023-06-01")).await;
+    assert_eq!(simulator.last_request().await["headers"]["x-api-key"], "key-of-the-backend");
+    let document = json!({"type": "document", "source": {"type": "file", "file_id": id}});
+    let request =
+        || TestRequest::messages("claude").with("messages", json!([{"role": "user", "content": [document]}]));
+    json(&gateway, "ann", request()).await;
+    assert_eq!(send(&gateway, "bob", request()).await.expect(404).json()["error"]["type"], "not_found_error");
+    assert_eq!(json(&gateway, "ann", TestRequest::get("/anthropic/v1/files")).await["first_id"], id);
+    assert!(list(&gateway, "ann", "files").await.is_empty());
+}
+
+#[tokio::test]
+async fn an_upload_is_streamed_and_a_bad_one_is_refused_early() {
+    let (simulator, gateway) = start("").await;
+    let peak_kib = || {
+        let status = std::fs::read_to_string(format!("/proc/{}/status", gateway.process.id())).unwrap();
+        status.split("VmHWM:").nth(1).unwrap().split_whitespace().next().unwrap().parse::<usize>().unwrap()
+    };
+    json(&gateway, "ann", upload(b"a")).await;
+    let (before, size) = (peak_kib(), 60 << 20);
+    assert_eq!(json(&gateway, "ann", upload(&vec![b'a'; size])).await["bytes"], size);
+    assert!(peak_kib() - before < 20 << 10, "{before} KiB, then {} KiB", peak_kib());
+
+    simulator.play("").await;
+    let head = "POST /v1/files HTTP/1.1\r\nhost: a\r\nauthorization: Bearer sk-ann\r\ncontent-length: 600000000\r\n\r\n";
+    assert!(gateway.client.raw(head.as_bytes(), |text| text.contains("limit")).await.contains(" 413 "));
+    send(&gateway, "ann", TestRequest::post("/v1/files", "{}")).await.expect(400);
+    let unknown =
+        send(&gateway, "ann", form("/v1/files", &[("model", "nope")], ("file", b"a"))).await.expect(404);
+    assert!(unknown.text().contains("`nope`"));
+    assert!(simulator.requests().await.is_empty());
+}
+
+#[tokio::test]
+async fn uploads_respect_the_consumers_models() {
+    let simulator = Simulator::start(&["--accounts"]).await;
+    let rules = rule("first", "{name: one}", "") + &rule("second", "{name: two}", "");
+    let consumer = "---\nkind: Consumer\nmetadata: {name: ann}\nspec: {limitedTo: {models: [second]}, apiKeys: [{key: sk-ann}]}\n";
+    let two = openai("two", &simulator.address()).replace("key-of-the-backend", "second-key");
+    let gateway = Gateway::start(
+        &[GATEWAY, &openai("one", &simulator.address()), &two, &route("all", "", &rules), consumer].concat(),
+    )
+    .await;
+    json(&gateway, "ann", upload(b"a")).await;
+    assert_eq!(simulator.last_request().await["headers"]["authorization"], "Bearer second-key");
+    send(&gateway, "ann", form("/v1/files", &[("model", "first")], ("file", b"a"))).await.expect(404);
+}
+
+/// Released versions had no endpoints for files, so operators may have routed the path themselves.
+#[tokio::test]
+async fn an_http_route_keeps_the_paths_that_it_matches() {
+    let simulator = Simulator::start(&["--accounts"]).await;
+    let http_route = format!(
+        "---\nkind: Backend\nmetadata: {{name: raw}}\nspec: {{endpoints: [{{ip: {{address: 127.0.0.1, port: {}}}}}]}}\n\
+         ---\nkind: HTTPRoute\nmetadata: {{name: files}}\nspec: {{parentRefs: [{{name: tollgate}}], rules: [{{backendRefs: [{{group: gateway.envoyproxy.io, kind: Backend, name: raw}}]}}]}}\n",
+        simulator.port()
+    );
+    let gateway = Gateway::start(&(super::manifest(&simulator, "") + &http_route)).await;
+    assert!(create(&gateway, "ann", upload(b"a")).await.starts_with("file-0"));
+    let id = create(&gateway, "ann", ask()).await;
+    json(&gateway, "ann", TestRequest::get(&format!("/v1/responses/{id}"))).await;
+}
