@@ -1,7 +1,7 @@
 //! Identifiers for client endpoints, client dialects and upstream API schemas.
 
 use Endpoint::{
-    ChatCompletions, CohereChat, Compact, Completions, CountContents, CountTokens, Embeddings,
+    ChatCompletions, CohereChat, Compact, Completions, CountContents, CountTokens, CreateCache, Embeddings,
     GenerateContent, ImageEdits, ImageGenerations, ImageVariations, InputTokens, Messages, Moderations,
     Rerank, Responses, Speech, SystemOne, Tokenize, Transcriptions, Translations,
 };
@@ -64,11 +64,13 @@ pub enum Endpoint {
     Compact,
     /// `POST /v1/moderations`
     Moderations,
+    /// `POST /v1beta/cachedContents`
+    CreateCache,
 }
 
 impl Endpoint {
     /// Every endpoint.
-    pub const ALL: [Self; 21] = [
+    pub const ALL: [Self; 22] = [
         ChatCompletions,
         Completions,
         Embeddings,
@@ -90,6 +92,7 @@ impl Endpoint {
         SystemOne,
         Compact,
         Moderations,
+        CreateCache,
     ];
 
     /// The path after the version prefix. It is the same for clients and for providers of the same dialect.
@@ -117,6 +120,7 @@ impl Endpoint {
             SystemOne => "/systemone",
             Compact => "/responses/compact",
             Moderations => "/moderations",
+            CreateCache => "/cachedContents",
         }
     }
 
@@ -127,7 +131,7 @@ impl Endpoint {
             | Tokenize | Speech | Transcriptions | Translations | ImageEdits | ImageVariations
             | SystemOne | Compact | Moderations => Dialect::OpenAi,
             Messages | CountTokens => Dialect::Anthropic,
-            GenerateContent | CountContents => Dialect::Gemini,
+            GenerateContent | CountContents | CreateCache => Dialect::Gemini,
             Rerank | CohereChat => Dialect::Cohere,
         }
     }
@@ -154,6 +158,7 @@ impl Endpoint {
             SystemOne => "system_one",
             Compact => "responses_compact",
             Moderations => "moderation",
+            CreateCache => "create_cache",
         }
     }
 
@@ -163,7 +168,7 @@ impl Endpoint {
             ChatCompletions | Completions | Responses | Messages | GenerateContent | CohereChat => true,
             Embeddings | ImageGenerations | InputTokens | CountTokens | Tokenize | Rerank | CountContents
             | Speech | Transcriptions | Translations | ImageEdits | ImageVariations | SystemOne | Compact
-            | Moderations => false,
+            | Moderations | CreateCache => false,
         }
     }
 

@@ -44,6 +44,8 @@ pub struct Peek {
     pub wants_usage: bool,
     /// The client wants the stream as one JSON array, in Google's format.
     pub as_list: bool,
+    /// The client uses Google's API, and expects embeddings that are not normalized.
+    pub keeps_vectors: bool,
     /// The requested billing terms, such as the service tier.
     pub terms: BillingTerms,
     /// The byte range of the end-user field, which [`Peek::end_user`] reads.
@@ -137,6 +139,9 @@ pub fn peek(endpoint: Endpoint, body: &[u8]) -> Result<Peek, Malformed> {
         Err(missing) => {
             stored_prompt(endpoint, text).filter(|_| fields.value("model").is_none()).ok_or(missing)?
         }
+        Ok(model) if endpoint == Endpoint::CreateCache => {
+            model.rsplit_once("models/").map_or(&*model, |(_, name)| name).to_owned()
+        }
         Ok(model) => model,
     };
     let terms = fields.terms(endpoint);
@@ -189,9 +194,9 @@ const fn supports_stream(endpoint: Endpoint) -> bool {
 /// The output cap fields of `endpoint`, with the preferred field first.
 pub(crate) const fn output_cap_fields(endpoint: Endpoint) -> &'static [&'static str] {
     use Endpoint::{
-        ChatCompletions, CohereChat, Compact, Completions, CountContents, CountTokens, Embeddings,
-        GenerateContent, ImageEdits, ImageGenerations, ImageVariations, InputTokens, Messages, Moderations,
-        Rerank, Responses, Speech, SystemOne, Tokenize, Transcriptions, Translations,
+        ChatCompletions, CohereChat, Compact, Completions, CountContents, CountTokens, CreateCache,
+        Embeddings, GenerateContent, ImageEdits, ImageGenerations, ImageVariations, InputTokens, Messages,
+        Moderations, Rerank, Responses, Speech, SystemOne, Tokenize, Transcriptions, Translations,
     };
     match endpoint {
         ChatCompletions => &["max_completion_tokens", "max_tokens"],
@@ -200,7 +205,7 @@ pub(crate) const fn output_cap_fields(endpoint: Endpoint) -> &'static [&'static 
         // Gemini's cap is nested: see `gemini`.
         Embeddings | GenerateContent | ImageGenerations | InputTokens | CountTokens | Tokenize | Rerank
         | CountContents | Speech | Transcriptions | Translations | ImageEdits | ImageVariations
-        | SystemOne | Compact | Moderations => &[],
+        | SystemOne | Compact | Moderations | CreateCache => &[],
     }
 }
 

@@ -2,9 +2,9 @@
 
 use Wire::{
     AmazonEmbeddings, ChatCompletions, CohereChat, CohereEmbeddings, Compact, Completions, Converse,
-    CountContents, CountConverse, CountInvoke, CountTokens, Embeddings, GenerateContent, GoogleEmbeddings,
-    ImageEdits, ImageGenerations, ImageVariations, InputTokens, Messages, Moderations, Rerank, Responses,
-    Speech, SystemOne, Tokenize, Transcriptions, Translations,
+    CountContents, CountConverse, CountInvoke, CountTokens, CreateCache, Embeddings, GenerateContent,
+    GoogleEmbeddings, ImageEdits, ImageGenerations, ImageVariations, InputTokens, Messages, Moderations,
+    Rerank, Responses, Speech, SystemOne, Tokenize, Transcriptions, Translations,
 };
 
 use crate::dialects::{self, Codec, embeddings};
@@ -34,6 +34,7 @@ pub(crate) enum Wire {
     SystemOne,
     Compact,
     Moderations,
+    CreateCache,
     /// Amazon Bedrock's Converse API. Upstream only.
     Converse,
     /// Bedrock's token counting, for a Converse request or an Anthropic-format request.
@@ -70,6 +71,7 @@ impl Wire {
             Endpoint::SystemOne => Self::SystemOne,
             Endpoint::Compact => Self::Compact,
             Endpoint::Moderations => Self::Moderations,
+            Endpoint::CreateCache => Self::CreateCache,
         }
     }
 
@@ -101,7 +103,7 @@ impl Wire {
             Completions | Embeddings | ImageGenerations | InputTokens | CountTokens | Tokenize | Rerank
             | CountContents | CountConverse | CountInvoke | GoogleEmbeddings | AmazonEmbeddings
             | CohereEmbeddings | Speech | Transcriptions | Translations | ImageEdits | ImageVariations
-            | SystemOne | Compact | Moderations => None,
+            | SystemOne | Compact | Moderations | CreateCache => None,
         }
     }
 
@@ -114,7 +116,7 @@ impl Wire {
             ChatCompletions | Completions | Embeddings | Responses | Messages | GenerateContent
             | ImageGenerations | InputTokens | CountTokens | Tokenize | Rerank | CohereChat | Speech
             | Transcriptions | Translations | ImageEdits | ImageVariations | SystemOne | Compact
-            | Moderations | CountContents | Converse | CountConverse | CountInvoke => None,
+            | Moderations | CreateCache | CountContents | Converse | CountConverse | CountInvoke => None,
         }
     }
 }

@@ -1,7 +1,8 @@
 //! The paths of Azure's, Amazon's and Google's SDKs, served by any backend.
 
 use serde_json::{Value, json};
-use tollgate_harness::manifest::{GATEWAY, anthropic, openai, route, rule};
+use tollgate_harness::canned::{Canned, Then};
+use tollgate_harness::manifest::{GATEWAY, anthropic, backend, openai, route, rule};
 use tollgate_harness::request::form;
 use tollgate_harness::{Gateway, Simulator, TestRequest};
 
@@ -85,4 +86,18 @@ async fn errors_have_the_sdks_format() {
     }
     let embed = post("/v1beta/models/nope:embedContent", &json!({"content": {"parts": [{"text": "Hi"}]}}));
     assert_eq!(gateway.send(&embed).await.expect(404).json()["error"]["status"], "NOT_FOUND");
+}
+
+#[tokio::test]
+async fn googles_vectors_are_normalized_only_for_other_clients() {
+    let response = "HTTP/1.1 200 OK\r\ncontent-type: application/json\r\nconnection: close\r\n\r\n{\"embeddings\":[{\"values\":[3,4]}]}";
+    let upstream = Canned::start(response, Then::Close).await;
+    let google = backend("google", "{name: GCPVertexAI, prefix: v1beta}", &upstream.address);
+    let gateway =
+        Gateway::start(&[GATEWAY, &google, &route("all", "", &rule("g", "{name: google}", ""))].concat())
+            .await;
+    let native = post("/v1beta/models/g:embedContent", &json!({"content": {"parts": [{"text": "Hi"}]}}));
+    assert_eq!(gateway.send(&native).await.json()["embedding"]["values"], json!([3, 4]));
+    let translated = post("/v1/embeddings", &json!({"model": "g", "input": "Hi"}));
+    assert_eq!(gateway.send(&translated).await.json()["data"][0]["embedding"], json!([0.6, 0.8]));
 }

@@ -43,8 +43,9 @@ const CONVERSE_FIELDS: &[&str] = &["messages", "system", "toolConfig"];
 pub(super) fn envelope(wire: Wire) -> Option<&'static Envelope> {
     use Wire::{
         AmazonEmbeddings, ChatCompletions, CohereChat, CohereEmbeddings, Compact, Completions, Converse,
-        Embeddings, GenerateContent, GoogleEmbeddings, ImageEdits, ImageGenerations, ImageVariations,
-        Messages, Moderations, Rerank, Responses, Speech, SystemOne, Transcriptions, Translations,
+        CreateCache, Embeddings, GenerateContent, GoogleEmbeddings, ImageEdits, ImageGenerations,
+        ImageVariations, Messages, Moderations, Rerank, Responses, Speech, SystemOne, Transcriptions,
+        Translations,
     };
     match wire {
         Wire::InputTokens => Some(&Envelope {
@@ -97,7 +98,7 @@ pub(super) fn envelope(wire: Wire) -> Option<&'static Envelope> {
         }),
         ChatCompletions | Completions | Embeddings | Responses | Messages | GenerateContent
         | ImageGenerations | Rerank | CohereChat | Speech | Transcriptions | Translations | ImageEdits
-        | ImageVariations | SystemOne | Compact | Moderations | Converse | GoogleEmbeddings
+        | ImageVariations | SystemOne | Compact | Moderations | CreateCache | Converse | GoogleEmbeddings
         | AmazonEmbeddings | CohereEmbeddings => None,
     }
 }

@@ -317,7 +317,11 @@ fn encode_body(
         let embeddings_target = embeddings::Target { model: target.model, google };
         return Some(embeddings::openai::decode_request(body).and_then(|request| {
             let body = (codec.encode_request)(&request, &embeddings_target)?;
-            Ok((Bytes::from(body), Echo::default(), request.encoding))
+            Ok((
+                Bytes::from(body),
+                Echo::default(),
+                if peek.keeps_vectors { Encoding::Unscaled } else { request.encoding },
+            ))
         }));
     }
     if counting::envelope(client).is_some() {

@@ -232,7 +232,7 @@ impl ResponseContext {
     fn observer(&self, wire: Wire) -> Option<Box<dyn StreamObserver + Send>> {
         use Wire::{
             AmazonEmbeddings, ChatCompletions, CohereChat, CohereEmbeddings, Compact, Completions, Converse,
-            CountContents, CountConverse, CountInvoke, CountTokens, Embeddings, GenerateContent,
+            CountContents, CountConverse, CountInvoke, CountTokens, CreateCache, Embeddings, GenerateContent,
             GoogleEmbeddings, ImageEdits, ImageGenerations, ImageVariations, InputTokens, Messages,
             Moderations, Rerank, Responses, Speech, SystemOne, Tokenize, Transcriptions, Translations,
         };
@@ -249,7 +249,7 @@ impl ResponseContext {
             }
             Embeddings | InputTokens | CountTokens | Tokenize | Rerank | CountContents | Converse
             | CountConverse | CountInvoke | GoogleEmbeddings | AmazonEmbeddings | CohereEmbeddings
-            | ImageVariations | SystemOne | Compact | Moderations => None,
+            | ImageVariations | SystemOne | Compact | Moderations | CreateCache => None,
         }
     }
 }

@@ -6,7 +6,7 @@
 use std::borrow::Cow;
 use std::ops::Range;
 
-use memchr::memchr;
+use memchr::{memchr, memmem};
 use smallvec::SmallVec;
 
 use crate::scan;
@@ -134,6 +134,7 @@ fn field<'a>(
         (parent, key) if REFERENCES.contains(&key) || (parent, key) == ("container", "id") => Role::Reference,
         (_, "encrypted_content") => encrypted_role(&text[level.start..])?,
         (_, "filename" | "document_title") => Role::Name,
+        (_, "name" | "uri") if is_own && is_google_resource(&text[range.clone()]) => Role::Own,
         (_, "name" | "displayName") if is_own => Role::Name,
         _ => return None,
     };
@@ -147,6 +148,12 @@ fn field<'a>(
         _ => true,
     };
     is_stored.then(|| Field { key: key.clone(), role, value, range })
+}
+
+/// Google identifies an object by its `name`, and a file also by its `uri`.
+fn is_google_resource(string: &[u8]) -> bool {
+    let is_uri = string.starts_with(b"\"http") && memmem::find(string, b"/files/").is_some();
+    is_uri || string.starts_with(b"\"files/") || string.starts_with(b"\"cachedContents/")
 }
 
 /// The role of `encrypted_content` in the item that `text` starts with. Anthropic's search results have such a field too.

@@ -2,23 +2,54 @@
 
 use std::cmp::Reverse;
 
-use serde::Deserialize;
 use serde_json::{Value, json};
 
+use super::routes::Route;
 use crate::endpoint::Dialect;
 use crate::error::Malformed;
 
 /// The page size if the client sets none. OpenAI's list of files is the exception: its default is its max.
 const DEFAULT_LIMIT: u32 = 20;
 
-/// One page of a provider's list.
-#[derive(Debug, Deserialize)]
-pub struct Page {
-    /// The objects.
-    pub data: Vec<Value>,
-    /// Whether another page follows.
-    #[serde(default)]
-    pub has_more: bool,
+/// The names in one dialect's lists.
+#[derive(Clone, Copy, Debug)]
+pub struct Format {
+    /// The member that has the objects.
+    objects: &'static str,
+    /// The member that identifies an object.
+    pub id: &'static str,
+    /// The parameter for the page size.
+    pub limit: &'static str,
+    /// The parameter that continues a list.
+    pub cursor: &'static str,
+}
+
+impl Format {
+    /// The format of a list endpoint.
+    pub fn of(route: &Route) -> Self {
+        if route.dialect == Dialect::Gemini {
+            return Self { objects: route.collection, id: "name", limit: "pageSize", cursor: "pageToken" };
+        }
+        let cursor = if route.dialect == Dialect::Anthropic { "after_id" } else { "after" };
+        Self { objects: "data", id: "id", limit: "limit", cursor }
+    }
+
+    /// Returns the objects of a provider's page, and the cursor if another page follows. `None` if it is not a page.
+    pub fn read(self, body: &[u8]) -> Option<(Vec<Value>, Option<String>)> {
+        let mut page: serde_json::Map<String, Value> = serde_json::from_slice(body).ok()?;
+        // Google omits an empty list.
+        let objects: Vec<Value> =
+            serde_json::from_value(page.remove(self.objects).unwrap_or(json!([]))).ok()?;
+        let last = objects.last().filter(|_| page.get("has_more") == Some(&Value::Bool(true)));
+        let cursor = last.map(|last| &last[self.id]).or(page.get("nextPageToken")).and_then(Value::as_str);
+        let cursor = cursor.filter(|cursor| !cursor.is_empty()).map(str::to_owned);
+        Some((objects, cursor))
+    }
+}
+
+/// The name that an object's creator chose.
+pub fn name(object: &Value) -> &str {
+    ["filename", "displayName", "name"].iter().find_map(|name| object[name].as_str()).unwrap_or_default()
 }
 
 /// The part of a list that a client requests.
@@ -32,26 +63,21 @@ pub struct Query {
     pub filters: Vec<(String, String)>,
 }
 
-/// The query parameter that continues a provider's list after an object.
-pub fn cursor_parameter(dialect: Dialect) -> &'static str {
-    if dialect == Dialect::Anthropic { "after_id" } else { "after" }
-}
-
 impl Query {
-    /// Reads the paging parameters of OpenAI's and Anthropic's lists.
+    /// Reads the paging parameters of any dialect.
     pub fn read(pairs: Vec<(String, String)>, max_limit: u32) -> Result<Self, Malformed> {
         let default = if max_limit > 1_000 { max_limit } else { DEFAULT_LIMIT };
         let mut query = Self { limit: default as usize, ..Self::default() };
         for (name, value) in pairs {
             match (name.as_str(), value.as_str()) {
-                ("limit", _) => {
+                ("limit" | "pageSize", _) => {
                     let limit = value.parse().ok().filter(|limit| (1..=max_limit).contains(limit));
                     let invalid = || Malformed::at("limit", format!("`limit` must be from 1 to {max_limit}"));
                     query.limit = limit.ok_or_else(invalid)? as usize;
                 }
                 ("order", "asc" | "desc") => query.is_ascending = value == "asc",
                 ("order", _) => return Err(Malformed::at("order", "`order` must be `asc` or `desc`")),
-                ("after" | "after_id" | "page", _) => query.after = Some(value),
+                ("after" | "after_id" | "page" | "pageToken", _) => query.after = Some(value),
                 ("before" | "before_id", _) => query.before = Some(value),
                 _ => query.filters.push((name, value)),
             }
@@ -61,22 +87,28 @@ impl Query {
 
     /// Returns the requested page of `objects`, in which each account's objects are newest first. If the cursor's object
     /// has been deleted, the list starts again, which suits a client that deletes what it lists.
-    pub fn page(&self, mut objects: Vec<Value>) -> Value {
-        // OpenAI's times are numbers, and Anthropic's are RFC 3339 in UTC.
+    pub fn page(&self, format: Format, mut objects: Vec<Value>) -> Value {
+        // OpenAI's times are numbers, and the others' are RFC 3339 in UTC.
         let time = |time: &Value| (time.as_u64(), time.as_str().map(str::to_owned));
-        objects.sort_by_cached_key(|object| Reverse(time(&object["created_at"])));
+        objects.sort_by_cached_key(|object| {
+            Reverse(time(object.get("created_at").unwrap_or(&object["createTime"])))
+        });
         if self.is_ascending {
             objects.reverse();
         }
-        let position = |id: &String| objects.iter().position(|object| object["id"] == **id);
+        let position = |id: &String| objects.iter().position(|object| object[format.id] == **id);
         let start = self.after.as_ref().and_then(position).map_or(0, |at| at + 1);
         let end = self.before.as_ref().and_then(position).unwrap_or(objects.len()).max(start);
         let length = self.limit.min(end - start);
         let is_backwards = self.before.is_some() && self.after.is_none();
         let data = if is_backwards { &objects[end - length..end] } else { &objects[start..start + length] };
-        let [first, last] = [data.first(), data.last()].map(|object| object.map(|object| &object["id"]));
+        let [first, last] = [data.first(), data.last()].map(|object| object.map(|object| &object[format.id]));
         let has_more = length < end - start;
         let next_page = last.filter(|_| has_more && !is_backwards);
+        if format.objects != "data" {
+            let token = next_page.map(|token| ("nextPageToken", token.clone()));
+            return [(format.objects, json!(data))].into_iter().chain(token).collect();
+        }
         json!({
             "object": "list", "data": data, "first_id": first, "last_id": last,
             "has_more": has_more, "next_page": next_page,
@@ -106,7 +138,8 @@ mod tests {
                 [("c", 3), ("a", 1), ("d", 4), ("b", 2)].map(|(id, at)| json!({"id": id, "created_at": at}));
             let query = Query::read(form_urlencoded::parse(query.as_bytes()).into_owned().collect(), 100);
             let got = query.map_err(|error| error.param.unwrap()).map(|query| {
-                let page = query.page(objects.to_vec());
+                let page =
+                    query.page(Format { objects: "data", id: "id", limit: "", cursor: "" }, objects.to_vec());
                 let ids =
                     page["data"].as_array().unwrap().iter().map(|object| object["id"].as_str().unwrap());
                 (ids.collect::<String>(), page["has_more"] == true)

@@ -3,6 +3,7 @@
 
 pub mod fields;
 pub mod list;
+pub mod names;
 pub mod routes;
 pub mod session;
 pub mod upload;

@@ -1,5 +1,5 @@
 //! The endpoints that create, read, change and delete stored objects without calling a model. The paths are from the
-//! `openai` and `anthropic` packages.
+//! `openai`, `anthropic` and `google-genai` packages.
 
 use http::{HeaderMap, HeaderName, HeaderValue, Method};
 
@@ -19,6 +19,10 @@ pub enum Action {
     Named,
     /// Takes a form with a file.
     Upload,
+    /// Starts one of Google's resumable uploads. A response header has the URL for the file's content.
+    StartUpload,
+    /// Takes a part of a resumable upload. The ID stands for the query string of the provider's URL.
+    ContinueUpload,
     /// Returns the bytes of a file.
     Download,
     /// Lists all objects of an account, with at most this many in one page.
@@ -89,12 +93,23 @@ static ANTHROPIC: [Row; 3] = [
     ("files/$/content", &[(GET, Action::Download)]),
 ];
 
+#[rustfmt::skip]
+static GEMINI: [Row; 6] = [
+    ("files",            &[(GET, Action::List(100))]),
+    ("files/$",          &[(GET, Action::Object), (DELETE, Action::Object)]),
+    ("upload/files",     &[(POST, Action::StartUpload)]),
+    ("upload/files/$",   &[(POST, Action::ContinueUpload)]),
+    ("cachedContents",   &[(GET, Action::List(1_000))]),
+    ("cachedContents/$", &[(GET, Action::Object), (Method::PATCH, Action::Object), (DELETE, Action::Object)]),
+];
+
 /// Matches a path without its version prefix. If only the method is wrong, the error is one that the path takes.
 pub fn find(dialect: Dialect, method: &Method, path: &str) -> Option<Result<Route, Method>> {
     let rows = match dialect {
         Dialect::OpenAi => &OPENAI[..],
         Dialect::Anthropic => &ANTHROPIC[..],
-        Dialect::Gemini | Dialect::Cohere => &[],
+        Dialect::Gemini => &GEMINI[..],
+        Dialect::Cohere => &[],
     };
     let given: Vec<&str> = path.strip_prefix('/')?.split('/').collect();
     let is_match = |(pattern, given): (&str, &&str)| {
@@ -110,21 +125,17 @@ pub fn find(dialect: Dialect, method: &Method, path: &str) -> Option<Result<Rout
         if pattern == "$" { Segment::Id(given.to_owned()) } else { Segment::Text(given.to_owned()) }
     };
     let segments = pattern.split('/').zip(given).map(segment).collect();
-    Some(Ok(Route { dialect, action: *action, collection: pattern.split('/').next()?, segments }))
+    Some(Ok(Route {
+        dialect,
+        action: *action,
+        collection: pattern.trim_start_matches("upload/").split('/').next()?,
+        segments,
+    }))
 }
 
 /// Whether a segment cannot lead an upstream to another path, however it decodes and normalizes it.
 fn is_plain(segment: &str) -> bool {
     !segment.is_empty() && segment.bytes().all(|byte| byte.is_ascii_alphanumeric() || b"-_".contains(&byte))
-}
-
-/// Whether a backend with this schema stores the objects of a client's API. They are never translated.
-pub const fn is_served(dialect: Dialect, schema: Schema) -> bool {
-    matches!(
-        (dialect, schema),
-        (Dialect::OpenAi, Schema::OpenAi | Schema::AzureOpenAi | Schema::AwsOpenAi)
-            | (Dialect::Anthropic, Schema::Anthropic)
-    )
 }
 
 /// A backend's API.
@@ -136,18 +147,45 @@ pub struct Api<'a> {
     pub version: Option<&'a str>,
     /// `schema.prefix`
     pub prefix: Option<&'a str>,
+    /// Whether the backend is in a Google Cloud project.
+    pub has_project: bool,
 }
 
 impl Api<'_> {
-    /// The path and query of an endpoint. The endpoints are siblings of the backend's Responses or Messages endpoint.
+    /// Whether the backend stores the objects of a client's API. They are never translated.
+    pub fn serves(self, dialect: Dialect) -> bool {
+        match dialect {
+            Dialect::OpenAi => {
+                matches!(self.schema, Schema::OpenAi | Schema::AzureOpenAi | Schema::AwsOpenAi)
+            }
+            Dialect::Anthropic => self.schema == Schema::Anthropic,
+            Dialect::Gemini => {
+                self.schema == Schema::GcpVertexAi && !self.has_project && self.path(&[], &[]).is_ok()
+            }
+            Dialect::Cohere => false,
+        }
+    }
+
+    /// The path and query of an endpoint. The endpoints are siblings of the backend's Responses, Messages or cache endpoint.
     pub fn path(self, segments: &[&str], query: &[(String, String)]) -> Result<String, Untranslatable> {
-        let Self { schema, version, prefix } = self;
-        let wire = if schema == Schema::Anthropic { Wire::Messages } else { Wire::Responses };
+        let Self { schema, version, prefix, has_project: _ } = self;
+        let wire = if schema == Schema::Anthropic {
+            Wire::Messages
+        } else if schema == Schema::GcpVertexAi {
+            Wire::CreateCache
+        } else {
+            Wire::Responses
+        };
         let address =
             Address { wire, model: "", version, prefix, project: None, stream: false, client: None };
         let sibling = (providers::provider(schema).path)(&address)?;
         let (sibling, own_query) = sibling.split_once('?').unwrap_or((&sibling, ""));
         let mut path = sibling.strip_suffix(wire.path()).unwrap_or(sibling).to_owned();
+        // Google's upload paths have their own root, before the version.
+        let segments = segments
+            .strip_prefix(&["upload"])
+            .inspect(|_| path.insert_str(path.rfind('/').unwrap_or(0), "/upload"))
+            .unwrap_or(segments);
         for segment in segments {
             path.extend(["/", &providers::encoded(segment)]);
         }
@@ -194,7 +232,7 @@ mod tests {
             (Schema::AzureOpenAi, None,          "/openai/files/a%2Fb?api-version=7&include%5B%5D=a+b"),
         ];
         for (schema, prefix, expected) in rows {
-            let api = Api { schema, version: Some("7"), prefix };
+            let api = Api { schema, version: Some("7"), prefix, has_project: false };
             assert_eq!(api.path(&["files", "a/b"], &query).unwrap(), expected);
         }
     }

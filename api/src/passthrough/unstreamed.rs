@@ -41,6 +41,12 @@ pub(crate) fn record(wire: Wire, body: &[u8], stats: &mut ResponseStats) -> Resu
             serde_json::from_slice::<reranked::Ranking>(body).map(|response| response.record(stats))
         }
         Wire::Transcriptions | Wire::Translations => media::record_transcript(body, stats),
+        // Google bills the tokens of a new cache as input. <https://ai.google.dev/gemini-api/docs/caching>
+        Wire::CreateCache => serde_json::from_slice::<serde_json::Value>(body).map(|cache| {
+            let input = cache["usageMetadata"]["totalTokenCount"].as_u64();
+            stats.usage =
+                input.map(|input| crate::canonical::Usage { input, total: input, ..Default::default() });
+        }),
         Wire::Moderations => {
             stats.free = true; // <https://platform.openai.com/docs/guides/moderation>
             serde_json::from_slice::<Response<'_>>(body).map(|response| response.record(stats))

@@ -12,8 +12,13 @@ pub(super) const PROVIDER: Provider = Provider {
     wire,
     path,
     headers: |_| vec![JSON],
-    // The path names the model.
-    body: |draft, _| draft.remove("model"),
+    body: |draft, address| {
+        if address.wire == Wire::CreateCache {
+            draft.set("model", serde_json::json!(format!("models/{}", address.model)).to_string().into());
+        } else {
+            draft.remove("model"); // The path names the model.
+        }
+    },
 };
 
 fn wire(endpoint: Endpoint) -> Option<Wire> {
@@ -22,11 +27,20 @@ fn wire(endpoint: Endpoint) -> Option<Wire> {
     } else if endpoint.only_counts() {
         Some(Wire::CountContents)
     } else {
-        (endpoint == Endpoint::Embeddings).then_some(Wire::GoogleEmbeddings)
+        let embeddings = (endpoint == Endpoint::Embeddings).then_some(Wire::GoogleEmbeddings);
+        embeddings.or((endpoint == Endpoint::CreateCache).then_some(Wire::CreateCache))
     }
 }
 
 fn path(address: &Address<'_>) -> Result<String, Untranslatable> {
+    if address.wire == Wire::CreateCache {
+        return match (api(address.project, address.prefix), address.prefix) {
+            (Api::Gemini, Some(prefix)) => Ok(address.prefixed_path(prefix)),
+            _ => Err(Untranslatable::new(
+                "files and caches are supported at the Gemini API, but not at Vertex AI",
+            )),
+        };
+    }
     // Without `alt=sse`, Google streams one JSON array.
     let verb = if address.wire == Wire::GoogleEmbeddings {
         EmbedMethod::of(api(address.project, address.prefix), address.model).verb()

@@ -35,7 +35,7 @@ fn wire(endpoint: Endpoint) -> Option<Wire> {
         | Endpoint::Translations
         | Endpoint::ImageEdits
         | Endpoint::ImageVariations => Some(Wire::of(endpoint)),
-        Endpoint::Rerank | Endpoint::SystemOne => None,
+        Endpoint::Rerank | Endpoint::SystemOne | Endpoint::CreateCache => None,
         // The counting API of vLLM and compatible servers.
         Endpoint::CountTokens | Endpoint::CountContents => Some(Wire::Tokenize),
         // Every OpenAI-compatible server supports chat completions.

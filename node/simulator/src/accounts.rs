@@ -1,5 +1,5 @@
 //! Stored objects. With `--accounts`, the part of an API key before its first `.` is an account, and an account knows
-//! only its own responses, conversations, files, vector stores and encrypted reasoning.
+//! only its own responses, conversations, files, vector stores, caches and encrypted reasoning.
 
 use std::sync::{Mutex, MutexGuard, PoisonError};
 use std::time::{Duration, Instant};
@@ -17,8 +17,18 @@ use super::stats::RecordedRequest;
 const BACKGROUND_S: u64 = 1;
 /// Lists have small pages, so that a test with a few objects needs several.
 const MAX_PAGE: usize = 3;
-const REFERENCES: [&str; 6] =
-    ["previous_response_id", "conversation", "file_id", "file_ids", "vector_store_ids", "encrypted_content"];
+/// The size of every Gemini cache.
+const CACHE_TOKENS: u64 = 1_000;
+const REFERENCES: [&str; 8] = [
+    "cachedContent",
+    "fileUri",
+    "previous_response_id",
+    "conversation",
+    "file_id",
+    "file_ids",
+    "vector_store_ids",
+    "encrypted_content",
+];
 
 /// The objects of all accounts, oldest first.
 #[derive(Default)]
@@ -37,14 +47,16 @@ struct Stored {
 impl Accounts {
     /// Responds to a request about stored objects. Returns `None` for other paths.
     pub(crate) fn respond(&self, request: &RecordedRequest) -> Option<Result<Bytes, ApiError>> {
-        let is_collection =
-            |segment: &&str| matches!(*segment, "responses" | "conversations" | "files" | "vector_stores");
+        let is_collection = |segment: &&str| {
+            matches!(*segment, "responses" | "conversations" | "files" | "vector_stores" | "cachedContents")
+        };
         let path: Vec<&str> =
             request.uri.path().split('/').skip_while(|segment| !is_collection(segment)).collect();
         if matches!(path[..], [] | ["responses"] | ["responses", "input_tokens"]) {
             return None;
         }
-        let result = self.serve(request, &path);
+        let is_google = request.headers.contains_key("x-goog-api-key");
+        let result = if is_google { self.serve_google(request, &path) } else { self.serve(request, &path) };
         Some(result.map(|body| body.as_str().map_or_else(|| body.to_string(), str::to_owned).into()))
     }
 
@@ -80,6 +92,44 @@ impl Accounts {
             }
             ("POST", ["files"]) => Ok(json!({"id": body["file_id"], "vector_store_id": object["id"]})),
             _ => Err(ApiError::new(StatusCode::NOT_FOUND, "unknown path").code("unknown_url")),
+        }
+    }
+
+    /// The Gemini API. An upload's content is not kept, and its URL is in [`upload_url`].
+    fn serve_google(&self, request: &RecordedRequest, path: &[&str]) -> Result<Value, ApiError> {
+        let (account, mut all) = (account(request), self.lock());
+        let body: Value = serde_json::from_slice(&request.body).unwrap_or_default();
+        let upload = request.uri.query().and_then(|query| query.strip_prefix("upload_id="));
+        match (request.method.as_str(), path, upload) {
+            ("POST", _, Some(number)) => {
+                Ok(json!({"file": all[position(&all, &account, &format!("files/{number}"))?].object}))
+            }
+            ("POST", [collection], None) => {
+                let name = format!("{collection}/{}", request.number);
+                let object = json!({
+                    "name": name, "uri": format!("https://google.example/v1beta/{name}"), "model": body["model"],
+                    "displayName": body.get("file").unwrap_or(&body)["displayName"], "usageMetadata": {"totalTokenCount": CACHE_TOKENS},
+                });
+                let object = if *collection == "files" { object } else { without(object, "uri") };
+                let collection = (*collection).to_owned();
+                all.push(Stored {
+                    account,
+                    collection,
+                    object: object.clone(),
+                    content: Value::Null,
+                    done_at: None,
+                });
+                Ok(if upload_url(request).is_some() { "".into() } else { object })
+            }
+            ("GET", [collection], _) => {
+                let own =
+                    all.iter().filter(|stored| stored.account == account && stored.collection == *collection);
+                Ok(json!({*collection: own.map(|stored| &stored.object).collect::<Vec<_>>()}))
+            }
+            (method, ..) => {
+                let at = position(&all, &account, &path.join("/"))?;
+                Ok(if method == "DELETE" { all.remove(at).content } else { all[at].object.clone() })
+            }
         }
     }
 
@@ -145,15 +195,27 @@ impl Accounts {
     }
 }
 
+/// The URL for the content, if the request starts one of Google's resumable uploads.
+pub(crate) fn upload_url(request: &RecordedRequest) -> Option<String> {
+    let is_start = request.headers.get("x-goog-upload-command").is_some_and(|command| command == "start");
+    is_start.then(|| format!("https://google.example{}?upload_id={}", request.uri.path(), request.number))
+}
+
+fn without(mut object: Value, field: &str) -> Value {
+    object.as_object_mut().map(|members| members.remove(field));
+    object
+}
+
 fn account(request: &RecordedRequest) -> String {
-    let key = ["authorization", "x-api-key", "api-key"]
+    let key = ["authorization", "x-api-key", "api-key", "x-goog-api-key"]
         .iter()
         .find_map(|name| request.headers.get(*name)?.to_str().ok());
     key.unwrap_or_default().split('.').next().unwrap_or_default().to_owned()
 }
 
 fn position(all: &[Stored], account: &str, id: &str) -> Result<usize, ApiError> {
-    let found = all.iter().position(|stored| stored.account == account && stored.object["id"] == id);
+    let has_id = |stored: &Stored| ["id", "name", "uri"].iter().any(|field| stored.object[field] == id);
+    let found = all.iter().position(|stored| stored.account == account && has_id(stored));
     found.ok_or_else(|| ApiError::new(StatusCode::NOT_FOUND, format!("No object with id '{id}' found.")))
 }
 

@@ -24,7 +24,9 @@ use super::script::{Action, FaultKind, ResponseOptions};
 use super::server::Server;
 use super::stats::{Outcome, RecordedRequest};
 use super::text::{fingerprint, mix};
-use super::{anthropic, bedrock, cohere, control, count_tokens, embeddings, gemini, openai, route, typesafe};
+use super::{
+    accounts, anthropic, bedrock, cohere, control, count_tokens, embeddings, gemini, openai, route, typesafe,
+};
 
 const MAX_BODY_BYTES: usize = 64 << 20;
 /// The stats key for requests whose model could not be determined.
@@ -61,9 +63,11 @@ pub(crate) async fn respond(
     server.stats.record(request.clone());
     let exchange = Exchange { server: &server, request: &request, reset_flag };
     if let Some(result) = server.accounts.as_ref().and_then(|accounts| accounts.respond(&request)) {
-        return Ok(
-            result.map_or_else(|error| exchange.refusal(&error), |body| plain(StatusCode::OK, JSON, body))
-        );
+        let mut response =
+            result.map_or_else(|error| exchange.refusal(&error), |body| plain(StatusCode::OK, JSON, body));
+        let url = accounts::upload_url(&request).and_then(|url| HeaderValue::try_from(url).ok());
+        response.headers_mut().extend(url.map(|url| (HeaderName::from_static("x-goog-upload-url"), url)));
+        return Ok(response);
     }
     let prepared = too_long.map_or_else(|| prepare(&server, &request), Err);
     match prepared {

@@ -1,6 +1,7 @@
 //! Objects that providers store, against a simulator whose accounts refuse each other's IDs.
 
 mod files;
+mod gemini;
 mod responses;
 
 use http::Method;

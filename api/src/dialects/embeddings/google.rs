@@ -151,18 +151,23 @@ fn decode_reply(body: &[u8]) -> Result<Reply<'_>, Malformed> {
     let counts = vectors.iter().filter_map(|vector| vector.statistics.as_ref()?.token_count.0);
     let counted = counts.reduce(u64::saturating_add);
     let input_tokens = response.usage_metadata.and_then(|usage| usage.prompt_token_count.0).or(counted);
-    Ok(Reply { vectors: vectors.into_iter().map(|vector| normalize(vector.values)).collect(), input_tokens })
+    Ok(Reply {
+        vectors: vectors.into_iter().map(|vector| Cow::Borrowed(vector.values)).collect(),
+        input_tokens,
+    })
 }
 
 /// Normalizes a vector to unit length, which dot-product similarity requires. `gemini-embedding-001` does not normalize
 /// vectors truncated below 3,072 dimensions (Google's embeddings guide).
-fn normalize(vector: &RawValue) -> Cow<'_, RawValue> {
+pub(crate) fn normalize(vector: &mut Cow<'_, RawValue>) {
     let numbers: Vec<f64> = serde_json::from_str(vector.get()).unwrap_or_default();
     let norm = numbers.iter().map(|number| number * number).sum::<f64>().sqrt();
     if norm <= 0.0 || (norm - 1.0).abs() < NORM_TOLERANCE {
-        return Cow::Borrowed(vector);
+        return;
     }
     #[expect(clippy::cast_possible_truncation, reason = "embeddings have only f32 precision")]
     let numbers: Vec<f32> = numbers.into_iter().map(|number| (number / norm) as f32).collect();
-    serde_json::value::to_raw_value(&numbers).map_or(Cow::Borrowed(vector), Cow::Owned)
+    if let Ok(normalized) = serde_json::value::to_raw_value(&numbers) {
+        *vector = Cow::Owned(normalized);
+    }
 }

@@ -81,6 +81,8 @@ pub(crate) enum Encoding {
     Floats,
     /// Little-endian `f32` values in base64.
     Base64,
+    /// A list of numbers that is not normalized.
+    Unscaled,
 }
 
 /// A canonical embedding response. The vectors are in the order of the input texts.

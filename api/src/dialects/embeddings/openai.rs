@@ -80,7 +80,7 @@ pub(crate) fn encode_reply(reply: &Reply<'_>, encoding: Encoding, model: &str) -
         push(&mut out, format_args!(r#"{comma}{{"object":"embedding","index":{index},"embedding":"#));
         match encoding {
             // Google puts each number on its own line.
-            Encoding::Floats => out.extend(vector.get().split_ascii_whitespace()),
+            Encoding::Floats | Encoding::Unscaled => out.extend(vector.get().split_ascii_whitespace()),
             Encoding::Base64 => push(&mut out, format_args!("\"{}\"", to_base64(vector)?)),
         }
         out.push('}');

@@ -140,6 +140,11 @@ impl Adapter {
         Ok(draft.finish().concat())
     }
 
+    /// Whether the client expects embeddings as Google returns them.
+    pub const fn keeps_vectors(&self) -> bool {
+        matches!(self.client, Client::GeminiEmbedding | Client::GeminiEmbeddings)
+    }
+
     fn translate_converse(&self, body: &Bytes) -> Result<Bytes, Untranslatable> {
         let peek = Peek { model: self.model.clone(), stream: self.stream, ..Peek::default() };
         let target = Target {

@@ -9,6 +9,7 @@ use crate::error::Malformed;
 use crate::exchange::counting::envelope;
 use crate::passthrough::unstreamed;
 use crate::stats::ResponseStats;
+use crate::wire::Wire;
 
 impl ResponseContext {
     /// Translates a complete response body to the client's format.
@@ -62,6 +63,9 @@ impl ResponseContext {
         stats: &mut ResponseStats,
     ) -> Result<Bytes, Malformed> {
         let mut reply = (codec.decode_reply)(body)?;
+        if self.upstream == Wire::GoogleEmbeddings && self.encoding != embeddings::Encoding::Unscaled {
+            reply.vectors.iter_mut().for_each(embeddings::google::normalize);
+        }
         reply.input_tokens = reply.input_tokens.or(self.input_tokens);
         let usage = |input| Usage { input, total: input, ..Usage::default() };
         stats.usage = reply.input_tokens.map(usage);

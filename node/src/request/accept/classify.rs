@@ -70,7 +70,10 @@ impl Target {
         match self {
             Self::Object(route) => !objects::endpoint::has_gateway_id(route),
             Self::Upstream(
-                UpstreamTarget { kind: Kind::Model(Endpoint::Compact | Endpoint::Moderations), .. }
+                UpstreamTarget {
+                    kind: Kind::Model(Endpoint::Compact | Endpoint::Moderations | Endpoint::CreateCache),
+                    ..
+                }
                 | UpstreamTarget { adapter: Some(_), .. },
             ) => true,
             Self::Upstream(_) | Self::Models { .. } | Self::McpMetadata(_) | Self::Preflight(_) => {
@@ -162,6 +165,10 @@ fn model_endpoint<B>(request: &Request<B>) -> Result<Target, Refusal> {
         let target = Target::Upstream(UpstreamTarget { kind, path_params: None, adapter });
         return require_method((method, path), Method::POST, target);
     }
+    if let Some(rest) = path.strip_prefix("/upload").filter(|rest| rest.starts_with("/v1")) {
+        let rest = strip_version(strip_google(rest).unwrap_or(rest));
+        return object_endpoint(request, Some(Dialect::Gemini), &format!("/upload{rest}"));
+    }
     let rest = strip_version(if is_azure(rest) { &rest[AZURE_PREFIX.len()..] } else { rest });
     let (google, rest) = match strip_google(rest) {
         Some(rest) => (true, rest),
@@ -185,6 +192,7 @@ fn model_endpoint<B>(request: &Request<B>) -> Result<Target, Refusal> {
         "/audio/translations" if dialect.is_none() => post(Endpoint::Translations),
         "/images/edits" if dialect.is_none() => post(Endpoint::ImageEdits),
         "/images/variations" if dialect.is_none() => post(Endpoint::ImageVariations),
+        "/cachedContents" if method == Method::POST && !anthropic => post(Endpoint::CreateCache),
         "/messages" if !google => post(Endpoint::Messages),
         "/messages/count_tokens" if !google => post(Endpoint::CountTokens),
         "/models" => (Method::GET, Target::Models { dialect, model_id: None }),

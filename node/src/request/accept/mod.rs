@@ -110,7 +110,7 @@ pub(crate) async fn read(
         context.operation = endpoint.operation();
         let (mut body, permit) = read_model_body(ingress, &mut parts, body).await?;
         context.request_bytes = body.len();
-        if let Some(adapter) = adapter {
+        if let Some(adapter) = &adapter {
             // Translation takes CPU and memory, so authenticate the client first.
             Box::pin(identify::authenticate_for_listener(ingress, (&parts.headers, &parts.uri), None))
                 .await?;
@@ -119,7 +119,8 @@ pub(crate) async fn read(
                 Refusal::Malformed(Malformed { message, param })
             })?;
         }
-        let peek = peek(endpoint, path_params.as_ref(), &parts, &body)?;
+        let mut peek = peek(endpoint, path_params.as_ref(), &parts, &body)?;
+        peek.keeps_vectors = adapter.is_some_and(|adapter| adapter.keeps_vectors());
         context.original_model.clone_from(&peek.model);
         context.streamed = peek.stream;
         set_model(&mut parts.headers, &peek.model)?;

@@ -9,7 +9,7 @@ use http::{HeaderMap, HeaderValue, Method, Request, Response, StatusCode, Uri, h
 use http_body_util::{BodyExt as _, Limited};
 use tollgate_api::edit::Segments;
 use tollgate_api::objects::routes::Api;
-use tollgate_crds::{Candidate, Rule};
+use tollgate_crds::{Backend, Candidate, Rule};
 use tollgate_runtime::clock;
 use tollgate_upstream::Upstream;
 use tollgate_upstream::aws::UnsignedRequest;
@@ -54,8 +54,14 @@ pub(crate) struct AccountRequest<'a> {
 pub(crate) enum Payload {
     /// JSON, or nothing.
     Json(Bytes),
-    /// The client's form, and its length if that is known.
+    /// The client's form or file, and its length if that is known.
     Form(UpstreamBody, Option<u64>),
+}
+
+/// A backend's API for stored objects.
+pub(crate) fn api(backend: &Backend) -> Api<'_> {
+    let (version, prefix) = (backend.version.as_deref(), backend.prefix.as_deref());
+    Api { schema: backend.schema, version, prefix, has_project: backend.google.is_some() }
 }
 
 impl AccountClient {
@@ -74,11 +80,7 @@ impl AccountClient {
     pub(crate) async fn send(&self, request: AccountRequest<'_>) -> Result<Response<PermitBody>, Refusal> {
         let AccountRequest { method, segments, query, payload } = request;
         let (candidate, backend) = (self.candidate(), &self.candidate().backend);
-        let api = Api {
-            schema: backend.schema,
-            version: backend.version.as_deref(),
-            prefix: backend.prefix.as_deref(),
-        };
+        let api = api(backend);
         let path = api.path(segments, query).map_err(Refusal::Untranslatable)?;
         let upstream = self
             .config

@@ -1,12 +1,13 @@
 //! Keeps a request with the account that has its stored objects, or that has its conversation in the prompt cache.
 
 use smallvec::SmallVec;
-use tollgate_api::endpoint::Endpoint;
-use tollgate_api::objects::session;
-use tollgate_crds::{Candidate, SessionAffinity};
+use tollgate_api::endpoint::{Dialect, Endpoint};
+use tollgate_api::objects::{names, session};
+use tollgate_crds::{Candidate, ObjectIds, SessionAffinity};
 use tollgate_upstream::choice::{self, CandidateState};
 use tollgate_upstream::keys::{ApiKeyPool, KeyAffinity};
 
+use super::placement;
 use super::scope::{Involvement, Need, Pin, Scope};
 use crate::request::accept::Accepted;
 use crate::request::gateway::Gateway;
@@ -40,6 +41,17 @@ pub(crate) fn prepare(
     let Some(involvement) = Involvement::of(endpoint, &accepted.body, rule.objects) else { return Ok(()) };
     let mut scope = Scope::new(gateway.cipher(), consumer, rule.objects);
     accepted.body = scope.resolve(&accepted.body)?;
+    // A cache can be listed, so its name must tell its account before it is sent.
+    if endpoint == Endpoint::CreateCache
+        && rule.objects.ids != ObjectIds::Provider
+        && let Some((_, index, key)) =
+            placement::in_rule((gateway, &plan.config), (rule, Dialect::Gemini), &scope)
+    {
+        let origin = scope.new_origin(&rule.candidates[index], key);
+        scope.pin = Some(Pin { account: origin.account, need: Need::Object });
+        accepted.body =
+            names::mark_display_name(accepted.body.clone(), &gateway.cipher().name_prefix(origin));
+    }
     // If the rule lacks the backend, another one may have the same account. Otherwise the provider refuses the ID.
     plan.affinity.pinned = scope.pin.and_then(|pin| {
         let is_pinned = |index: &usize| {

@@ -5,25 +5,24 @@ use std::sync::Arc;
 use std::time::Instant;
 
 use bytes::Bytes;
-use http::{Method, Response, StatusCode, header};
-use serde_json::Value;
-use tollgate_api::endpoint::Schema;
+use http::uri::Authority;
+use http::{HeaderMap, HeaderName, HeaderValue, Method, Response, StatusCode, header};
 use tollgate_api::error::Malformed;
-use tollgate_api::objects::routes::{self, Action, Route, Segment};
-use tollgate_crds::{Candidate, Endpoint, ObjectIds, ObjectPolicy, Rule};
-use tollgate_upstream::choice::{self, CandidateState, Readiness};
+use tollgate_api::objects::routes::{Action, Route, Segment};
+use tollgate_api::objects::{fields, names};
+use tollgate_crds::{Candidate, ObjectIds, ObjectPolicy, Protocol};
 use tollgate_upstream::selection::InFlightGuard;
 
 use super::access::{self, Grant};
-use super::affinity::Affinity;
 use super::ids::{self, Origin};
 use super::scope::{OwnIds, Scope};
 use super::upload::Upload;
-use super::{background, list};
+use super::{background, list, placement};
 use crate::request::accept::classify::UpstreamTarget;
-use crate::request::accept::{self, Accepted, Incoming, Ingress, Kind, MODEL_HEADER};
-use crate::request::forward::account::{AccountClient, AccountRequest, Payload, TIMEOUT};
+use crate::request::accept::{self, Accepted, Incoming, Ingress, Kind};
+use crate::request::forward::account::{AccountClient, AccountRequest, Payload, TIMEOUT, api};
 use crate::request::forward::send::PermitBody;
+use crate::request::gateway::Gateway;
 use crate::request::refusal::Refusal;
 use crate::request::route::{Plan, Routed};
 use crate::request::stream::relay::{ProxiedBody, Source, Unmetered};
@@ -58,12 +57,12 @@ pub(crate) async fn serve(
     let stored_at =
         first_id(&route).map(|id| gateway.cipher().decrypt(id).map(|(origin, _)| origin.account.backend));
     let is_suitable = |candidate: &Candidate| {
-        routes::is_served(route.dialect, candidate.backend.schema)
+        api(&candidate.backend).serves(route.dialect)
             && stored_at
                 .is_none_or(|backend| backend == Some(gateway.cipher().backend(&candidate.backend.name)))
     };
     let rules = access::rules_with(ingress, &accepted.host, is_suitable);
-    let grants = access::grants(ingress, (&accepted, rules), context).await?;
+    let mut grants = access::grants(ingress, (&accepted, rules), context).await?;
     if grants.is_empty() {
         return Err(not_found(&route, None));
     }
@@ -73,9 +72,13 @@ pub(crate) async fn serve(
         .map_err(|tollgate_ratelimit::Refused::Busy { limit }| Refusal::Busy { limit })?;
     let unread = accepted.unread_body.take().ok_or_else(|| not_found(&route, None))?;
     let (input, _memory) = match route.action {
-        Action::List(max_limit) => return list::serve(ingress, (&route, max_limit), &grants).await,
+        Action::List(max_limit) => {
+            placement::keep_rule_of_model(ingress, (&accepted, None), &mut grants);
+            return list::serve(ingress, (&route, max_limit), &grants).await;
+        }
+        Action::ContinueUpload => (Input::Form(Upload::unchanged(gateway, unread.body)), None),
         Action::Upload => (Input::Form(Upload::start(gateway, &accepted.headers, unread.body).await?), None),
-        Action::Object | Action::Items | Action::Named | Action::Download => {
+        Action::Object | Action::Items | Action::Named | Action::StartUpload | Action::Download => {
             if accepted.headers.contains_key(header::CONTENT_ENCODING) {
                 return Err(Refusal::Malformed(Malformed::new(
                     "this endpoint takes only uncompressed bodies",
@@ -116,26 +119,21 @@ impl<'a> Call<'a> {
         mut grants: Vec<Grant>,
         mut input: Input,
     ) -> Result<Self, Refusal> {
-        let model = requested_model(&grants[0], &input).filter(|_| first_id(route).is_none());
-        if let Some(model) = &model {
-            keep_rule_of_model(ingress, (accepted, model), &mut grants);
-        }
-        let no_storage = || not_found(route, model.clone());
-        // The scope that checks the request's IDs depends on the rule, and the rule on those IDs.
-        let mut rules =
-            grants.iter().enumerate().flat_map(|(at, grant)| grant.rules.iter().map(move |rule| (at, rule)));
         let (at, rule, candidate, key) = if let Some(id) = first_id(route) {
-            let (at, rule) = rules.next().ok_or_else(no_storage)?;
-            let (origin, _) = gateway.cipher().decrypt(id).ok_or_else(no_storage)?;
-            (at, rule, candidate_of(ingress, rule, origin).ok_or_else(no_storage)?, origin.account.key)
+            let (rule, stored) =
+                (&grants[0].rules[0], gateway.cipher().decrypt(id).map(|(origin, _)| origin.account));
+            let found = stored
+                .and_then(|account| Some((placement::candidate_of(gateway, rule, account)?, account.key)));
+            let (candidate, key) = found.ok_or_else(|| not_found(route, None))?;
+            (0, rule, candidate, key)
         } else {
-            let rules = rules.filter(|(_, rule)| rule.objects.ids != ObjectIds::Provider);
-            let places = rules.filter_map(|(at, rule)| {
-                let scope = Scope::new(gateway.cipher(), &grants[at].caller.consumer, rule.objects);
-                let (rank, candidate, key) = place(ingress, (route, rule), scope, &input)?;
-                Some((rank, (at, rule, candidate, key)))
-            });
-            places.min_by_key(|(rank, _)| *rank).ok_or_else(no_storage)?.1
+            let (model, body) = match &input {
+                Input::Form(upload) => (upload.model(), Bytes::new()),
+                Input::Json(body) => (None, body.clone()),
+            };
+            let model = placement::keep_rule_of_model(ingress, (accepted, model), &mut grants);
+            placement::of_new(ingress, (route.dialect, &body), &grants)
+                .ok_or_else(|| not_found(route, model))?
         };
         let rule = Arc::clone(rule);
         let Grant { caller, headers, mut query, .. } = grants.swap_remove(at);
@@ -155,9 +153,13 @@ impl<'a> Call<'a> {
         for (name, value) in query.iter_mut().filter(|(_, value)| ids::is_gateway_id(value)) {
             *value = scope.open(value, Some(name))?.1;
         }
+        if route.action == Action::ContinueUpload {
+            query =
+                form_urlencoded::parse(segments.pop().unwrap_or_default().as_bytes()).into_owned().collect();
+        }
         let origin = origin.unwrap_or_else(|| scope.new_origin(&rule.candidates[candidate], key));
         if let Input::Json(body) = &mut input {
-            *body = scope.resolve(&normalize(route, body, || gateway.cipher().name_prefix(origin))?)?;
+            *body = scope.resolve(&normalize(route, body, &gateway.cipher().name_prefix(origin))?)?;
         }
         let plan = Plan { is_free: true, ..Plan::new(Arc::clone(config), Arc::clone(&rule), caller) };
         let account = AccountClient {
@@ -198,21 +200,29 @@ impl<'a> Call<'a> {
         };
         let response = sent.await.map_err(|refusal| {
             let is_missing = matches!(refusal, Refusal::Upstream { status: StatusCode::NOT_FOUND, .. });
-            if is_missing && segments.len() == 2 { not_found(route, None) } else { scope.hide_ids(refusal) }
+            if is_missing && first_id(route).is_some() && segments.len() == 2 {
+                not_found(route, None)
+            } else {
+                scope.hide_ids(refusal)
+            }
         })?;
-        let response = relay(
+        let mut response = relay(
             response,
             (&account, route.action),
             Routed { gateway: &account.gateway, plan: &plan, accepted },
             context,
         )
         .await?;
+        rewrite_headers(response.headers_mut(), (&account.gateway, accepted), origin);
         Ok(match route.action {
             Action::Download => response,
             Action::Items => filter::with_ids(response, scope.into_rewriter(origin, OwnIds::Unchanged)),
-            Action::Object | Action::Named | Action::Upload | Action::List(_) => {
-                filter::with_ids(response, scope.into_rewriter(origin, OwnIds::Stored))
-            }
+            Action::Object
+            | Action::Named
+            | Action::Upload
+            | Action::StartUpload
+            | Action::ContinueUpload
+            | Action::List(_) => filter::with_ids(response, scope.into_rewriter(origin, OwnIds::Stored)),
         })
     }
 }
@@ -249,99 +259,40 @@ fn not_found(route: &Route, model: Option<String>) -> Refusal {
     first_id(route).map_or_else(no_storage, |id| Refusal::unknown_object(id, None))
 }
 
-/// The model whose backend should store a new object. Envoy AI Gateway's clients send a form field or a parameter.
-fn requested_model(grant: &Grant, input: &Input) -> Option<String> {
-    let in_form = if let Input::Form(upload) = input { upload.model() } else { None };
-    let in_query = grant.query.iter().find(|(name, _)| name == "model").map(|(_, model)| model.as_str());
-    let model = in_form.or(in_query).or_else(|| grant.headers.get(MODEL_HEADER)?.to_str().ok())?;
-    Some(model.chars().take(accept::MAX_MODEL_BYTES).collect())
-}
-
-fn keep_rule_of_model(ingress: Ingress<'_>, (accepted, model): (&Accepted, &str), grants: &mut [Grant]) {
-    for Grant { caller, headers, rules, .. } in grants {
-        let routes = &ingress.config.snapshot.routes;
-        let found = ingress
-            .listener
-            .and_then(|id| routes.find_including_protected(id, &accepted.host, model, headers));
-        rules.retain(|rule| {
-            found.is_some_and(|found| Arc::ptr_eq(found, rule)) && caller.authorize(rule, model).is_ok()
-        });
-    }
-}
-
-fn candidate_of(ingress: Ingress<'_>, rule: &Rule, origin: Origin) -> Option<usize> {
-    let id = |candidate: &Candidate| ingress.gateway.cipher().backend(&candidate.backend.name);
-    rule.candidates.iter().position(|candidate| id(candidate) == origin.account.backend)
-}
-
-/// How well a rule suits a new object, best first.
-#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
-enum Rank {
-    /// It has the account of an object that the new one refers to.
-    HasReference,
-    /// Most OpenAI-compatible servers store nothing.
-    FirstParty,
-    Compatible,
-}
-
-/// The candidate and the key at which a rule stores a new object. Health and distance are ignored, so that all nodes
-/// keep an owner's objects in one account.
-fn place(
-    ingress: Ingress<'_>,
-    (route, rule): (&Route, &Rule),
-    mut scope: Scope,
-    input: &Input,
-) -> Option<(Rank, usize, u32)> {
-    if let Input::Json(body) = input
-        && scope.resolve(body).is_ok()
-        && let Some(pin) = scope.pin
-        && let Some(candidate) = candidate_of(
-            ingress,
-            rule,
-            Origin { account: pin.account, owner: scope.new_owner(), has_unowned: false },
-        )
-    {
-        return Some((Rank::HasReference, candidate, pin.account.key));
-    }
-    let session = scope.new_owner().session();
-    let states = rule.candidates.iter().enumerate().map(|(index, candidate)| {
-        let is_eligible =
-            routes::is_served(route.dialect, candidate.backend.schema) && !candidate.is_context_fallback;
-        let state = CandidateState {
-            priority: candidate.priority,
-            distance: tollgate_crds::Distance::default(),
-            weight: if is_eligible { candidate.weight } else { 0 },
-            readiness: Readiness::Ready,
-            tried: false,
-            session_draw: None,
-        };
-        Affinity::of_session(session).apply(index, candidate, state)
-    });
-    let index = choice::next(states, 0)?;
-    let candidate = &rule.candidates[index];
-    let keys = ingress.config.upstream(candidate)?.auth.keys.iter().flat_map(|keys| keys.numbers());
-    let key = keys.min_by_key(|number| choice::session_draw(session, number.to_le_bytes())).unwrap_or(0);
-    let is_own_host = |endpoint: &Endpoint| matches!(endpoint, Endpoint::Host { host, .. } if host.ends_with("api.openai.com") || host == "api.anthropic.com");
-    let is_first_party = candidate.backend.schema == Schema::AzureOpenAi
-        || candidate.backend.endpoints.iter().any(is_own_host);
-    Some((if is_first_party { Rank::FirstParty } else { Rank::Compatible }, index, key))
-}
-
 /// Checks that a body is JSON, and marks the name of an object that is listed with its owner.
-fn normalize(route: &Route, body: &Bytes, name_prefix: impl Fn() -> String) -> Result<Bytes, Refusal> {
-    let is_new = route.action == Action::Named && first_id(route).is_none();
-    if body.is_empty() && !is_new {
-        return Ok(Bytes::new());
+fn normalize(route: &Route, body: &Bytes, name_prefix: &str) -> Result<Bytes, Refusal> {
+    let is_new = first_id(route).is_none();
+    let result = if route.action == Action::StartUpload {
+        names::mark_upload(body, name_prefix)
+    } else if route.action == Action::Named && (is_new || fields::has_member(body, "name")) {
+        names::mark(body, "name", name_prefix)
+    } else {
+        names::parse(body).map(|_| body.clone())
+    };
+    result.map_err(Refusal::Malformed)
+}
+
+/// Replaces what the provider's response headers tell about the object.
+fn rewrite_headers(headers: &mut HeaderMap, (gateway, accepted): (&Gateway, &Accepted), origin: Origin) {
+    const UPLOAD_URL: &str = "x-goog-upload-url";
+    let text = |value: HeaderValue| String::from_utf8_lossy(value.as_bytes()).into_owned();
+    headers.remove("x-goog-upload-control-url");
+    headers.remove("x-guploader-uploadid");
+    let url = headers.remove(UPLOAD_URL).map(text).and_then(|url| {
+        let id = gateway.cipher().encrypt(origin, url.split_once('?')?.1);
+        let is_tls = accepted.inbound_port.protocol == Protocol::Https
+            || accepted.headers.get("x-forwarded-proto").is_some_and(|scheme| scheme == "https");
+        let host = accepted
+            .uri
+            .authority()
+            .map(Authority::as_str)
+            .or_else(|| accepted.headers.get(header::HOST)?.to_str().ok())?;
+        Some(format!("{}://{host}/upload/v1beta/files/{id}", if is_tls { "https" } else { "http" }))
+    });
+    let name = headers.remove(header::CONTENT_DISPOSITION).map(text);
+    let name = name.map(|name| name.replacen(&gateway.cipher().name_prefix(origin), "", 1));
+    for (header, value) in [(HeaderName::from_static(UPLOAD_URL), url), (header::CONTENT_DISPOSITION, name)] {
+        headers
+            .extend(value.and_then(|value| HeaderValue::try_from(value).ok()).map(|value| (header, value)));
     }
-    let parsed =
-        serde_json::from_slice::<serde_json::Map<String, Value>>(if body.is_empty() { b"{}" } else { body });
-    let mut object = parsed.map_err(|error| {
-        Refusal::Malformed(Malformed::new(format!("the body is not a JSON object: {error}")))
-    })?;
-    if route.action != Action::Named || !(is_new || object.contains_key("name")) {
-        return Ok(body.clone());
-    }
-    let name = name_prefix() + object.get("name").and_then(Value::as_str).unwrap_or_default();
-    object.insert("name".to_owned(), name.into());
-    Ok(Value::Object(object).to_string().into())
 }

@@ -7,15 +7,15 @@ use futures_util::{StreamExt as _, TryStreamExt as _, stream};
 use hashbrown::HashSet;
 use http::{Response, StatusCode};
 use serde_json::Value;
-use tollgate_api::objects::list::{self, Page, Query};
-use tollgate_api::objects::routes::{self, Route};
+use tollgate_api::objects::list::{self, Format, Query};
+use tollgate_api::objects::routes::Route;
 use tollgate_crds::{ObjectIds, ObjectPolicy};
 
 use super::access::Grant;
 use super::endpoint::GATEWAY_PARAMETERS;
 use super::scope::{OwnIds, Scope};
 use crate::request::accept::Ingress;
-use crate::request::forward::account::AccountClient;
+use crate::request::forward::account::{AccountClient, api};
 use crate::request::refusal::Refusal;
 use crate::request::route::models::json;
 use crate::request::stream::ResponseBody;
@@ -37,7 +37,7 @@ pub(super) async fn serve(
     for (grant, rule) in grants.iter().flat_map(|grant| grant.rules.iter().map(move |rule| (grant, rule))) {
         for (index, candidate) in rule.candidates.iter().enumerate() {
             let is_new = rule.objects.ids != ObjectIds::Provider
-                && routes::is_served(route.dialect, candidate.backend.schema)
+                && api(&candidate.backend).serves(route.dialect)
                 && seen.insert(&candidate.backend.name);
             let Some(upstream) = config.upstream(candidate).filter(|_| is_new) else { continue };
             for key in upstream.auth.keys.as_ref().map_or_else(|| vec![0], |keys| keys.numbers().collect()) {
@@ -57,9 +57,9 @@ pub(super) async fn serve(
     }
     let mut objects: Vec<Value> = stream::iter(reads).buffered(CONCURRENT_ACCOUNTS).try_concat().await?;
     // Several keys may belong to one account.
-    let mut ids = HashSet::new();
-    objects.retain(|object| ids.insert(object["id"].to_string()));
-    Ok(json(query.page(objects).to_string().into()))
+    let (mut ids, format) = (HashSet::new(), Format::of(route));
+    objects.retain(|object| ids.insert(object[format.id].to_string()));
+    Ok(json(query.page(format, objects).to_string().into()))
 }
 
 /// Returns the caller's objects in one account, with the gateway's IDs.
@@ -71,9 +71,9 @@ async fn read(
 ) -> Result<Vec<Value>, Refusal> {
     let cipher = account.gateway.cipher();
     let backend = cipher.backend(&account.candidate().backend.name);
-    let (mut owned, mut after) = (Vec::new(), None);
+    let (mut owned, mut after, format) = (Vec::new(), None, Format::of(route));
     for _ in 0..MAX_PAGES {
-        let paging = [Some(("limit".to_owned(), max_limit.to_string())), after.take()];
+        let paging = [Some((format.limit.to_owned(), max_limit.to_string())), after.take()];
         let pairs: Vec<_> = query.filters.iter().cloned().chain(paging.into_iter().flatten()).collect();
         let page = match account.get(&[route.collection], &pairs).await {
             // The backend stores nothing, or nothing for this client.
@@ -87,9 +87,9 @@ async fn read(
             ) => return Ok(owned),
             page => page?,
         };
-        let page: Page = serde_json::from_slice(&page).map_err(|_| account.invalid("it is not a list"))?;
-        for object in &page.data {
-            let name = object["filename"].as_str().or_else(|| object["name"].as_str()).unwrap_or_default();
+        let (objects, cursor) = format.read(&page).ok_or_else(|| account.invalid("it is not a list"))?;
+        for object in &objects {
+            let name = list::name(object);
             if let Some(origin) = scope.owners().find_map(|owner| cipher.origin_of_name(name, owner, backend))
             {
                 let rewritten =
@@ -97,9 +97,8 @@ async fn read(
                 owned.extend(serde_json::from_slice::<Value>(&rewritten));
             }
         }
-        let last = page.data.last().and_then(|object| object["id"].as_str()).filter(|_| page.has_more);
-        let Some(last) = last else { return Ok(owned) };
-        after = Some((list::cursor_parameter(route.dialect).to_owned(), last.to_owned()));
+        let Some(cursor) = cursor else { return Ok(owned) };
+        after = Some((format.cursor.to_owned(), cursor));
     }
     Err(account
         .invalid(&format!("the account's list of {} has more than {MAX_PAGES} pages", route.collection)))

@@ -14,6 +14,7 @@ pub(super) mod background;
 pub(super) mod endpoint;
 mod ids;
 mod list;
+mod placement;
 pub(super) mod scope;
 mod upload;
 

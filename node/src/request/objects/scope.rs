@@ -77,7 +77,7 @@ impl Involvement {
             LazyLock::new(|| [ids::MARKER, "\"thread\"", "\"code_execution_"].map(Finder::new));
         let [marker, thread, code] = &*WORDS;
         let has = |word: &Finder<'_>| word.find(body).is_some();
-        if matches!(endpoint, Endpoint::Responses | Endpoint::Compact) {
+        if matches!(endpoint, Endpoint::Responses | Endpoint::Compact | Endpoint::CreateCache) {
             return Some(Self::Response(OwnIds::Stored));
         } else if !endpoint.has_output() && !endpoint.only_counts() {
             return None;
@@ -113,8 +113,8 @@ impl Scope {
     }
 
     /// The owner of the objects that the request creates.
-    pub(super) fn new_owner(&self) -> Owner {
-        self.team.filter(|_| self.policy.sharing == ObjectSharing::Team).unwrap_or(self.consumer)
+    pub(super) fn owner_with(&self, sharing: ObjectSharing) -> Owner {
+        self.team.filter(|_| sharing == ObjectSharing::Team).unwrap_or(self.consumer)
     }
 
     /// Returns the origin and the provider's ID of an object of the caller. `param` is where the request names it.
@@ -201,7 +201,11 @@ impl Scope {
     /// The origin of the objects that the request creates with one of a candidate's keys.
     pub(super) fn new_origin(&self, candidate: &Candidate, key: u32) -> Origin {
         let backend = self.cipher.backend(&candidate.backend.name);
-        Origin { owner: self.new_owner(), account: Account { backend, key }, has_unowned: self.has_unowned }
+        Origin {
+            owner: self.owner_with(self.policy.sharing),
+            account: Account { backend, key },
+            has_unowned: self.has_unowned,
+        }
     }
 
     /// The rewriter for a model response. `None` if the route passes the provider's IDs on.

@@ -19,9 +19,10 @@ use crate::request::refusal::Refusal;
 const MAX_BYTES: usize = 513 * 1024 * 1024;
 const QUEUED_CHUNKS: usize = 2;
 
-/// A form whose file has started to arrive.
+/// A file that has started to arrive.
 pub(super) struct Upload {
-    head: Head,
+    /// `None` if the body is not a form.
+    head: Option<Head>,
     rest: Rest,
 }
 
@@ -48,16 +49,21 @@ impl Upload {
             if let Some(head) =
                 Head::read(content_type.unwrap_or_default(), &start).map_err(Refusal::Malformed)?
             {
-                return Ok(Self { head, rest });
+                return Ok(Self { head: Some(head), rest });
             }
             let no_file = || Refusal::Malformed(Malformed::at("file", "the form has no file"));
             start.extend_from_slice(&rest.next().await?.ok_or_else(no_file)?);
         }
     }
 
+    /// Takes a body that is forwarded as it is.
+    pub(super) fn unchanged(gateway: &Gateway, body: Incoming) -> Self {
+        Self { head: None, rest: Rest { body, received: 0, idle_timeout: gateway.limits.client_timeout } }
+    }
+
     /// The form's `model` field.
     pub(super) fn model(&self) -> Option<&str> {
-        self.head.model.as_deref()
+        self.head.as_ref()?.model.as_deref()
     }
 
     /// Passes the form to `send`, with `prefix` before the file's name.
@@ -65,7 +71,8 @@ impl Upload {
     where
         F: Future<Output = Result<T, Refusal>>,
     {
-        let (head, mut rest) = (Bytes::from(self.head.with_name_prefix(prefix)), self.rest);
+        let (head, mut rest) =
+            (Bytes::from(self.head.map(|head| head.with_name_prefix(prefix)).unwrap_or_default()), self.rest);
         let length = rest.body.size_hint().exact().map(|unread| unread + head.len() as u64);
         let (sender, chunks) = mpsc::channel(QUEUED_CHUNKS);
         let copy = async {
