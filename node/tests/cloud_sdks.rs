@@ -75,6 +75,11 @@ async fn errors_have_the_sdks_format() {
     let rows = [
         (post("/model/nope/converse", &converse), 404, "ResourceNotFoundException"),
         (post("/model/gpt/converse", &json!({})), 400, "ValidationException"),
+        (
+            post("/model/gpt/converse", &converse).header("x-amzn-bedrock-guardrailidentifier", "g"),
+            400,
+            "ValidationException",
+        ),
         (post("/model/gpt/converse-stream", &converse).simulate("429"), 429, "ThrottlingException"),
     ];
     for (request, status, exception) in rows {

@@ -3,19 +3,41 @@
 use crate::snapshot::{ObjectIds, ObjectPolicy, ObjectSharing, SessionAffinity};
 use crate::{Loaded, Problem};
 
+const IDS: &str = "tollgate.dev/object-ids";
+const SHARING: &str = "tollgate.dev/object-sharing";
+const AFFINITY: &str = "tollgate.dev/session-affinity";
+
 /// Reads the settings. An invalid value is reported, and the route is served with the most restrictive one.
 pub(super) fn read(route: &Loaded, problems: &mut Vec<Problem>) -> ObjectPolicy {
+    let is_similar =
+        |name: &&String| name.starts_with("tollgate.dev/object") || name.starts_with("tollgate.dev/session");
+    for name in route
+        .metadata
+        .annotations
+        .keys()
+        .filter(is_similar)
+        .filter(|name| ![IDS, SHARING, AFFINITY].contains(&name.as_str()))
+    {
+        problems.push(route.not_honoured(
+            &format!("metadata.annotations[{name}]"),
+            format!("{IDS}, {SHARING} or {AFFINITY}"),
+        ));
+    }
     let ids = [
         ("gateway-only", ObjectIds::GatewayOnly),
         ("gateway", ObjectIds::Gateway),
         ("provider", ObjectIds::Provider),
     ];
     let sharing = [("consumer", ObjectSharing::Consumer), ("team", ObjectSharing::Team)];
-    let affinity = [("enabled", SessionAffinity::Enabled), ("disabled", SessionAffinity::Disabled)];
+    let affinity = [
+        ("enabled", SessionAffinity::Enabled),
+        ("owner", SessionAffinity::Owner),
+        ("disabled", SessionAffinity::Disabled),
+    ];
     ObjectPolicy {
-        ids: choice(route, "tollgate.dev/object-ids", &ids, problems),
-        sharing: choice(route, "tollgate.dev/object-sharing", &sharing, problems),
-        affinity: choice(route, "tollgate.dev/session-affinity", &affinity, problems),
+        ids: choice(route, IDS, &ids, problems),
+        sharing: choice(route, SHARING, &sharing, problems),
+        affinity: choice(route, AFFINITY, &affinity, problems),
     }
 }
 

@@ -39,6 +39,8 @@ pub enum SessionAffinity {
     /// It stays while they are healthy.
     #[default]
     Enabled,
+    /// All requests of a consumer or team go to the account that stores its files.
+    Owner,
     /// Each request is balanced by itself.
     Disabled,
 }

@@ -174,6 +174,14 @@ async fn assert_edits_take_nothing_from_newer_objects(lab: &Fixture, simulator: 
         openai("provider", &simulator.address()) + &on_platform("new", "new") + &by_hash("new", "sk-new");
     lab.apply("third", &newer).await;
     assert_eq!(lab.status("new", "sk-new").await, 200);
+    // A request that names no model reaches a tenant's backend only if it is that tenant's.
+    let backends_asked = async |key: &str| {
+        simulator.play("").await;
+        let list = TestRequest::get("/v1/files").header("authorization", &format!("Bearer {key}"));
+        lab.gateway.send(&list).await.expect(200);
+        simulator.requests().await.len()
+    };
+    assert_eq!(backends_asked("sk-alice").await + 1, backends_asked("sk-new").await);
     lab.apply("other", &(on_platform("theirs", "new") + &by_hash("old", "sk-new"))).await;
     assert_eq!(lab.status("new", "sk-new").await, 200);
     for (kind, name) in [("aigatewayroute", "theirs"), ("consumer", "old")] {

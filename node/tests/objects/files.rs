@@ -143,3 +143,22 @@ async fn an_http_route_keeps_the_paths_that_it_matches() {
     let id = create(&gateway, "ann", ask()).await;
     json(&gateway, "ann", TestRequest::get(&format!("/v1/responses/{id}"))).await;
 }
+
+#[tokio::test]
+async fn a_file_joins_a_conversation_in_its_account_or_the_error_says_why_not() {
+    for (affinity, expected) in [("owner", vec![200]), ("enabled", vec![200, 404])] {
+        let (_simulator, gateway) = start(&format!("tollgate.dev/session-affinity: {affinity}")).await;
+        let file = create(&gateway, "ann", upload(b"a")).await;
+        let input = json!([{"role": "user", "content": [{"type": "input_file", "file_id": file}]}]);
+        let mut statuses = std::collections::BTreeSet::new();
+        for number in 0..64 {
+            let first = create(&gateway, "ann", ask().with("prompt_cache_key", number.to_string())).await;
+            let second =
+                send(&gateway, "ann", ask().with("previous_response_id", first).with("input", input.clone()))
+                    .await;
+            assert_eq!(second.text().contains("another backend or key"), second.status == 404);
+            statuses.insert(second.status);
+        }
+        assert_eq!(Vec::from_iter(statuses), expected);
+    }
+}

@@ -193,10 +193,20 @@ async fn a_session_keeps_its_backend_and_key_while_they_work() {
 async fn a_follow_up_does_not_fail_over_to_an_account_without_its_history() {
     let (simulator, gateway) = start("").await;
     let id = create(&gateway, "ann", ask()).await;
-    simulator.play("429:retry-after=60,ok").await;
-    send(&gateway, "ann", ask().with("previous_response_id", &*id)).await.expect(429);
-    assert_eq!(simulator.requests().await.len(), 1);
-    json(&gateway, "ann", ask().with("previous_response_id", &*id)).await;
+    for (script, status) in [("429:retry-after=60,ok", 429), ("401,ok", 502)] {
+        simulator.play(script).await;
+        send(&gateway, "ann", ask().with("previous_response_id", &*id)).await.expect(status);
+        assert_eq!(simulator.requests().await.len(), 1);
+        json(&gateway, "ann", ask().with("previous_response_id", &*id)).await;
+        json(&gateway, "ann", get(&id)).await;
+    }
+}
+
+#[tokio::test]
+async fn a_missing_item_is_not_taken_for_a_missing_responses_api() {
+    let (_simulator, gateway) = start("").await;
+    let input = json!([{"type": "reasoning", "summary": [], "encrypted_content": "gone"}, {"role": "user", "content": "Hi"}]);
+    send(&gateway, "eve", turn(1).with("input", input)).await.expect(404);
 }
 
 #[tokio::test]
@@ -217,8 +227,18 @@ async fn a_background_response_is_charged_once_whoever_polls() {
         json(&gateway, "ann", TestRequest::post(&format!("/v1/responses/{slow}/cancel"), "")).await;
     assert_eq!(cancelled["status"], "cancelled");
 
-    let (row, billed) = (gateway.ledger_row("gpt", 3).await, simulator.total().await);
-    assert_eq!((&row["requests"], &row["unknown_requests"]), (&json!(3), &json!(0)));
+    let running = create(&gateway, "ann", background().with("metadata", json!({"takes_s": 600}))).await;
+    json(&gateway, "ann", delete(&format!("/v1/responses/{running}"))).await;
+
+    let abandoned = background().simulate("latency=2s").header("authorization", "Bearer sk-ann");
+    let is_received = async || (simulator.request_count("gpt").await == 5).then_some(());
+    tokio::select! {
+        _ = gateway.send(&abandoned) => {}
+        () = until("the provider to get it", is_received) => {}
+    }
+
+    let (row, billed) = (gateway.ledger_row("gpt", 5).await, simulator.total().await);
+    assert_eq!((&row["requests"], &row["unknown_requests"]), (&json!(5), &json!(0)));
     assert_eq!(
         (&row["usage"]["input"], &row["usage"]["output"]),
         (&billed["input_tokens"], &billed["output_tokens"])

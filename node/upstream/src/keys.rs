@@ -34,7 +34,7 @@ pub enum KeyAffinity {
     Session(u32),
     /// The key with this number, unless it is paused.
     Preferred(u32),
-    /// The key with this number, even if it is rate limited. Another key replaces one that is removed or invalid.
+    /// The key with this number, even if it is paused. If it has been removed, the key with the nearest number.
     Required(u32),
 }
 
@@ -101,8 +101,7 @@ impl ApiKeyPool {
     /// Like `choose`, but `affinity` ranks before the keys' load.
     pub fn choose_with(&self, affinity: KeyAffinity, model: &str, now_ms: u64) -> Option<KeyGuard> {
         let key = self.keys.iter().min_by_key(|key| {
-            let is_required =
-                affinity == KeyAffinity::Required(key.number) && key.remaining_pause_ms(now_ms) == 0;
+            let is_required = affinity == KeyAffinity::Required(key.number);
             let rank = match affinity {
                 KeyAffinity::None => 0,
                 KeyAffinity::Session(session) => session_draw(session, key.number.to_le_bytes()),

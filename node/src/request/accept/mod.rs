@@ -114,6 +114,10 @@ pub(crate) async fn read(
             // Translation takes CPU and memory, so authenticate the client first.
             Box::pin(identify::authenticate_for_listener(ingress, (&parts.headers, &parts.uri), None))
                 .await?;
+            if parts.headers.contains_key("x-amzn-bedrock-guardrailidentifier") {
+                let message = "a guardrail cannot be applied, because another provider may serve the request";
+                return Err(Refusal::Malformed(Malformed::at("guardrailIdentifier", message)));
+            }
             let adapted = adapter.request(&mut parts.headers, body);
             body = adapted.map_err(|Untranslatable { message, param }| {
                 Refusal::Malformed(Malformed { message, param })

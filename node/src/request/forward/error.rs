@@ -93,8 +93,10 @@ impl AttemptError {
         Self { progress: AttemptProgress::Started, ..self }
     }
 
-    /// Whether the status is one that servers return for an unknown path.
+    /// Whether the status is one that servers return for an unknown path. OpenAI also returns 404 for a missing object:
+    /// "Item with id 'rs_…' not found".
     pub(super) fn is_unknown_path(&self) -> bool {
-        matches!(&self.refusal, Refusal::Upstream { status, .. } if matches!(status.as_u16(), 404 | 405 | 501))
+        let Refusal::Upstream { status, body, .. } = &self.refusal else { return false };
+        matches!(status.as_u16(), 404 | 405 | 501) && memchr::memmem::find(body, b" with id ").is_none()
     }
 }

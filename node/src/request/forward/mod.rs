@@ -148,7 +148,9 @@ async fn run_attempt(
     let attempt =
         Attempt::new(failover, index, (deadline, context.request_id()), Arc::clone(&admission.was_sent));
     admission.start_attempt();
-    failover.client.needs_final_usage.store(admission.needs_final_usage(), Ordering::Relaxed);
+    // A background response continues without the client, and can be polled only by its ID.
+    let needs_final_usage = admission.needs_final_usage() || accepted.peek.background;
+    failover.client.needs_final_usage.store(needs_final_usage, Ordering::Relaxed);
     let result = match attempt.run(admission.request_options()).await {
         Ok(response) if response.processor.mode() == Mode::Gather => {
             Box::pin(attempt.gather(response, admission)).await
@@ -230,13 +232,8 @@ impl<'a> Attempt<'a> {
         let mut result = self.call_with_field_retry(body, options).await;
         for _ in 1..MAX_KEYS_PER_ATTEMPT {
             match &result {
-                // The account's rate limit must be waited out. Only an invalid key is replaced.
-                Err(AttemptError { refusal: Refusal::Upstream { .. }, .. })
-                    if self.plan.affinity.is_bound() =>
-                {
-                    break;
-                }
-                Err(failure) if failure.retry == RetryDecision::WithAnotherKey => {}
+                Err(failure)
+                    if failure.retry == RetryDecision::WithAnotherKey && !self.plan.affinity.is_bound() => {}
                 Ok(_) | Err(_) => break,
             }
             self.key_retries.fetch_add(1, Ordering::Relaxed);

@@ -108,7 +108,7 @@ fn respond_with_objects(
     context: &mut RequestContext,
 ) -> Result<Response<ResponseBody>, Refusal> {
     let Admitted { plan, accepted, admission, .. } = admitted;
-    let output = output.map_err(|refusal| scope.hide_ids(refusal))?;
+    let output = output.map_err(|refusal| scope.explain(refusal))?;
     let candidate = admission.candidate;
     let rewriter = match (involvement, output.key) {
         (Involvement::Response(own_ids), Some(key)) if gateway.member.issues_object_ids() => {

@@ -1,12 +1,14 @@
 //! Finds the rules through which a client may reach stored objects. Such a request names no model, so it may use any rule
 //! that has the right backend and whose authentication it passes.
 
+use std::borrow::Cow;
 use std::sync::Arc;
 
 use http::HeaderMap;
-use tollgate_crds::{Candidate, Rule};
+use tollgate_crds::{Candidate, Rule, Snapshot};
 
-use crate::request::accept::{Accepted, Ingress, Kind};
+use super::ids::BackendId;
+use crate::request::accept::{Accepted, Ingress, Kind, MODEL_HEADER};
 use crate::request::identify::{self, Caller};
 use crate::request::refusal::Refusal;
 use crate::telemetry::context::RequestContext;
@@ -81,6 +83,42 @@ pub(super) fn rules_with(
         listener.map(|id| config.snapshot.routes.rules_of_host(id, host, None)).unwrap_or_default();
     rules.retain(|rule| rule.candidates.iter().any(&is_suitable));
     rules
+}
+
+/// Removes the rules of other tenants, whose backends and authorization services must not get a client's files or
+/// credentials unless the client chooses them: by a model, or by an object that is stored there.
+pub(super) async fn remove_other_tenants(
+    ingress @ Ingress { gateway, config, listener }: Ingress<'_>,
+    (accepted, stored_at): (&Accepted, Option<BackendId>),
+    rules: &mut Vec<Arc<Rule>>,
+) {
+    let Snapshot { tenants, routes, .. } = &config.snapshot;
+    if !rules.iter().any(|rule| tenants.has_route(&rule.route)) {
+        return;
+    }
+    let identity =
+        identify::authenticate_for_listener(ingress, (&accepted.headers, &accepted.uri), None).await;
+    let tenant = identity.ok().flatten().map(|record| record.consumer).filter(|consumer| consumer.is_tenant);
+    let of_model = named_model(accepted).zip(listener).and_then(|(model, listener)| {
+        routes.find_including_protected(listener, &accepted.host, &model, &accepted.headers)
+    });
+    rules.retain(|rule| {
+        let namespace = &rule.route.namespace;
+        let has_object = |Candidate { backend, .. }: &Candidate| {
+            backend.name.namespace == *namespace && stored_at == Some(gateway.cipher().backend(&backend.name))
+        };
+        !tenants.has_route(&rule.route)
+            || tenant.as_ref().is_some_and(|tenant| tenant.name.namespace == *namespace)
+            || of_model.is_some_and(|of_model| Arc::ptr_eq(of_model, rule))
+            || rule.candidates.iter().any(has_object)
+    });
+}
+
+/// The model in the query string or in the routing header.
+pub(super) fn named_model(accepted: &Accepted) -> Option<Cow<'_, str>> {
+    let mut pairs = form_urlencoded::parse(accepted.uri.query().unwrap_or_default().as_bytes());
+    let in_query = pairs.find(|(name, _)| name == "model").map(|(_, model)| model);
+    in_query.or_else(|| accepted.headers.get(MODEL_HEADER)?.to_str().ok().map(Cow::Borrowed))
 }
 
 fn may_use(caller: &Caller, rule: &Rule) -> bool {

@@ -35,9 +35,15 @@ pub(crate) fn prepare(
         keys.is_some_and(ApiKeyPool::has_multiple)
     };
     let has_choice = rule.candidates.len() > 1 || rule.candidates.iter().any(has_keys);
-    if has_choice && rule.objects.affinity == SessionAffinity::Enabled {
-        plan.affinity.session = session::hash(consumer.name(), endpoint, &accepted.headers, &accepted.body);
-    }
+    plan.affinity.session = match rule.objects.affinity {
+        SessionAffinity::Enabled if has_choice => {
+            session::hash(consumer.name(), endpoint, &accepted.headers, &accepted.body)
+        }
+        SessionAffinity::Owner if has_choice => Some(
+            Scope::new(gateway.cipher(), consumer, rule.objects).owner_with(rule.objects.sharing).session(),
+        ),
+        SessionAffinity::Enabled | SessionAffinity::Owner | SessionAffinity::Disabled => None,
+    };
     let Some(involvement) = Involvement::of(endpoint, &accepted.body, rule.objects) else { return Ok(()) };
     let mut scope = Scope::new(gateway.cipher(), consumer, rule.objects);
     accepted.body = scope.resolve(&accepted.body)?;
@@ -60,6 +66,7 @@ pub(crate) fn prepare(
         let indexes: SmallVec<_> = (0..rule.candidates.len()).filter(is_pinned).collect();
         (!indexes.is_empty()).then(|| Box::new((pin, indexes)))
     });
+    scope.is_scattered |= scope.pin.is_some() && plan.affinity.pinned.is_none();
     plan.objects = Some(Box::new((scope, involvement)));
     Ok(())
 }

@@ -3,11 +3,13 @@
 
 use std::time::{Duration, Instant};
 
-use http::StatusCode;
+use bytes::Bytes;
+use http::{Method, StatusCode};
+use serde_json::Value;
 use tollgate_api::exchange::{self, ResponseStats};
 
 use crate::request::admit::Admission;
-use crate::request::forward::account::AccountClient;
+use crate::request::forward::account::{AccountClient, AccountRequest, Payload};
 use crate::request::refusal::Refusal;
 use crate::request::stream::detach;
 use crate::telemetry::context::{EndReason, RequestContext};
@@ -23,7 +25,7 @@ pub(crate) struct Poller(pub(crate) AccountClient);
 
 impl Poller {
     /// `stats` are those of the unfinished response. The usage is logged as a request of its own.
-    pub(crate) fn spawn(self, mut admission: Admission, stats: ResponseStats, request: &RequestContext) {
+    pub(crate) fn spawn(mut self, mut admission: Admission, stats: ResponseStats, request: &RequestContext) {
         let mut context = request.for_part();
         context.operation = "responses_background";
         context.original_model.clone_from(&request.original_model);
@@ -38,10 +40,14 @@ impl Poller {
     }
 
     /// Returns `None` if the provider does not tell how the response ended.
-    async fn final_stats(&self, id: Option<&str>) -> Option<ResponseStats> {
+    async fn final_stats(&mut self, id: Option<&str>) -> Option<ResponseStats> {
         let (started, path) = (Instant::now(), ["responses", id?]);
         while started.elapsed() < MAX_DURATION {
             tokio::time::sleep((started.elapsed() / 4).clamp(MIN_INTERVAL, MAX_INTERVAL)).await;
+            let latest = self.0.gateway.config.latest();
+            if latest.upstream(self.0.candidate()).is_some() {
+                self.0.config = latest; // The key may have been rotated.
+            }
             match self.0.get(&path, &[]).await.map(|body| exchange::stored_response_stats(&body)) {
                 Ok(Some(stats)) if stats.in_background => {}
                 Ok(stats) => return stats,
@@ -57,13 +63,19 @@ impl Poller {
     }
 }
 
-/// Gives the node that polls a response the time to read its usage, before a client deletes it.
-pub(super) async fn wait_for_poller(account: &AccountClient, id: &str) -> Result<(), Refusal> {
-    let response = account.get(&["responses", id], &[]).await?;
-    if serde_json::from_slice::<serde_json::Value>(&response)
-        .is_ok_and(|response| response["background"] == true)
-    {
-        tokio::time::sleep(MAX_INTERVAL * 2).await;
+/// Prepares the deletion of a response: cancels it if it still runs in the background, and gives the node that polls it
+/// the time to read its usage.
+pub(super) async fn before_deletion(account: &AccountClient, id: &str) -> Result<(), Refusal> {
+    let response: Value =
+        serde_json::from_slice(&account.get(&["responses", id], &[]).await?).unwrap_or_default();
+    if response["background"] != true {
+        return Ok(());
     }
+    if matches!(response["status"].as_str(), Some("queued" | "in_progress")) {
+        let (segments, payload) = (&["responses", id, "cancel"], Payload::Json(Bytes::new()));
+        let _may_have_ended =
+            account.send(AccountRequest { method: Method::POST, segments, query: &[], payload }).await;
+    }
+    tokio::time::sleep(MAX_INTERVAL * 2).await;
     Ok(())
 }

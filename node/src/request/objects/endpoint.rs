@@ -61,7 +61,8 @@ pub(crate) async fn serve(
             && stored_at
                 .is_none_or(|backend| backend == Some(gateway.cipher().backend(&candidate.backend.name)))
     };
-    let rules = access::rules_with(ingress, &accepted.host, is_suitable);
+    let mut rules = access::rules_with(ingress, &accepted.host, is_suitable);
+    access::remove_other_tenants(ingress, (&accepted, stored_at.flatten()), &mut rules).await;
     let mut grants = access::grants(ingress, (&accepted, rules), context).await?;
     if grants.is_empty() {
         return Err(not_found(&route, None));
@@ -188,7 +189,7 @@ impl<'a> Call<'a> {
         };
         let sent = async {
             if let (&Method::DELETE, ["responses", id]) = (&accepted.method, &segments[..]) {
-                background::wait_for_poller(&account, id).await?;
+                background::before_deletion(&account, id).await?;
             }
             match input {
                 Input::Json(body) => account.send(request(Payload::Json(body))).await,
@@ -203,7 +204,7 @@ impl<'a> Call<'a> {
             if is_missing && first_id(route).is_some() && segments.len() == 2 {
                 not_found(route, None)
             } else {
-                scope.hide_ids(refusal)
+                scope.explain(refusal)
             }
         })?;
         let mut response = relay(

@@ -1,6 +1,7 @@
 //! Chooses the account for a new object. Health and distance are ignored, so that all nodes keep an owner's objects in one
 //! account, where they can be used together.
 
+use std::borrow::Cow;
 use std::sync::Arc;
 
 use bytes::Bytes;
@@ -8,12 +9,12 @@ use tollgate_api::endpoint::{Dialect, Schema};
 use tollgate_crds::{Backend, Distance, Endpoint, ObjectIds, Rule};
 use tollgate_upstream::choice::{self, CandidateState, Readiness};
 
-use super::access::Grant;
+use super::access::{self, Grant};
 use super::affinity::Affinity;
 use super::ids::Account;
 use super::scope::Scope;
 use crate::config::ActiveConfig;
-use crate::request::accept::{Accepted, Ingress, MAX_MODEL_BYTES, MODEL_HEADER};
+use crate::request::accept::{Accepted, Ingress, MAX_MODEL_BYTES};
 use crate::request::forward::account::api;
 use crate::request::gateway::Gateway;
 
@@ -34,9 +35,7 @@ pub(super) fn keep_rule_of_model(
     (accepted, in_form): (&Accepted, Option<&str>),
     grants: &mut [Grant],
 ) -> Option<String> {
-    let in_query =
-        grants.first()?.query.iter().find(|(name, _)| name == "model").map(|(_, model)| model.as_str());
-    let model = in_form.or(in_query).or_else(|| accepted.headers.get(MODEL_HEADER)?.to_str().ok())?;
+    let model = in_form.map(Cow::Borrowed).or_else(|| access::named_model(accepted))?;
     let model: String = model.chars().take(MAX_MODEL_BYTES).collect();
     for Grant { caller, headers, rules, .. } in grants {
         let found =

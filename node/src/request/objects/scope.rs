@@ -3,7 +3,9 @@
 use std::sync::{Arc, LazyLock};
 
 use bytes::Bytes;
+use http::StatusCode;
 use memchr::memmem::Finder;
+use serde_json::Value;
 use tollgate_api::endpoint::Endpoint;
 use tollgate_api::error::Malformed;
 use tollgate_api::objects::fields::{self, Field, Role};
@@ -15,6 +17,8 @@ use crate::request::refusal::Refusal;
 
 /// The max number of distinct objects that one request may name.
 const MAX_OBJECTS: usize = 4_096;
+const SCATTERED_HINT: &str = " (Tollgate: this request uses objects that are stored at another backend or key. Create \
+    them with `?model=` for this model, and ask the operator about `tollgate.dev/session-affinity: owner`.)";
 
 /// The caller's rights, and the objects that its request names.
 #[derive(Clone)]
@@ -29,6 +33,8 @@ pub(crate) struct Scope {
     pub(super) pin: Option<Pin>,
     has_unowned: bool,
     has_conversation: bool,
+    /// Some of the objects are not in the account that gets the request.
+    pub(super) is_scattered: bool,
 }
 
 /// An account that has something that the request needs.
@@ -104,6 +110,7 @@ impl Scope {
             pin: None,
             has_unowned: false,
             has_conversation: false,
+            is_scattered: false,
         }
     }
 
@@ -165,6 +172,7 @@ impl Scope {
             self.has_unowned = true;
             return Ok(None);
         };
+        self.is_scattered |= self.pin.is_some_and(|pin| pin.account != account);
         if self.pin.is_none_or(|pin| pin.need <= need) {
             self.pin = Some(Pin { account, need });
         }
@@ -182,8 +190,8 @@ impl Scope {
         Ok(())
     }
 
-    /// Replaces the provider's IDs in the text of an error.
-    pub(crate) fn hide_ids(&self, mut refusal: Refusal) -> Refusal {
+    /// Replaces the provider's IDs in the text of an error, and adds the likely cause of a missing object.
+    pub(crate) fn explain(&self, mut refusal: Refusal) -> Refusal {
         let hide = |text: &str| {
             let known = self.known.iter().filter(|(provider_id, _)| text.contains(provider_id));
             known.fold(text.to_owned(), |text, (provider_id, id)| text.replace(provider_id, id))
@@ -194,6 +202,15 @@ impl Scope {
             *body = hide(text).into();
         } else if let Refusal::EarlyStreamError(error) = &mut refusal {
             error.message = hide(&error.message);
+        }
+        if let Refusal::Upstream { status: StatusCode::BAD_REQUEST | StatusCode::NOT_FOUND, body, .. } =
+            &mut refusal
+            && self.is_scattered
+            && let Ok(mut error) = serde_json::from_slice::<Value>(body)
+            && let Some(Value::String(message)) = error.pointer_mut("/error/message")
+        {
+            message.push_str(SCATTERED_HINT);
+            *body = error.to_string().into();
         }
         refusal
     }
