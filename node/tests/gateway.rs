@@ -386,6 +386,8 @@ async fn same_dialect_responses_pass_byte_for_byte() {
         + &openai("openai", &address)
         + &anthropic("anthropic", &address)
         + &route("all", "", &(rule("gpt", "{name: openai}", "") + &rule("claude", "{name: anthropic}", "")));
+    let manifest =
+        manifest.replace("{name: all}", "{name: all, annotations: {tollgate.dev/object-ids: provider}}");
     let gateway = Gateway::start(&manifest).await;
     let embeddings = |format: &str| {
         let body = json!({"model": "gpt", "input": ["one", "two"], "encoding_format": format});

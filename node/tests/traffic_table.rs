@@ -87,7 +87,12 @@ async fn exchange(gateway: &Gateway, model: &str, case: &Case, backend: &Mock) -
     assert!(received.body()[start..].starts_with(payload.as_bytes()), "the prompt differs");
 
     let is_gathered = asks_for_stream(received) && !case.stream;
-    let is_intact = if case.client == case.backend && !is_gathered {
+    let is_intact = if case.client == Format::Responses && case.backend == case.client && !is_gathered {
+        // Only the response's ID is replaced.
+        let text = response.text();
+        let id = text.split('"').find(|string| string.starts_with("resp_tg0x")).expect("the gateway's ID");
+        !text.contains("resp_1") && text.replace(id, "resp_1").as_bytes() == script(case, received).body()
+    } else if case.client == case.backend && !is_gathered {
         response.body == script(case, received).body()
     } else {
         case.client.payload(&response) == payload

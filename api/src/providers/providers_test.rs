@@ -134,6 +134,8 @@ fn every_provider_is_complete() {
                 assert!(is_chat || wire.embeddings().is_some(), "{endpoint:?}");
             }
             let address = Address { version: Some("v"), ..plain(wire) };
+            let gemini_api = Address { project: None, prefix: Some("v1beta"), ..address };
+            let address = if wire == Wire::CreateCache { gemini_api } else { address };
             assert!((provider.path)(&address).unwrap().starts_with('/'));
         }
         assert!((provider.headers)(None).iter().any(|(name, _)| name == "content-type"));

@@ -18,7 +18,7 @@ async fn start() -> (Simulator, Gateway) {
 fn generate(part: &Value) -> TestRequest {
     TestRequest::post(
         "/v1beta/models/fast:generateContent",
-        json!({"contents": [{"parts": [part]}]}).to_string(),
+        json!({"contents": [{"role": "user", "parts": [part]}]}).to_string(),
     )
 }
 

@@ -72,7 +72,7 @@ fn a_backup_needs_its_key_and_has_no_cluster_credentials() {
 fn a_restored_state_belongs_to_a_new_cluster() {
     let (data, original) = (tempfile::tempdir().unwrap(), original());
     let (old_cluster, old_secret) = (original.cluster, original.secret.clone());
-    let object_key = original.state.object_key(old_cluster, &old_secret);
+    let old_key = object_key(&original.state, old_cluster, &old_secret);
     let backup = Backup::decrypt(&original.encrypt(&KEY).unwrap(), &KEY).unwrap();
     let cluster = RestoreFolder::begin(data.path()).unwrap().finish(backup, &entry()).unwrap();
 
@@ -82,7 +82,7 @@ fn a_restored_state_belongs_to_a_new_cluster() {
         panic!("the folder has no identity");
     };
     assert!(cluster != old_cluster && *identity.secret() != old_secret);
-    assert_eq!(state.object_key(cluster, identity.secret()), object_key);
+    assert_eq!(object_key(&state, cluster, identity.secret()), old_key);
     assert_eq!((state.cluster_id(), state.nodes().all().count()), (cluster.bytes(), 0));
     assert_eq!(state.cluster().unwrap().secrets, identity.initial_secrets().unwrap());
     assert_eq!(*state.history().audit[0], entry());

@@ -80,6 +80,13 @@ pub fn encrypt(replica: &Replica, secret: &ClusterSecret, key: &BackupKey) -> Re
     Backup { state, index, cluster, secret: secret.clone() }.encrypt(key)
 }
 
+/// The key of the IDs of stored objects. A cluster derives it from its secret, unless it has inherited one.
+pub(crate) fn object_key(state: &State, cluster: ClusterId, secret: &ClusterSecret) -> [u8; 32] {
+    let inherited =
+        state.object_key().and_then(|key| secret.decrypt(cluster, Purpose::Resources, &key.0).ok());
+    inherited.and_then(|key| key.try_into().ok()).unwrap_or_else(|| secret.key(cluster, Purpose::Objects))
+}
+
 impl Backup {
     /// Decrypts and verifies the result of [`encrypt`].
     pub fn decrypt(bytes: &[u8], key: &BackupKey) -> Result<Self, String> {
@@ -130,7 +137,7 @@ impl Backup {
                 (plain.as_slice(), name.as_str()),
             )))
         })?;
-        let object_key = self.state.object_key(self.cluster, &self.secret);
+        let object_key = object_key(&self.state, self.cluster, &self.secret);
         self.state.set_object_key(Ciphertext(secret.encrypt(cluster, Purpose::Resources, &object_key)));
         (self.cluster, self.secret) = (cluster, secret);
         Ok(())

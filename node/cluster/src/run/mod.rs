@@ -185,7 +185,8 @@ impl Node {
     /// Returns the key of the IDs that clients get for objects that providers store.
     pub fn object_key(&self) -> [u8; 32] {
         let identity = self.identity();
-        self.replica().with_state(|state| state.object_key(identity.name().cluster, identity.secret()))
+        self.replica()
+            .with_state(|state| crate::backup::object_key(state, identity.name().cluster, identity.secret()))
     }
 
     /// Returns the connections to other nodes.

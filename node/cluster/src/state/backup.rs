@@ -6,8 +6,6 @@ use super::history::AuditEntry;
 use super::nodes::{FIRST_NODE, Member, Nodes, Registration};
 use super::resources::ResourceKey;
 use super::{Refused, State};
-use crate::identity::ClusterId;
-use crate::identity::secret::{ClusterSecret, Purpose};
 
 impl State {
     /// Removes the CA, the gossip keys and the join token's hash, which a new cluster must not share with this one.
@@ -25,11 +23,9 @@ impl State {
         self.resources.reencrypt(convert)
     }
 
-    /// The key of the IDs of stored objects. A cluster derives it from its secret, unless it has inherited one.
-    pub(crate) fn object_key(&self, cluster: ClusterId, secret: &ClusterSecret) -> [u8; 32] {
-        let inherited =
-            self.object_key.as_ref().and_then(|key| secret.decrypt(cluster, Purpose::Resources, &key.0).ok());
-        inherited.and_then(|key| key.try_into().ok()).unwrap_or_else(|| secret.key(cluster, Purpose::Objects))
+    /// The encrypted key of the IDs of stored objects, if it is inherited from another cluster.
+    pub(crate) const fn object_key(&self) -> Option<&Ciphertext> {
+        self.object_key.as_ref()
     }
 
     /// Hands the key of the IDs of stored objects on to the next cluster.
