@@ -35,8 +35,10 @@ async fn an_upload_continues_at_the_gateway_and_belongs_to_its_uploader() {
     let url = started.header("x-goog-upload-url").unwrap();
     let content = || TestRequest::post(&url[url.find("/upload/").unwrap()..], "text");
     assert!(url.starts_with("http://") && !url.contains("google"), "{url}");
-    send(&gateway, "bob", content()).await.expect(404);
-    let file = json(&gateway, "ann", content()).await["file"].take();
+    let file = gateway.send(&content()).await.expect(200).json()["file"].take();
+    let with_file_id =
+        TestRequest::post(&format!("/upload/v1beta/{}", file["name"].as_str().unwrap()), "text");
+    gateway.send(&with_file_id).await.expect(404);
     assert_eq!(file["displayName"], "notes");
 
     let part = json!({"fileData": {"fileUri": file["uri"], "mimeType": "application/pdf"}});

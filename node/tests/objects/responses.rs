@@ -192,8 +192,13 @@ async fn a_session_keeps_its_backend_and_key_while_they_work() {
 #[tokio::test]
 async fn a_follow_up_does_not_fail_over_to_an_account_without_its_history() {
     let (simulator, gateway) = start("").await;
-    let id = create(&gateway, "ann", ask()).await;
-    for (script, status) in [("429:retry-after=60,ok", 429), ("401,ok", 502)] {
+    let mut ids = Vec::new();
+    for number in 0..16 {
+        ids.push(create(&gateway, "ann", turn(number)).await);
+    }
+    for (id, (script, status)) in
+        ids.into_iter().zip([("401,ok", 502), ("429:retry-after=60,ok", 429)].into_iter().cycle())
+    {
         simulator.play(script).await;
         send(&gateway, "ann", ask().with("previous_response_id", &*id)).await.expect(status);
         assert_eq!(simulator.requests().await.len(), 1);

@@ -5,24 +5,22 @@ use std::sync::Arc;
 use std::time::Instant;
 
 use bytes::Bytes;
-use http::uri::Authority;
-use http::{HeaderMap, HeaderName, HeaderValue, Method, Response, StatusCode, header};
+use http::{HeaderMap, HeaderValue, Method, Response, StatusCode, header};
 use tollgate_api::error::Malformed;
 use tollgate_api::objects::routes::{Action, Route, Segment};
 use tollgate_api::objects::{fields, names};
-use tollgate_crds::{Candidate, ObjectIds, ObjectPolicy, Protocol};
+use tollgate_crds::{Candidate, ObjectIds, ObjectPolicy};
 use tollgate_upstream::selection::InFlightGuard;
 
 use super::access::{self, Grant};
 use super::ids::{self, Origin};
 use super::scope::{OwnIds, Scope};
 use super::upload::Upload;
-use super::{background, list, placement};
+use super::{background, list, placement, resumable};
 use crate::request::accept::classify::UpstreamTarget;
 use crate::request::accept::{self, Accepted, Incoming, Ingress, Kind};
 use crate::request::forward::account::{AccountClient, AccountRequest, Payload, TIMEOUT, api};
 use crate::request::forward::send::PermitBody;
-use crate::request::gateway::Gateway;
 use crate::request::refusal::Refusal;
 use crate::request::route::{Plan, Routed};
 use crate::request::stream::relay::{ProxiedBody, Source, Unmetered};
@@ -63,23 +61,36 @@ pub(crate) async fn serve(
     };
     let mut rules = access::rules_with(ingress, &accepted.host, is_suitable);
     access::remove_other_tenants(ingress, (&accepted, stored_at.flatten()), &mut rules).await;
-    let mut grants = access::grants(ingress, (&accepted, rules), context).await?;
-    if grants.is_empty() {
-        return Err(not_found(&route, None));
-    }
     let _slot = gateway
         .slots
         .reserve()
         .map_err(|tollgate_ratelimit::Refused::Busy { limit }| Refusal::Busy { limit })?;
+    if route.action == Action::ContinueUpload {
+        return resumable::proceed(
+            ingress,
+            (first_id(&route).unwrap_or_default(), &rules),
+            accepted,
+            context,
+        )
+        .await;
+    }
+    let mut grants = access::grants(ingress, (&accepted, rules), context).await?;
+    if grants.is_empty() {
+        return Err(not_found(&route, None));
+    }
     let unread = accepted.unread_body.take().ok_or_else(|| not_found(&route, None))?;
     let (input, _memory) = match route.action {
         Action::List(max_limit) => {
             placement::keep_rule_of_model(ingress, (&accepted, None), &mut grants);
             return list::serve(ingress, (&route, max_limit), &grants).await;
         }
-        Action::ContinueUpload => (Input::Form(Upload::unchanged(gateway, unread.body)), None),
         Action::Upload => (Input::Form(Upload::start(gateway, &accepted.headers, unread.body).await?), None),
-        Action::Object | Action::Items | Action::Named | Action::StartUpload | Action::Download => {
+        Action::Object
+        | Action::Items
+        | Action::Named
+        | Action::StartUpload
+        | Action::ContinueUpload
+        | Action::Download => {
             if accepted.headers.contains_key(header::CONTENT_ENCODING) {
                 return Err(Refusal::Malformed(Malformed::new(
                     "this endpoint takes only uncompressed bodies",
@@ -154,10 +165,6 @@ impl<'a> Call<'a> {
         for (name, value) in query.iter_mut().filter(|(_, value)| ids::is_gateway_id(value)) {
             *value = scope.open(value, Some(name))?.1;
         }
-        if route.action == Action::ContinueUpload {
-            query =
-                form_urlencoded::parse(segments.pop().unwrap_or_default().as_bytes()).into_owned().collect();
-        }
         let origin = origin.unwrap_or_else(|| scope.new_origin(&rule.candidates[candidate], key));
         if let Input::Json(body) = &mut input {
             *body = scope.resolve(&normalize(route, body, &gateway.cipher().name_prefix(origin))?)?;
@@ -214,7 +221,8 @@ impl<'a> Call<'a> {
             context,
         )
         .await?;
-        rewrite_headers(response.headers_mut(), (&account.gateway, accepted), origin);
+        rewrite_file_name(response.headers_mut(), &account.gateway.cipher().name_prefix(origin));
+        resumable::rewrite_url(response.headers_mut(), (&account.gateway, accepted), origin);
         Ok(match route.action {
             Action::Download => response,
             Action::Items => filter::with_ids(response, scope.into_rewriter(origin, OwnIds::Unchanged)),
@@ -273,27 +281,12 @@ fn normalize(route: &Route, body: &Bytes, name_prefix: &str) -> Result<Bytes, Re
     result.map_err(Refusal::Malformed)
 }
 
-/// Replaces what the provider's response headers tell about the object.
-fn rewrite_headers(headers: &mut HeaderMap, (gateway, accepted): (&Gateway, &Accepted), origin: Origin) {
-    const UPLOAD_URL: &str = "x-goog-upload-url";
-    let text = |value: HeaderValue| String::from_utf8_lossy(value.as_bytes()).into_owned();
-    headers.remove("x-goog-upload-control-url");
-    headers.remove("x-guploader-uploadid");
-    let url = headers.remove(UPLOAD_URL).map(text).and_then(|url| {
-        let id = gateway.cipher().encrypt(origin, url.split_once('?')?.1);
-        let is_tls = accepted.inbound_port.protocol == Protocol::Https
-            || accepted.headers.get("x-forwarded-proto").is_some_and(|scheme| scheme == "https");
-        let host = accepted
-            .uri
-            .authority()
-            .map(Authority::as_str)
-            .or_else(|| accepted.headers.get(header::HOST)?.to_str().ok())?;
-        Some(format!("{}://{host}/upload/v1beta/files/{id}", if is_tls { "https" } else { "http" }))
-    });
-    let name = headers.remove(header::CONTENT_DISPOSITION).map(text);
-    let name = name.map(|name| name.replacen(&gateway.cipher().name_prefix(origin), "", 1));
-    for (header, value) in [(HeaderName::from_static(UPLOAD_URL), url), (header::CONTENT_DISPOSITION, name)] {
-        headers
-            .extend(value.and_then(|value| HeaderValue::try_from(value).ok()).map(|value| (header, value)));
-    }
+/// Removes the owner's prefix from the name of a downloaded file.
+fn rewrite_file_name(headers: &mut HeaderMap, prefix: &str) {
+    let value = headers.remove(header::CONTENT_DISPOSITION);
+    let text = value.map(|value| String::from_utf8_lossy(value.as_bytes()).replacen(prefix, "", 1));
+    headers.extend(
+        text.and_then(|text| HeaderValue::try_from(text).ok())
+            .map(|value| (header::CONTENT_DISPOSITION, value)),
+    );
 }

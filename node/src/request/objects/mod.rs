@@ -15,6 +15,7 @@ pub(super) mod endpoint;
 mod ids;
 mod list;
 mod placement;
+mod resumable;
 pub(super) mod scope;
 mod upload;
 
