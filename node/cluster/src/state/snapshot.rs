@@ -23,8 +23,8 @@ const NODES: u8 = 102;
 const FORGOTTEN: u8 = 103;
 const RESOURCES: u8 = 104;
 const REVISION: u8 = 105;
-/// Only in backups and in restored clusters.
-const OBJECT_KEY: u8 = 120;
+/// Only in backups and in restored clusters. The history has the sections from 106 to 123.
+const OBJECT_KEY: u8 = 150;
 
 /// The first section, so that a newer format is detected before the rest is parsed.
 #[derive(Serialize, Deserialize)]
