@@ -139,18 +139,24 @@ fn bypass_wallet(member: &Member, account: &Account) -> Option<NodeWallet> {
 /// Returns a bucket's balance: this node's available lease plus the unleased amount, which may be cached.
 pub(super) fn remaining(member: &Member, share: &Share, now: NodeTime) -> Remaining {
     let mut cached = share.cached_balance.lock().unwrap_or_else(PoisonError::into_inner);
-    let leased = share.allotment.leased();
-    let is_fresh = |entry: &&CachedBalance| {
-        entry.leased == leased && now.since(entry.at) < entry.unleased.ttl_ms(&share.budget.budget)
-    };
-    let free = if let Some(entry) = cached.as_ref().filter(is_fresh) {
-        entry.unleased.after(now.since(entry.at))
-    } else {
-        let free = unleased(member, share);
-        *cached = Some(CachedBalance { at: now, leased, unleased: free });
-        free
-    };
-    Remaining { amount: free.amount.saturating_add(share.allotment.avail(now)), ..free }
+    loop {
+        let leased = share.allotment.leased();
+        let is_fresh = |entry: &&CachedBalance| {
+            entry.leased == leased && now.since(entry.at) < entry.unleased.ttl_ms(&share.budget.budget)
+        };
+        let free = if let Some(entry) = cached.as_ref().filter(is_fresh) {
+            entry.unleased.after(now.since(entry.at))
+        } else {
+            let free = unleased(member, share);
+            *cached = Some(CachedBalance { at: now, leased, unleased: free });
+            free
+        };
+        let amount = free.amount.saturating_add(share.allotment.avail(now));
+        // A grant that arrived between the two reads would be counted twice. Grants are a round trip apart.
+        if share.allotment.leased() <= leased {
+            return Remaining { amount, ..free };
+        }
+    }
 }
 
 /// Returns the balance minus what other requests are waiting for. The caller itself is waiting for `requested`.
