@@ -9,6 +9,9 @@
 //! authentication, routing, admission, the upstream call and settlement. Only model calls are translated and metered.
 //! The response body owns every permit, and the reservation if it is still open, until its last byte.
 //!
+//! Requests about stored objects name no model and cost nothing. [`objects`] serves them after authentication, and also
+//! replaces the objects' IDs in model calls.
+//!
 //! A future is as large as its largest branch, and is copied when it is created. Rare branches are therefore boxed.
 
 pub(crate) mod accept;

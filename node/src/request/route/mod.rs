@@ -34,7 +34,7 @@ pub(crate) struct Plan {
 }
 
 impl Plan {
-    /// The plan for a request that is not a model call.
+    /// A plan without billing terms, affinity or stored objects.
     pub(crate) fn new(config: Arc<ActiveConfig>, rule: Arc<Rule>, caller: Caller) -> Self {
         let (terms, affinity) = (BillingTerms::default(), Affinity::default());
         Self { config, rule, caller, terms, is_free: false, affinity, objects: None }
