@@ -56,6 +56,24 @@ fn an_advance_follows_demand_and_not_the_limit() {
     assert_eq!(advance(&sim, ap), MIN_ADVANCE);
 }
 
+#[test]
+fn a_lease_that_returns_long_after_the_limit_was_lowered_is_not_lent_again() {
+    let windows: [fn(u64) -> Window; 2] =
+        [|_| Window::Lifetime, |burst| Window::Rolling(Rolling { period_ms: 86_400_000, burst })];
+    for window in windows {
+        let (mut sim, all @ [ap, ..]) = configured(window(LIMIT), LIMIT, Rules::default());
+        let lease = sim.ask(ap, "alice", 10).unwrap();
+        assert_eq!(lease.granted, 10);
+        sim.budget.window = window(1);
+        sim.limit(1);
+        sim.sync(&all, 45);
+        sim.settle(ap, &lease, (0, 0));
+        assert_ne!(sim.spend(ap, "alice", 5, &[]), Granted, "{:?}", sim.budget.window);
+        sim.sync(&all, 3);
+        assert_eq!(sim.spend(ap, "alice", 1, &all), Granted, "{:?}", sim.budget.window);
+    }
+}
+
 fn recover(group: SessionId, source: Option<SessionId>, part: u32) -> RegionCommand {
     let key = RowKey { consumer: "alice".into(), model: "m".into(), backend: "b".into(), hour: 1_666 };
     let rows = vec![(key, Row { requests: 1, ..Row::default() })];

@@ -84,7 +84,8 @@ struct Borrowed {
     recalled: Option<Recalled>,
 }
 
-/// A recall in progress. Until it expires, amounts that nodes return are passed on to the global ledger.
+/// A recall in progress. Until it expires or the global ledger lends again, amounts that nodes return are passed on to
+/// the global ledger.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 struct Recalled {
     until: Timestamp,
@@ -179,6 +180,8 @@ impl Ledger {
                 rolling.mint(rate, &mut minted.state, self.now, bucket.spent - own.spent - own.refilled);
             minted.total += fresh;
             own.refilled += fresh;
+            // What a partitioned group refills is for its own nodes.
+            own.recalled.take_if(|recalled| fresh > 0 && recalled.until == Timestamp::NEVER);
         }
     }
 

@@ -156,6 +156,9 @@ impl Ledger {
         notifications: &mut Vec<LeaseNotification>,
     ) {
         let (now, unlent) = (self.now, self.unlent(slot));
+        // A node that is down returns its lease much later, and the group must not lend that again. Its lease on a fast
+        // rolling bucket is forfeited instead.
+        let is_lasting = urgency == Urgency::Owed && self.rules.is_some() && !self.refills_itself(slot);
         let borrowed = self.borrowed_mut(slot);
         let is_in_use = now.since(borrowed.used_at) < IN_USE_MS;
         borrowed.quiet_until = now.plus(TOP_UP_MS);
@@ -165,7 +168,8 @@ impl Ledger {
             Urgency::Wanted { .. } => unlent.div_ceil(2),
             Urgency::Needed if is_in_use => unlent.div_ceil(2),
             Urgency::Needed | Urgency::Owed => {
-                borrowed.recalled = Some(Recalled { until: now.plus(RECALL_MS), urgency, keep });
+                let until = if is_lasting { Timestamp::NEVER } else { now.plus(RECALL_MS) };
+                borrowed.recalled = Some(Recalled { until, urgency, keep });
                 unlent
             }
         };
