@@ -19,6 +19,7 @@ impl World {
         }
         match kind {
             ActionKind::Request(request) => self.request(request),
+            ActionKind::Job(job) => self.start_job(job),
             ActionKind::Kill(node, down) => self.die(node, Death::Killed, down),
             ActionKind::PowerLoss(node, down) => self.die(node, Death::PowerLost, down),
             ActionKind::Suspend(node, for_ms) => self.nodes[node].suspended_until = self.now_ms + for_ms,

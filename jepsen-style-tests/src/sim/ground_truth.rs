@@ -6,13 +6,14 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use tollgate_ratelimit::budget::{BucketName, Budget, BudgetId};
 use tollgate_ratelimit::ledger::command::{Batch, LeaseId, SessionId};
+use tollgate_ratelimit::ledger::jobs::JobId;
 use tollgate_ratelimit::ledger::rows::Change;
 use tollgate_ratelimit::time::{Span, Timestamp};
 use tollgate_ratelimit::unit::Amount;
 use tollgate_ratelimit::wallet::ReservedPart;
 use tollgate_ratelimit::{Row, RowKey};
 
-use super::plan::StreamProfile;
+use super::plan::{Job, StreamProfile};
 
 /// Identifies a bucket by its name and the start of its window.
 pub type Bucket = (BucketName, Timestamp);
@@ -182,6 +183,8 @@ pub struct GroundTruth {
     pub lost: BTreeSet<SessionId>,
     /// The lost sessions that an operator forgot. The ledger rejects their batches.
     pub forgotten: BTreeSet<SessionId>,
+    /// Every job, and when it ends if it was reserved.
+    pub jobs: BTreeMap<JobId, (Job, Option<u64>)>,
     /// All admitted requests.
     pub requests: Vec<SentRequest>,
     /// The sequence number of each session's last applied batch.

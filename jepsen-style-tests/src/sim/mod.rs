@@ -15,6 +15,7 @@ pub mod cluster;
 pub mod config;
 mod cost;
 pub mod ground_truth;
+mod jobs;
 mod journal;
 mod leader;
 mod lifecycle;

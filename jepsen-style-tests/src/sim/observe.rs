@@ -39,6 +39,7 @@ impl World {
                 self.truth.deleted.extend(gone);
             }
             (Command::Adjust(adjustment), Outcome::Done) => self.observe_adjustment(adjustment),
+            (Command::Job(command), Outcome::Done) => self.observe_job(command),
             _ => {}
         }
     }

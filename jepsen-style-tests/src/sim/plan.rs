@@ -32,6 +32,8 @@ pub struct Action {
 pub enum ActionKind {
     /// A client sends a request to a node.
     Request(Request),
+    /// A client creates a batch.
+    Job(Job),
     /// A process is killed. Its files survive.
     Kill(usize, Downtime),
     /// A machine loses power, and with it unflushed data.
@@ -94,6 +96,19 @@ pub struct Request {
     pub behavior: Behavior,
 }
 
+/// A planned batch.
+#[derive(Clone, Copy, Debug)]
+pub struct Job {
+    /// The user who creates it.
+    pub user: u64,
+    /// Its maximum cost in tokens.
+    pub max_tokens: u64,
+    /// Its actual cost in tokens.
+    pub actual: u64,
+    /// Its duration.
+    pub duration_ms: u64,
+}
+
 /// How a request reserves and ends.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Behavior {
@@ -147,6 +162,7 @@ impl Plan {
         let faults = rng.between(0, 30);
         actions.extend((0..faults).map(|_| fault(&mut rng, &config, &load)));
         add_streams(&mut Rng::new(seed, 4), &mut actions);
+        actions.extend(jobs(&mut Rng::new(seed, 5), &config, &load));
         actions.sort_by_key(|action| action.at_ms);
         Self { seed, events, config, actions }
     }
@@ -197,6 +213,18 @@ fn add_streams(rng: &mut Rng, actions: &mut [Action]) {
             });
         }
     }
+}
+
+/// A third of all plans have batches.
+fn jobs(rng: &mut Rng, config: &SimConfig, load: &Load) -> Vec<Action> {
+    let count = if rng.chance(1, 3) { rng.between(1, 30) } else { 0 };
+    let job = |_| {
+        let max_tokens = rng.between(20, 1_000);
+        let (actual, duration_ms) = (rng.between(1, max_tokens), rng.between(0, 30_000));
+        let kind = ActionKind::Job(Job { user: load.user(rng), max_tokens, actual, duration_ms });
+        Action { at_ms: rng.below(config.length_ms), kind }
+    };
+    (0..count).map(job).collect()
 }
 
 fn fault(rng: &mut Rng, config: &SimConfig, load: &Load) -> Action {

@@ -242,6 +242,7 @@ impl World {
                 if self.cluster.has_leader {
                     self.propose(Command::Tick, Vec::new());
                     self.extend_calendars();
+                    self.settle_jobs();
                 }
                 self.queue.push(at_ms + TICK_MS, Event::Tick);
             }

@@ -115,6 +115,7 @@ fn log_outcome((command, outcome): (&Command, &Outcome)) {
         | Command::CloseSession { .. }
         | Command::ForgetNode { .. }
         | Command::Adjust(_)
+        | Command::Job(_)
         | Command::Region(_)
         | Command::Tick => return,
     };

@@ -2,6 +2,7 @@
 
 use serde::{Deserialize, Serialize};
 
+use super::jobs::JobCommand;
 use super::regions::RegionCommand;
 use super::rows::{Change, Row, RowKey};
 use crate::budget::{BucketName, Budget};
@@ -69,6 +70,8 @@ pub enum Command {
     Tick,
     /// A command for regional groups and reserves. Since data format 3.
     Region(Box<RegionCommand>),
+    /// A command for a job. Since data format 6.
+    Job(Box<JobCommand>),
 }
 
 /// One report from a session. A batch is applied once; repeating its sequence number returns the same response.

@@ -29,3 +29,11 @@ pub const MAX_EXPRESSION_BYTES: usize = 16 << 10;
 pub const MAX_CLOSED_WINDOWS: usize = 400;
 /// Max buckets closed per tick, which keeps a tick to a few milliseconds.
 pub const MAX_CLOSED_PER_TICK: usize = 20_000;
+/// Max jobs that are not settled.
+pub const MAX_OPEN_JOBS: usize = 20_000;
+/// Max receipts of settled jobs. Those that expire first are dropped.
+pub const MAX_SETTLED_JOBS: usize = 100_000;
+/// Max buckets that one job reserves from.
+pub const MAX_JOB_PARTS: usize = 256;
+/// Max length of a job's task or receipt.
+pub const MAX_TASK_BYTES: usize = 32 << 10;

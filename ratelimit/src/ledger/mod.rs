@@ -3,13 +3,13 @@
 //!
 //! ```text
 //!  Command ─▶ apply ─▶ batch ─▶ item: apply totals, then grant ─▶ BatchResponse
-//!                 ├──▶ define · adjust · session · regions
+//!                 ├──▶ define · adjust · session · regions · jobs
 //!                 └──▶ tick: close windows, fence unresponsive sessions, roll up rows
 //! ```
 //!
 //! For each bucket, `spent + outstanding + free = allowed`. A grant moves an amount from free to outstanding, a
-//! settlement from outstanding to spent, and a return back to free. Nothing else moves amounts. In particular, a
-//! timeout never frees an amount.
+//! settlement from outstanding to spent, and a return back to free. A job moves its reservation from free to spent, and
+//! its refund back. Nothing else moves amounts. In particular, a timeout never frees an amount.
 
 mod adjust;
 mod batch;
@@ -20,6 +20,7 @@ mod debt;
 mod define;
 mod grant;
 mod index;
+pub mod jobs;
 mod lease;
 pub mod limits;
 mod open;
@@ -41,6 +42,7 @@ use serde::{Deserialize, Serialize};
 use self::bucket::Bucket;
 use self::command::{Adjustment, Batch, Command, NodeId, SessionId};
 use self::index::Index;
+use self::jobs::Jobs;
 use self::lease::Lease;
 use self::outcome::{Applied, LeaseNotification, Outcome};
 use self::regions::{EndedGroup, GroupDemand, Regions, Rules};
@@ -86,6 +88,7 @@ pub struct Ledger {
     /// Groups that ended while nodes may still have unreported rows for them.
     ended_groups: BTreeMap<SessionId, EndedGroup>,
     shares: Shares,
+    jobs: Jobs,
     /// Each node's region. See `set_node_regions`.
     node_regions: BTreeMap<NodeId, String>,
     /// The leases of each session. Derived from `leases`.
@@ -164,6 +167,9 @@ impl Ledger {
             Command::Adjust(entry) => self.adjust(entry, &mut notifications),
             Command::Tick => self.tick(&mut notifications),
             Command::Region(command) => self.region_command(command, &mut notifications),
+            Command::Job(command) => self
+                .job_command(command, &mut notifications)
+                .map_or_else(Outcome::Rejected, |()| Outcome::Done),
         };
         debug_assert_eq!(self.check_if_small(), Ok(()), "after {command:?}");
         Applied { outcome, notifications }

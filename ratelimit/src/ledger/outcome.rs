@@ -236,6 +236,14 @@ pub enum Rejected {
         /// The latest known incarnation.
         newest: u64,
     },
+    /// A bucket cannot pay for a job. Since data format 6.
+    #[error("a budget cannot pay for the job")]
+    Unfunded {
+        /// The index of the job's part.
+        part: u32,
+        /// Leases hold the missing amount. They have been recalled, so a retry may succeed.
+        is_leased: bool,
+    },
 }
 
 /// Names one of an item's totals.

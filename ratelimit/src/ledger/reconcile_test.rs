@@ -25,6 +25,7 @@ impl Harness {
             | Command::CloseSession { .. }
             | Command::ForgetNode { .. }
             | Command::Adjust(_)
+            | Command::Job(_)
             | Command::Region(_)
             | Command::Tick => panic!("{command:?}"),
         };

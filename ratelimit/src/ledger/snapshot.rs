@@ -38,6 +38,8 @@ const RULES: u8 = 13;
 const DEMAND: u8 = 14;
 const ENDED_GROUPS: u8 = 15;
 const SHARES: u8 = 16;
+/// Since data format 6.
+const JOBS: u8 = 17;
 const CHUNK_BYTES: usize = 64 << 10;
 
 /// The ledger's scalar fields.
@@ -72,7 +74,7 @@ impl LedgerRestorer {
 
     /// Restores a chunk of one of the ledger's sections.
     pub fn restore(&mut self, chunk: &Chunk) -> Result<(), SnapshotError> {
-        if (REGIONS..=SHARES).contains(&chunk.section) {
+        if (REGIONS..=JOBS).contains(&chunk.section) {
             self.values.entry(chunk.section).or_default().extend(chunk.items::<Vec<u8>>()?.concat());
             return Ok(());
         }
@@ -87,6 +89,7 @@ impl LedgerRestorer {
         ledger.demand = read_value(&values, DEMAND)?;
         ledger.ended_groups = read_value(&values, ENDED_GROUPS)?;
         ledger.shares = read_value(&values, SHARES)?;
+        ledger.jobs = read_value(&values, JOBS)?;
         ledger.derive_ceded();
         let named = ledger.budgets.iter().filter(|(_, entry)| !entry.deleted);
         ledger.names = named.map(|(id, entry)| (entry.budget.name.clone(), *id)).collect();
@@ -117,6 +120,7 @@ impl Ledger {
             demand,
             ended_groups,
             shares,
+            jobs,
             node_regions: _,
             session_leases: _,
             due: _,
@@ -138,6 +142,7 @@ impl Ledger {
         write_value(out, DEMAND, demand)?;
         write_value(out, ENDED_GROUPS, ended_groups)?;
         write_value(out, SHARES, shares)?;
+        write_value(out, JOBS, jobs)?;
         rows.write(out)
     }
 

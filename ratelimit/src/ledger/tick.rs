@@ -16,6 +16,7 @@ impl Ledger {
     pub(super) fn tick(&mut self, notifications: &mut Vec<LeaseNotification>) -> Outcome {
         self.fence_silent();
         self.expire_lost_groups();
+        self.jobs.expire(self.now);
         for slot in self.take_due() {
             self.close_or_wait(slot, notifications);
         }

@@ -1,6 +1,7 @@
 //! The guarantees of regional groups and reserves, case by case. `seeded` checks them under random faults.
 
 mod harness;
+mod jobs;
 mod rules;
 mod seeded;
 #[path = "../../src/test_rng.rs"]

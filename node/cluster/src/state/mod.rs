@@ -120,6 +120,12 @@ impl State {
             {
                 return Err(Refused::invalid("format", "a data format with regional groups", "an older one"));
             }
+            Proposal::Quota { commands, .. }
+                if !self.supports_jobs()
+                    && commands.iter().any(|command| matches!(command, Command::Job(_))) =>
+            {
+                return Err(Refused::invalid("format", "a data format with jobs", "an older one"));
+            }
             Proposal::Quota { at, commands } => {
                 let (outcomes, notifications) = quota::apply(&mut self.quota, &self.nodes, *at, commands)?;
                 return Ok(Effect { applied: Applied::Quota(outcomes), notifications, changed: None });
@@ -171,6 +177,11 @@ impl State {
     /// Whether the cluster's data format has regional groups and reserves.
     pub fn supports_regions(&self) -> bool {
         self.cluster.as_ref().is_some_and(|cluster| cluster.format >= quota::REGIONS_FORMAT)
+    }
+
+    /// Whether the cluster's data format has jobs, such as batches.
+    pub fn supports_jobs(&self) -> bool {
+        self.cluster.as_ref().is_some_and(|cluster| cluster.format >= quota::JOBS_FORMAT)
     }
 
     /// Volumes, the audit log and warnings.

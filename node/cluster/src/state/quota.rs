@@ -16,6 +16,8 @@ pub const MAX_COMMANDS: usize = 10_000;
 pub const REGIONS_FORMAT: u32 = 3;
 /// The first data format with rules for regional groups, and with standing shares.
 pub const RULES_FORMAT: u32 = 4;
+/// The first data format with jobs.
+pub const JOBS_FORMAT: u32 = 6;
 
 /// Applies commands in order. Returns their outcomes, and the lease notifications for sessions on any node.
 pub(super) fn apply(
@@ -62,6 +64,7 @@ fn check_against_registry(command: &Command, nodes: &Nodes) -> Option<Rejected> 
         | Command::Batches(_)
         | Command::CloseSession { .. }
         | Command::Adjust(_)
+        | Command::Job(_)
         | Command::Region(_)
         | Command::Tick => None,
     }

@@ -313,6 +313,6 @@ fn newer_snapshot_format_is_reported() {
     assert!(why.may_be_intact(), "no fallback to an older snapshot");
     assert_eq!(
         why.to_string(),
-        "the cluster uses data format 6, but this version supports up to 5: upgrade Tollgate"
+        "the cluster uses data format 7, but this version supports up to 6: upgrade Tollgate"
     );
 }
