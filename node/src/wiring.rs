@@ -36,6 +36,7 @@ use crate::request::accept::body_memory::BodyMemory;
 use crate::request::admit::LargeReservations;
 use crate::request::gateway::{Gateway, Limits};
 use crate::request::mcp::{self, McpState};
+use crate::request::objects::jobs;
 use crate::settings::Run;
 use crate::shared_health;
 use crate::startup;
@@ -207,7 +208,7 @@ impl Node {
             key_sets: KeySetCache::default(),
             started,
         });
-        spawn_background_tasks(&gateway, breakers, differences.clone());
+        spawn_background_tasks((&gateway, &workers), breakers, differences.clone());
         let ((drain, draining), (serving, is_serving)) = (watch::channel(false), watch::channel(false));
         let admin_state = Admin {
             gateway: Arc::clone(&gateway),
@@ -257,7 +258,7 @@ impl Node {
 }
 
 fn spawn_background_tasks(
-    gateway: &Arc<Gateway>,
+    (gateway, workers): (&Arc<Gateway>, &Workers),
     breakers: tollgate_upstream::Breakers,
     differences: DifferenceRequests,
 ) {
@@ -267,6 +268,8 @@ fn spawn_background_tasks(
     member.runtime().spawn(mcp::connection::maintain(Arc::clone(gateway)));
     member.node.inquiry().set_relay_handler(mcp::connection::relay_handler(Arc::clone(gateway)));
     member.runtime().spawn(shared_health::run(Arc::clone(gateway), breakers));
+    // Reading the results of a batch takes CPU, which must not delay consensus.
+    workers.next().spawn(jobs::poller::run(Arc::clone(gateway)));
     member.node.inquiry().set_handler(peer_handler(gateway, differences));
 }
 

@@ -29,7 +29,7 @@ pub use prepare::{
     without_betas,
 };
 pub use refusal::{effective_status, exceeds_context, is_cap_too_large};
-pub use reply::{Mode, ResponseContext, ResponseProcessor, stored_response_stats};
+pub use reply::{Mode, ResponseContext, ResponseProcessor, stored_response_stats, whole_response_stats};
 
 #[cfg(test)]
 mod bedrock_test;

@@ -256,10 +256,15 @@ impl ResponseContext {
 
 /// Meters a stored response of the Responses API. One that ended without usage counts as incomplete.
 pub fn stored_response_stats(body: &Bytes) -> Option<ResponseStats> {
-    let mut processor = ResponseContext::new(Wire::Responses, Wire::Responses, false).begin(false);
+    whole_response_stats(Endpoint::Responses, body).filter(|stats| stats.response_id.is_some())
+}
+
+/// Reads the usage of a response that was not streamed, such as one of a batch.
+pub fn whole_response_stats(endpoint: Endpoint, body: &Bytes) -> Option<ResponseStats> {
+    let mut processor = ResponseContext::new(Wire::of(endpoint), Wire::of(endpoint), false).begin(false);
     processor.feed(body.clone(), &mut Vec::new()).and_then(|()| processor.finish(&mut Vec::new())).ok()?;
     let stats = processor.stats().clone();
-    stats.response_id.is_some().then(|| ResponseStats { complete: stats.usage.is_some(), ..stats })
+    Some(ResponseStats { complete: stats.usage.is_some(), ..stats })
 }
 
 impl ResponseProcessor {

@@ -49,7 +49,8 @@ const USER_DATA: [&str; 16] = [
     "parametersJsonSchema",
 ];
 #[rustfmt::skip]
-const REFERENCES: [&str; 10] = [
+const REFERENCES: [&str; 13] = [
+    "input_file_id", "output_file_id", "error_file_id",
     "file_id", "file_ids", "vector_store_id", "vector_store_ids", "container", "container_id", "cachedContent",
     "cached_content", "fileUri", "file_uri",
 ];

@@ -28,7 +28,8 @@ impl Format {
     /// The format of a list endpoint.
     pub fn of(route: &Route) -> Self {
         if route.dialect == Dialect::Gemini {
-            return Self { objects: route.collection, id: "name", limit: "pageSize", cursor: "pageToken" };
+            let objects = if route.collection == "batches" { "operations" } else { route.collection };
+            return Self { objects, id: "name", limit: "pageSize", cursor: "pageToken" };
         }
         let cursor = if route.dialect == Dialect::Anthropic { "after_id" } else { "after" };
         Self { objects: "data", id: "id", limit: "limit", cursor }
@@ -91,7 +92,12 @@ impl Query {
         // OpenAI's times are numbers, and the others' are RFC 3339 in UTC.
         let time = |time: &Value| (time.as_u64(), time.as_str().map(str::to_owned));
         objects.sort_by_cached_key(|object| {
-            Reverse(time(object.get("created_at").unwrap_or(&object["createTime"])))
+            Reverse(time(
+                object
+                    .get("created_at")
+                    .or(object.get("createTime"))
+                    .unwrap_or(&object["metadata"]["createTime"]),
+            ))
         });
         if self.is_ascending {
             objects.reverse();

@@ -1,6 +1,7 @@
 //! Objects that providers store, such as responses, files and vector stores: their endpoints, and where their IDs
 //! appear in requests and responses.
 
+pub mod batches;
 pub mod fields;
 pub mod list;
 pub mod names;

@@ -27,6 +27,10 @@ pub enum Action {
     Download,
     /// Lists all objects of an account, with at most this many in one page.
     List(u32),
+    /// Creates a batch.
+    CreateBatch,
+    /// Returns a batch, or a confirmation that names it.
+    Batch,
 }
 
 /// A request to one of the endpoints.
@@ -51,7 +55,7 @@ pub enum Segment {
     Id(String),
 }
 
-/// In a pattern, `$` is an object's ID and `*` is any segment.
+/// In a pattern, `$` is an object's ID, `*` is any segment and `%` is a model. Google's `:verb` counts as a segment.
 type Row = (&'static str, &'static [(Method, Action)]);
 
 const GET: Method = Method::GET;
@@ -59,7 +63,10 @@ const POST: Method = Method::POST;
 const DELETE: Method = Method::DELETE;
 
 #[rustfmt::skip]
-static OPENAI: [Row; 24] = [
+static OPENAI: [Row; 27] = [
+    ("batches",                                &[(GET, Action::List(100)), (POST, Action::CreateBatch)]),
+    ("batches/$",                              &[(GET, Action::Batch)]),
+    ("batches/$/cancel",                       &[(POST, Action::Batch)]),
     ("responses/$",                            &[(GET, Action::Object), (DELETE, Action::Object)]),
     ("responses/$/cancel",                     &[(POST, Action::Object)]),
     ("responses/$/input_items",                &[(GET, Action::Items)]),
@@ -87,14 +94,22 @@ static OPENAI: [Row; 24] = [
 ];
 
 #[rustfmt::skip]
-static ANTHROPIC: [Row; 3] = [
-    ("files",           &[(GET, Action::List(1_000)), (POST, Action::Upload)]),
-    ("files/$",         &[(GET, Action::Object), (DELETE, Action::Object)]),
-    ("files/$/content", &[(GET, Action::Download)]),
+static ANTHROPIC: [Row; 7] = [
+    ("messages/batches",           &[(GET, Action::List(1_000)), (POST, Action::CreateBatch)]),
+    ("messages/batches/$",         &[(GET, Action::Batch), (DELETE, Action::Batch)]),
+    ("messages/batches/$/cancel",  &[(POST, Action::Batch)]),
+    ("messages/batches/$/results", &[(GET, Action::Download)]),
+    ("files",                      &[(GET, Action::List(1_000)), (POST, Action::Upload)]),
+    ("files/$",                    &[(GET, Action::Object), (DELETE, Action::Object)]),
+    ("files/$/content",            &[(GET, Action::Download)]),
 ];
 
 #[rustfmt::skip]
-static GEMINI: [Row; 6] = [
+static GEMINI: [Row; 10] = [
+    ("models/%/:batchGenerateContent", &[(POST, Action::CreateBatch)]),
+    ("batches",          &[(GET, Action::List(100))]),
+    ("batches/$",        &[(GET, Action::Batch), (DELETE, Action::Batch)]),
+    ("batches/$/:cancel", &[(POST, Action::Batch)]),
     ("files",            &[(GET, Action::List(100))]),
     ("files/$",          &[(GET, Action::Object), (DELETE, Action::Object)]),
     ("upload/files",     &[(POST, Action::StartUpload)]),
@@ -111,9 +126,11 @@ pub fn find(dialect: Dialect, method: &Method, path: &str) -> Option<Result<Rout
         Dialect::Gemini => &GEMINI[..],
         Dialect::Cohere => &[],
     };
-    let given: Vec<&str> = path.strip_prefix('/')?.split('/').collect();
+    let (path, verb) = path.split_at(path.rfind(':').unwrap_or(path.len()));
+    let given: Vec<&str> =
+        path.strip_prefix('/')?.split('/').chain(Some(verb).filter(|verb| !verb.is_empty())).collect();
     let is_match = |(pattern, given): (&str, &&str)| {
-        pattern == *given || (matches!(pattern, "$" | "*") && is_plain(given))
+        pattern == *given || pattern == "%" || (matches!(pattern, "$" | "*") && is_plain(given))
     };
     let (pattern, methods) = rows.iter().find(|(pattern, _)| {
         pattern.split('/').count() == given.len() && pattern.split('/').zip(&given).all(is_match)
@@ -128,7 +145,11 @@ pub fn find(dialect: Dialect, method: &Method, path: &str) -> Option<Result<Rout
     Some(Ok(Route {
         dialect,
         action: *action,
-        collection: pattern.trim_start_matches("upload/").split('/').next()?,
+        collection: if *action == Action::CreateBatch || pattern.starts_with("messages/") {
+            "batches"
+        } else {
+            pattern.trim_start_matches("upload/").split('/').next()?
+        },
         segments,
     }))
 }
@@ -187,7 +208,8 @@ impl Api<'_> {
             .inspect(|_| path.insert_str(path.rfind('/').unwrap_or(0), "/upload"))
             .unwrap_or(segments);
         for segment in segments {
-            path.extend(["/", &providers::encoded(segment)]);
+            let (separator, segment) = segment.strip_prefix(':').map_or(("/", *segment), |verb| (":", verb));
+            path.extend([separator, &providers::encoded(segment)]);
         }
         let mut pairs = form_urlencoded::Serializer::for_suffix(own_query.to_owned(), 0);
         let query = pairs.extend_pairs(query).finish();

@@ -1,5 +1,5 @@
 //! Stored objects. With `--accounts`, the part of an API key before its first `.` is an account, and an account knows
-//! only its own responses, conversations, files, vector stores, caches and encrypted reasoning.
+//! only its own responses, conversations, files, batches, vector stores, caches and encrypted reasoning.
 
 use std::sync::{Mutex, MutexGuard, PoisonError};
 use std::time::{Duration, Instant};
@@ -38,7 +38,7 @@ struct Stored {
     account: String,
     collection: String,
     object: Value,
-    /// The form that uploaded a file, or the items of a response or conversation.
+    /// The content of a file, or the items of a response or conversation.
     content: Value,
     /// When a background response ends.
     done_at: Option<Instant>,
@@ -190,6 +190,20 @@ impl Accounts {
         self.lock().extend((body["store"] != false).then(|| stored(object, done_at)));
     }
 
+    /// The content of a file in the request's account.
+    pub(crate) fn file(&self, request: &RecordedRequest, id: &str) -> Result<String, ApiError> {
+        let all = self.lock();
+        Ok(all[position(&all, &account(request), id)?].content.as_str().unwrap_or_default().to_owned())
+    }
+
+    /// Stores a file that a request produced, and returns its ID.
+    pub(crate) fn add_file(&self, request: &RecordedRequest, content: String) -> Value {
+        let stored = Stored { content: content.into(), ..create(request, "files", &Value::Null) };
+        let id = stored.object["id"].clone();
+        self.lock().push(stored);
+        id
+    }
+
     fn lock(&self) -> MutexGuard<'_, Vec<Stored>> {
         self.0.lock().unwrap_or_else(PoisonError::into_inner)
     }
@@ -206,7 +220,7 @@ fn without(mut object: Value, field: &str) -> Value {
     object
 }
 
-fn account(request: &RecordedRequest) -> String {
+pub(crate) fn account(request: &RecordedRequest) -> String {
     let key = ["authorization", "x-api-key", "api-key", "x-goog-api-key"]
         .iter()
         .find_map(|name| request.headers.get(*name)?.to_str().ok());
@@ -230,7 +244,7 @@ fn create(request: &RecordedRequest, collection: &str, body: &Value) -> Stored {
         "files" => (
             "file-",
             json!({"filename": body["file"]["file"], "bytes": body["file"]["bytes"], "purpose": body["purpose"]}),
-            String::from_utf8_lossy(&request.body).into(),
+            file_content(&String::from_utf8_lossy(&request.body)).into(),
         ),
         "vector_stores" => ("vs_", json!({"name": body["name"]}), Value::Null),
         _ => ("conv_", json!({"metadata": body["metadata"]}), body["items"].clone()),
@@ -238,6 +252,12 @@ fn create(request: &RecordedRequest, collection: &str, body: &Value) -> Stored {
     (object["id"], object["created_at"]) =
         (format!("{prefix}{:016x}", request.number).into(), request.number.into());
     Stored { account: account(request), collection: collection.to_owned(), object, content, done_at: None }
+}
+
+fn file_content(form: &str) -> &str {
+    let delimiter = format!("\r\n{}", form.lines().next().unwrap_or_default());
+    let content = form.split_once("filename=").and_then(|(_, rest)| rest.split_once("\r\n\r\n"));
+    content.and_then(|(_, rest)| rest.split(&delimiter).next()).unwrap_or_default()
 }
 
 fn list(all: &[Stored], request: &RecordedRequest, collection: &str) -> Value {

@@ -16,6 +16,7 @@ mod accounts;
 mod anthropic;
 mod audio;
 mod aws_signature;
+mod batches;
 mod bedrock;
 mod canned;
 mod cohere;

@@ -10,6 +10,7 @@ use http::header::{CONTENT_LENGTH, CONTENT_TYPE};
 use http::{HeaderName, HeaderValue, Request, Response, StatusCode};
 use http_body_util::{BodyExt, Full, LengthLimitError, Limited};
 use hyper::body::Incoming;
+use serde_json::Value;
 
 use super::connection::ResetFlag;
 use super::error::{ApiError, html};
@@ -62,7 +63,7 @@ pub(crate) async fn respond(
     });
     server.stats.record(request.clone());
     let exchange = Exchange { server: &server, request: &request, reset_flag };
-    if let Some(result) = server.accounts.as_ref().and_then(|accounts| accounts.respond(&request)) {
+    if let Some(result) = exchange.stored_object() {
         let mut response =
             result.map_or_else(|error| exchange.refusal(&error), |body| plain(StatusCode::OK, JSON, body));
         let url = accounts::upload_url(&request).and_then(|url| HeaderValue::try_from(url).ok());
@@ -88,6 +89,31 @@ struct Exchange<'a> {
 }
 
 impl Exchange<'_> {
+    /// Responds to a request about stored objects. Returns `None` for other paths.
+    fn stored_object(&self) -> Option<Result<Bytes, ApiError>> {
+        let accounts = self.server.accounts.as_ref()?;
+        let batch =
+            self.server.batches.respond(accounts, self.request, &|path, body| self.run_in_batch(path, body));
+        batch.or_else(|| accounts.respond(self.request))
+    }
+
+    fn run_in_batch(&self, path: &str, body: &Value) -> Result<Value, ApiError> {
+        let invalid = || ApiError::bad_request("invalid request in a batch");
+        let (uri, body) = (path.parse().map_err(|_| invalid())?, body.to_string().into());
+        let (method, headers) = (self.request.method.clone(), self.request.headers.clone());
+        let request = RecordedRequest { method, uri, headers, body, ..*self.request };
+        let Prepared::Accepted(accepted) = prepare(self.server, &request)? else { return Err(invalid()) };
+        let exchange =
+            Exchange { server: self.server, request: &request, reset_flag: self.reset_flag.clone() };
+        let reply = exchange.reply(&accepted, &accepted.schedule.script.options)?;
+        let Payload::Json(response) = &reply.payload else { return Err(invalid()) };
+        let mut tracker = self.server.stats.track(&accepted.model);
+        tracker.record_input(&reply.usage);
+        tracker.record_output(&reply.usage);
+        tracker.end(Outcome::Completed);
+        serde_json::from_slice(response).map_err(|_| invalid())
+    }
+
     async fn run_script(&self, accepted: AcceptedRequest) -> io::Result<Response<ResponseBody>> {
         let options = accepted.schedule.script.options.clone();
         let mut tracker = self.server.stats.track(options.counted_as.as_ref().unwrap_or(&accepted.model));

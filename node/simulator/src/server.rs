@@ -14,6 +14,7 @@ use tokio::net::{TcpListener, TcpStream};
 use tokio::task::JoinSet;
 
 use super::accounts::Accounts;
+use super::batches::Batches;
 use super::canned::Canned;
 use super::connection::{ResetFlag, ResettableStream};
 use super::options::{Behaviour, Dialects, Options, ResponseMode, StartError};
@@ -33,6 +34,7 @@ pub(crate) struct Server {
     pub(crate) canned: Option<Canned>,
     pub(crate) stats: Stats,
     pub(crate) accounts: Option<Accounts>,
+    pub(crate) batches: Batches,
     pub(crate) cache: Mutex<PrefixCache>,
     schedule: RwLock<Arc<Schedule>>,
     pub(crate) next_request_number: AtomicU64,
@@ -92,6 +94,7 @@ impl Server {
             canned,
             stats: Stats::default(),
             accounts: behaviour.has_accounts.then(Accounts::default),
+            batches: Batches::default(),
             cache: Mutex::default(),
             schedule: RwLock::new(Arc::new(Schedule::new(behaviour.script.clone()))),
             next_request_number: AtomicU64::new(1),

@@ -70,6 +70,17 @@ impl Account {
         }
     }
 
+    /// An account without budgets, for pricing usage that was admitted elsewhere.
+    pub(crate) fn for_pricing(
+        key: RowKey,
+        price: Option<Arc<Price>>,
+        facts: ModelFacts,
+        usage_stats: UsageStats,
+    ) -> Self {
+        let (shares, covering) = (Arc::default(), Arc::default());
+        Self { shares, covering, price, facts, key: Arc::new(key), unmarked_key: None, usage_stats }
+    }
+
     /// Returns a copy with a price that is not provisional.
     pub(crate) fn with_price(&self, price: Arc<Price>) -> Self {
         let key = Arc::clone(self.unmarked_key.as_ref().unwrap_or(&self.key));

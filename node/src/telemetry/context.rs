@@ -160,6 +160,11 @@ impl RequestContext {
         part
     }
 
+    /// Drops the context without recording it.
+    pub(crate) fn discard(mut self) {
+        self.telemetry = None;
+    }
+
     /// The ID that identifies this request in logs.
     pub(crate) fn request_id(&self) -> &str {
         &self.request_id

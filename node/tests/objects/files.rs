@@ -53,7 +53,7 @@ async fn each_consumer_lists_and_uses_only_its_own_files() {
     }
     assert_eq!(json(&gateway, "ann", TestRequest::get(&path)).await["filename"], "f");
     let content = || TestRequest::get(&format!("{path}/content"));
-    assert!(send(&gateway, "ann", content()).await.expect(200).text().contains("\r\ntext\r\n"));
+    assert_eq!(send(&gateway, "ann", content()).await.expect(200).text(), "text");
     send(&gateway, "bob", content()).await.expect(404);
     assert_eq!(&create(&gateway, "ann", delete(&path)).await, id);
     assert_eq!(list(&gateway, "ann", "files").await, owned[0].1[1..]);

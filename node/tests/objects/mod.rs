@@ -1,7 +1,9 @@
 //! Objects that providers store, against a simulator whose accounts refuse each other's IDs.
 
+mod batches;
 mod files;
 mod gemini;
+mod jobs;
 mod responses;
 
 use http::Method;

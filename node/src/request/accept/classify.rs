@@ -197,6 +197,9 @@ fn model_endpoint<B>(request: &Request<B>) -> Result<Target, Refusal> {
         "/messages/count_tokens" if !google => post(Endpoint::CountTokens),
         "/models" => (Method::GET, Target::Models { dialect, model_id: None }),
         _ => match rest.strip_prefix("/models/").filter(|model_id| !model_id.is_empty()) {
+            Some(model_id) if model_id.ends_with(":batchGenerateContent") => {
+                return object_endpoint(request, Some(Dialect::Gemini), rest);
+            }
             Some(model_id) => match gemini_target(model_id).filter(|_| !anthropic) {
                 Some(upstream) => (Method::POST, Target::Upstream(upstream)),
                 None => (Method::GET, Target::Models { dialect, model_id: Some(percent_decode(model_id)) }),

@@ -4,7 +4,8 @@
 use std::sync::Arc;
 
 use tollgate_api::bound::DEFAULT_FALLBACK;
-use tollgate_api::terms::BillingTerms;
+use tollgate_api::endpoint::Schema;
+use tollgate_api::terms::{BillingTerms, TermValue};
 use tollgate_api::usage_details::UsageDetails;
 use tollgate_crds::{Candidate, CompiledBudget, Cost, CostInputs, Price, PriceTable, ReservationMode, Rule};
 use tollgate_ratelimit::budget::Enforcement;
@@ -27,6 +28,7 @@ pub(super) struct Bill<'a> {
     prices: &'a PriceTable,
     /// The options that affect the price: those that the client requested, until the response reports different ones.
     terms: BillingTerms,
+    is_batch: bool,
 }
 
 /// Why an amount cannot be computed.
@@ -48,7 +50,20 @@ impl<'a> Bill<'a> {
     ) -> Self {
         let candidate = &rule.candidates[candidate];
         let terms = BillingTerms { geo: terms.geo.or(candidate.backend.pricing_location()), ..terms };
-        Self { rule, candidate, account, prices, terms }
+        Self { rule, candidate, account, prices, terms, is_batch: false }
+    }
+
+    /// Switches to batch prices.
+    pub(super) fn for_batch(self) -> Self {
+        Self { terms: BillingTerms { tier: TermValue::new("batch"), ..self.terms }, is_batch: true, ..self }
+    }
+
+    /// Whether the price lacks Google's batch discount, which is half of everything but cached input.
+    /// <https://ai.google.dev/gemini-api/docs/batch-api>
+    fn lacks_discount(&self, price: &Price) -> bool {
+        self.is_batch
+            && self.candidate.backend.schema == Schema::GcpVertexAi
+            && !price.has_term(self.terms.tier)
     }
 
     /// The price of the main model, or of another model at the same backend.
@@ -73,6 +88,9 @@ impl<'a> Bill<'a> {
     /// default tier. The provider's account settings can select any tier, but only a full reservation covers that case.
     fn highest_cost(&self, price: &Price, bounds: &UsageBounds) -> Amount {
         let cost = |terms| price.for_terms(terms).max_cost(bounds);
+        if self.is_batch {
+            return cost(self.terms);
+        }
         let expected =
             cost(self.terms).max(cost(BillingTerms { geo: self.terms.geo, ..BillingTerms::default() }));
         if !self.account.shares.iter().any(|share| reserves_in_full(&share.budget)) {
@@ -89,7 +107,7 @@ impl<'a> Bill<'a> {
         output: u64,
     ) -> Result<Amount, AmountError> {
         let max_usage = &bound.total_usage(output);
-        if budget.reservation_mode != ReservationMode::MaxCost {
+        if budget.reservation_mode != ReservationMode::MaxCost && !self.is_batch {
             return Ok(1);
         }
         let amount = match &budget.budget.unit {
@@ -143,14 +161,21 @@ impl<'a> Bill<'a> {
             let main = self.candidate.model(&self.account.key.model);
             billing::record_unpriced(&self.candidate.backend.name, model.unwrap_or(&main));
         }
-        price
-            .or(self.price(None))
-            .map_or(0, |price| price.for_terms(self.terms).cost(&counted.usage, &counted.extra))
+        let Some(price) = price.or(self.price(None)) else { return 0 };
+        let (prices, cached_input) = (price.for_terms(self.terms), counted.usage.cached_input);
+        let cost = prices.cost(&counted.usage, &counted.extra);
+        if !self.lacks_discount(price) {
+            return cost;
+        }
+        let cached = Usage { input: cached_input, cached_input, total: cached_input, ..Usage::default() };
+        cost.midpoint(prices.cost(&cached, &ExtraUsage::default()))
     }
 
     /// Reports the parts of a response's usage that no price covers.
     pub(super) fn report_unknown(&self, details: &UsageDetails) {
-        let is_unpriced = self.price(None).is_some_and(|price| !price.has_term(self.terms.tier));
+        let is_unpriced = self
+            .price(None)
+            .is_some_and(|price| !price.has_term(self.terms.tier) && !self.lacks_discount(price));
         let tier = is_unpriced.then(|| format!("service_tier={}", self.terms.tier.as_str()));
         for field in details.unknown_fields.iter().chain(&tier) {
             billing::record_unknown_usage(&self.candidate.backend.name, field);

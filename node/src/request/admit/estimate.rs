@@ -200,7 +200,14 @@ impl<'a> CostEstimate<'a> {
 
     fn bill(&self) -> Bill<'_> {
         let plan = self.routed.plan;
-        Bill::new((&plan.rule, self.candidate), &self.account, &plan.config.snapshot.quota.prices, plan.terms)
+        let prices = &plan.config.snapshot.quota.prices;
+        let bill = Bill::new((&plan.rule, self.candidate), &self.account, prices, plan.terms);
+        if plan.is_batch { bill.for_batch() } else { bill }
+    }
+
+    /// The max length of the response, and the cap that the upstream needs to guarantee it.
+    pub(super) fn longest(&self) -> (u64, Option<u64>) {
+        (self.max_length, self.needs_cap().then_some(self.max_length))
     }
 
     fn enforced(&self) -> impl Iterator<Item = &CompiledBudget> {

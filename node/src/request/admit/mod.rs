@@ -13,6 +13,7 @@ mod bill;
 mod decision;
 mod estimate;
 mod grow;
+pub(crate) mod job;
 mod large_reservations;
 mod post_charge;
 mod prompt;

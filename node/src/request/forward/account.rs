@@ -31,6 +31,7 @@ pub(crate) const TIMEOUT: Duration = Duration::from_mins(2);
 const UPLOAD_TIMEOUT: Duration = Duration::from_hours(1);
 
 /// A backend of a rule, and one of its keys.
+#[derive(Clone)]
 pub(crate) struct AccountClient {
     pub(crate) gateway: Arc<Gateway>,
     pub(crate) config: Arc<ActiveConfig>,
@@ -67,6 +68,13 @@ pub(crate) fn api(backend: &Backend) -> Api<'_> {
 impl AccountClient {
     pub(crate) fn candidate(&self) -> &Candidate {
         &self.rule.candidates[self.candidate]
+    }
+
+    /// Whether the account is the client's own, so that no other node could call it.
+    pub(crate) fn has_client_credentials(&self) -> bool {
+        let backend = &self.candidate().backend;
+        credentials::client_key(backend, &self.headers).is_some()
+            || matches!(credentials::client_aws_keys(backend, &self.headers), Ok(Some(_)))
     }
 
     /// Reads a JSON document.

@@ -110,16 +110,19 @@ fn respond_with_objects(
     let Admitted { plan, accepted, admission, .. } = admitted;
     let output = output.map_err(|refusal| scope.explain(refusal))?;
     let candidate = admission.candidate;
+    let poller = output.key.filter(|_| accepted.peek.background).map(|key| {
+        let (gateway, config, rule) = (Arc::clone(gateway), Arc::clone(&plan.config), Arc::clone(&plan.rule));
+        Box::new(Poller::new(
+            AccountClient { gateway, config, rule, candidate, key, headers: accepted.headers },
+            &scope,
+        ))
+    });
     let rewriter = match (involvement, output.key) {
         (Involvement::Response(own_ids), Some(key)) if gateway.member.issues_object_ids() => {
             scope.for_model_response((&plan.rule.candidates[candidate], key), own_ids)
         }
         _ => None,
     };
-    let poller = output.key.filter(|_| accepted.peek.background).map(|key| {
-        let (gateway, config, rule) = (Arc::clone(gateway), Arc::clone(&plan.config), Arc::clone(&plan.rule));
-        Box::new(Poller(AccountClient { gateway, config, rule, candidate, key, headers: accepted.headers }))
-    });
     let response = settle::when_done(gateway, meter::observe(output, plan), (admission, poller), context);
     Ok(match rewriter {
         Some(rewriter) => filter::with_ids(response, rewriter),

@@ -19,6 +19,9 @@ use super::{tls_error, with_timeout};
 use crate::request::gateway::Gateway;
 use crate::request::refusal::Refusal;
 
+/// The reason of a failure after which the upstream may have run the request.
+pub(crate) const CLOSED: &str = "the connection closed before a response";
+
 /// An upstream's response body with its stream permit.
 pub(crate) struct PermitBody {
     pub(super) body: IncomingBody,
@@ -91,7 +94,7 @@ impl SendError {
         let reason = if error.is_connect() {
             tls_error::describe(&error).unwrap_or("the connection failed")
         } else {
-            "the connection closed before a response"
+            CLOSED
         };
         Refusal::Unreachable { backend, reason }
     }

@@ -1,14 +1,20 @@
-//! Settles background responses. The node that admitted one keeps its reservation, and polls the provider until the
-//! response ends, whether or not the client does. If the node dies first, the whole reservation is charged.
+//! Settles background responses. The node that admitted one moves its reservation to a job, which the leader settles. If
+//! that is not possible, the node keeps the reservation and polls the provider itself. If it then dies, the whole
+//! reservation is charged.
 
 use std::time::{Duration, Instant};
 
 use bytes::Bytes;
 use http::{Method, StatusCode};
 use serde_json::Value;
+use tollgate_api::endpoint::Endpoint;
 use tollgate_api::exchange::{self, ResponseStats};
 
+use super::ids::Origin;
+use super::jobs::{self, Job, Kind, ReserveError};
+use super::scope::Scope;
 use crate::request::admit::Admission;
+use crate::request::admit::job::JobCost;
 use crate::request::forward::account::{AccountClient, AccountRequest, Payload};
 use crate::request::refusal::Refusal;
 use crate::request::stream::detach;
@@ -20,23 +26,50 @@ const MAX_INTERVAL: Duration = Duration::from_secs(2);
 /// A response that takes longer is charged its whole reservation.
 const MAX_DURATION: Duration = Duration::from_hours(6);
 
-/// The account that generates a background response.
-pub(crate) struct Poller(pub(crate) AccountClient);
+/// The account that generates a background response, and the response's origin.
+pub(crate) struct Poller(AccountClient, Origin);
 
 impl Poller {
+    pub(crate) fn new(account: AccountClient, scope: &Scope) -> Self {
+        let origin = scope.new_origin(account.candidate(), account.key);
+        Self(account, origin)
+    }
+
     /// `stats` are those of the unfinished response. The usage is logged as a request of its own.
     pub(crate) fn spawn(mut self, mut admission: Admission, stats: ResponseStats, request: &RequestContext) {
-        let mut context = request.for_part();
-        context.operation = "responses_background";
+        let (job, mut context) = (self.job(&admission, &stats, request), request.for_part());
         context.original_model.clone_from(&request.original_model);
-        context.begin_attempt(&self.0.rule, self.0.candidate, &request.original_model);
-        (context.status, context.end) = (StatusCode::OK, EndReason::Complete);
         detach(async move {
+            if let Some((job, cost)) = job
+                && reserve(job, cost).await
+            {
+                context.discard();
+                return admission.hand_over();
+            }
+            context.operation = "responses_background";
+            context.begin_attempt(&self.0.rule, self.0.candidate, &context.original_model.clone());
+            (context.status, context.end) = (StatusCode::OK, EndReason::Complete);
             let stats = self.final_stats(stats.response_id.as_deref()).await.unwrap_or(stats);
             let mut counted = admission.count(&stats);
             context.cost_nano_usd = admission.settle(&mut counted, &stats, OutputTiming::default());
             context.record_usage(counted.usage, counted.certainty, OutputTiming::default());
         });
+    }
+
+    fn job(
+        &self,
+        admission: &Admission,
+        stats: &ResponseStats,
+        request: &RequestContext,
+    ) -> Option<(Job, JobCost)> {
+        let Self(account @ AccountClient { gateway, .. }, origin) = self;
+        let is_possible = jobs::are_supported(gateway)
+            && !account.has_client_credentials()
+            && gateway.member.partition_reason().is_none();
+        let cost = admission.as_job(&request.original_model).filter(|_| is_possible)?;
+        let mut job = Job::new(gateway, (Kind::Response, Endpoint::Responses, *origin), &cost, request);
+        job.task.id = Some(gateway.cipher().encrypt(*origin, stats.response_id.as_ref()?));
+        Some((job, cost))
     }
 
     /// Returns `None` if the provider does not tell how the response ended.
@@ -63,19 +96,31 @@ impl Poller {
     }
 }
 
-/// Prepares the deletion of a response: cancels it if it still runs in the background, and gives the node that polls it
-/// the time to read its usage.
-pub(super) async fn before_deletion(account: &AccountClient, id: &str) -> Result<(), Refusal> {
+/// The node still holds its own reservation, so the job needs a budget that has room for both. Only a definite outcome
+/// tells which of them to settle.
+async fn reserve(mut job: Job, mut cost: JobCost) -> bool {
+    loop {
+        match job.reserve(&mut cost, Duration::ZERO).await {
+            Err(ReserveError::Unknown) => tokio::time::sleep(MAX_INTERVAL).await,
+            result => return result.is_ok(),
+        }
+    }
+}
+
+/// Cancels a response if it still runs in the background. Returns whether it is a background response.
+pub(super) async fn cancel(account: &AccountClient, id: &str) -> Result<bool, Refusal> {
     let response: Value =
         serde_json::from_slice(&account.get(&["responses", id], &[]).await?).unwrap_or_default();
-    if response["background"] != true {
-        return Ok(());
-    }
-    if matches!(response["status"].as_str(), Some("queued" | "in_progress")) {
+    if response["background"] == true && matches!(response["status"].as_str(), Some("queued" | "in_progress"))
+    {
         let (segments, payload) = (&["responses", id, "cancel"], Payload::Json(Bytes::new()));
         let _may_have_ended =
             account.send(AccountRequest { method: Method::POST, segments, query: &[], payload }).await;
     }
+    Ok(response["background"] == true)
+}
+
+/// Gives the node that polls a response the time to read its usage.
+pub(super) async fn wait_for_poller() {
     tokio::time::sleep(MAX_INTERVAL * 2).await;
-    Ok(())
 }

@@ -1,5 +1,5 @@
-//! Serves the endpoints for stored objects. They call no model, so budgets and the ledger ignore them. They never take a
-//! provider's ID.
+//! Serves the endpoints for stored objects. They call no model, so budgets and the ledger ignore them, except for the
+//! creation of a batch. They never take a provider's ID.
 
 use std::sync::Arc;
 use std::time::Instant;
@@ -16,12 +16,13 @@ use super::access::{self, Grant};
 use super::ids::{self, Origin};
 use super::scope::{OwnIds, Scope};
 use super::upload::Upload;
-use super::{background, list, placement, resumable};
+use super::{batch, deletion, list, placement, resumable};
 use crate::request::accept::classify::UpstreamTarget;
 use crate::request::accept::{self, Accepted, Incoming, Ingress, Kind};
 use crate::request::forward::account::{AccountClient, AccountRequest, Payload, TIMEOUT, api};
 use crate::request::forward::send::PermitBody;
 use crate::request::refusal::Refusal;
+use crate::request::route::models::json;
 use crate::request::route::{Plan, Routed};
 use crate::request::stream::relay::{ProxiedBody, Source, Unmetered};
 use crate::request::stream::timeouts::Timeouts;
@@ -79,10 +80,10 @@ pub(crate) async fn serve(
         return Err(not_found(&route, None));
     }
     let unread = accepted.unread_body.take().ok_or_else(|| not_found(&route, None))?;
-    let (input, _memory) = match route.action {
+    let (mut input, _memory) = match route.action {
         Action::List(max_limit) => {
             placement::keep_rule_of_model(ingress, (&accepted, None), &mut grants);
-            return list::serve(ingress, (&route, max_limit), &grants).await;
+            return list::serve(ingress, (&route, max_limit), &grants, &resumable::base_url(&accepted)).await;
         }
         Action::Upload => (Input::Form(Upload::start(gateway, &accepted.headers, unread.body).await?), None),
         Action::Object
@@ -90,6 +91,8 @@ pub(crate) async fn serve(
         | Action::Named
         | Action::StartUpload
         | Action::ContinueUpload
+        | Action::CreateBatch
+        | Action::Batch
         | Action::Download => {
             if accepted.headers.contains_key(header::CONTENT_ENCODING) {
                 return Err(Refusal::Malformed(Malformed::new(
@@ -100,10 +103,13 @@ pub(crate) async fn serve(
             (Input::Json(body), Some(memory))
         }
     };
-    let call = Call::new(ingress, (&route, &accepted), grants, input)?;
+    let call = Call::new(ingress, (&route, &accepted), grants, &mut input)?;
     context.set_rule(&call.account.rule);
     context.begin_attempt(&call.account.rule, call.account.candidate, "");
-    call.run(&accepted, context).await
+    if matches!(route.action, Action::CreateBatch | Action::Batch) {
+        return Box::pin(call.run_batch((ingress, input), &accepted, context)).await;
+    }
+    call.run(input, &accepted, context).await
 }
 
 enum Input {
@@ -121,7 +127,6 @@ struct Call<'a> {
     origin: Origin,
     segments: Vec<String>,
     query: Vec<(String, String)>,
-    input: Input,
 }
 
 impl<'a> Call<'a> {
@@ -129,7 +134,7 @@ impl<'a> Call<'a> {
         ingress @ Ingress { gateway, config, .. }: Ingress<'_>,
         (route, accepted): (&'a Route, &Accepted),
         mut grants: Vec<Grant>,
-        mut input: Input,
+        input: &mut Input,
     ) -> Result<Self, Refusal> {
         let (at, rule, candidate, key) = if let Some(id) = first_id(route) {
             let (rule, stored) =
@@ -139,11 +144,14 @@ impl<'a> Call<'a> {
             let (candidate, key) = found.ok_or_else(|| not_found(route, None))?;
             (0, rule, candidate, key)
         } else {
-            let (model, body) = match &input {
-                Input::Form(upload) => (upload.model(), Bytes::new()),
+            let (model, body) = match &*input {
+                Input::Form(upload) => (upload.model().map(str::to_owned), Bytes::new()),
+                Input::Json(body) if route.action == Action::CreateBatch => {
+                    (batch::model(route, body)?, body.clone())
+                }
                 Input::Json(body) => (None, body.clone()),
             };
-            let model = placement::keep_rule_of_model(ingress, (accepted, model), &mut grants);
+            let model = placement::keep_rule_of_model(ingress, (accepted, model.as_deref()), &mut grants);
             placement::of_new(ingress, (route.dialect, &body), &grants)
                 .ok_or_else(|| not_found(route, model))?
         };
@@ -166,7 +174,7 @@ impl<'a> Call<'a> {
             *value = scope.open(value, Some(name))?.1;
         }
         let origin = origin.unwrap_or_else(|| scope.new_origin(&rule.candidates[candidate], key));
-        if let Input::Json(body) = &mut input {
+        if let Input::Json(body) = input {
             *body = scope.resolve(&normalize(route, body, &gateway.cipher().name_prefix(origin))?)?;
         }
         let plan = Plan { is_free: true, ..Plan::new(Arc::clone(config), Arc::clone(&rule), caller) };
@@ -178,42 +186,69 @@ impl<'a> Call<'a> {
             key,
             headers,
         };
-        Ok(Self { route, plan, scope, account, origin, segments, query, input })
+        Ok(Self { route, plan, scope, account, origin, segments, query })
     }
 
-    async fn run(
-        self,
-        accepted: &Accepted,
-        context: &mut RequestContext,
-    ) -> Result<Response<ResponseBody>, Refusal> {
-        let Self { route, plan, scope, account, origin, segments, query, input } = self;
+    /// Sends the request to the account.
+    async fn send(&self, method: &Method, input: Input) -> Result<Response<PermitBody>, Refusal> {
+        let Self { route, scope, account, origin, segments, query, .. } = self;
         let segments: Vec<&str> = segments.iter().map(String::as_str).collect();
-        let request = |payload| AccountRequest {
-            method: accepted.method.clone(),
-            segments: &segments,
-            query: &query,
-            payload,
-        };
+        let request =
+            |payload| AccountRequest { method: method.clone(), segments: &segments, query, payload };
         let sent = async {
-            if let (&Method::DELETE, ["responses", id]) = (&accepted.method, &segments[..]) {
-                background::before_deletion(&account, id).await?;
+            if method == Method::DELETE {
+                Box::pin(deletion::prepare(account, *origin, &segments)).await?;
             }
             match input {
                 Input::Json(body) => account.send(request(Payload::Json(body))).await,
                 Input::Form(upload) => {
-                    let prefix = account.gateway.cipher().name_prefix(origin);
+                    let prefix = account.gateway.cipher().name_prefix(*origin);
                     upload.send(&prefix, |payload| account.send(request(payload))).await
                 }
             }
         };
-        let response = sent.await.map_err(|refusal| {
+        sent.await.map_err(|refusal| {
             let is_missing = matches!(refusal, Refusal::Upstream { status: StatusCode::NOT_FOUND, .. });
             if is_missing && first_id(route).is_some() && segments.len() == 2 {
                 not_found(route, None)
             } else {
                 scope.explain(refusal)
             }
-        })?;
+        })
+    }
+
+    async fn run_batch(
+        self,
+        (ingress, input): (Ingress<'_>, Input),
+        accepted: &Accepted,
+        context: &mut RequestContext,
+    ) -> Result<Response<ResponseBody>, Refusal> {
+        let Self { route, scope, account, origin, .. } = &self;
+        let batch = match input {
+            Input::Json(body) if route.action == Action::CreateBatch => {
+                let new = batch::NewBatch { route, accepted, account, scope, origin: *origin, body };
+                new.create(ingress, context).await.map_err(|refusal| scope.explain(refusal))?
+            }
+            Input::Json(_) | Input::Form(_) => {
+                account.collect(self.send(&accepted.method, input).await?.into_body()).await?
+            }
+        };
+        Ok(json(batch::present(
+            &batch,
+            (ingress.gateway.cipher(), scope.clone()),
+            *origin,
+            &resumable::base_url(accepted),
+        )))
+    }
+
+    async fn run(
+        self,
+        input: Input,
+        accepted: &Accepted,
+        context: &mut RequestContext,
+    ) -> Result<Response<ResponseBody>, Refusal> {
+        let response = self.send(&accepted.method, input).await?;
+        let Self { route, plan, scope, account, origin, .. } = self;
         let mut response = relay(
             response,
             (&account, route.action),
@@ -231,6 +266,8 @@ impl<'a> Call<'a> {
             | Action::Upload
             | Action::StartUpload
             | Action::ContinueUpload
+            | Action::CreateBatch
+            | Action::Batch
             | Action::List(_) => filter::with_ids(response, scope.into_rewriter(origin, OwnIds::Stored)),
         })
     }
@@ -275,6 +312,8 @@ fn normalize(route: &Route, body: &Bytes, name_prefix: &str) -> Result<Bytes, Re
         names::mark_upload(body, name_prefix)
     } else if route.action == Action::Named && (is_new || fields::has_member(body, "name")) {
         names::mark(body, "name", name_prefix)
+    } else if route.action == Action::CreateBatch {
+        Ok(body.clone())
     } else {
         names::parse(body).map(|_| body.clone())
     };

@@ -23,8 +23,20 @@ const REASONING_MARKER: &str = "tg0r";
 /// The length of ten bytes in base32.
 const TAG_CHARS: usize = 16;
 /// The prefixes that stay readable, because clients and people tell objects apart by them.
-const PREFIXES: [&str; 10] =
-    ["resp_", "conv_", "file-", "file_", "assistant-", "vs_", "vsfb_", "cntr_", "container_", "msg_"];
+const PREFIXES: [&str; 12] = [
+    "resp_",
+    "conv_",
+    "file-",
+    "file_",
+    "assistant-",
+    "vs_",
+    "vsfb_",
+    "cntr_",
+    "container_",
+    "msg_",
+    "batch_",
+    "msgbatch_",
+];
 
 /// A consumer or a team.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -136,6 +148,10 @@ impl ObjectCipher {
 }
 
 impl Owner {
+    pub(super) fn to_hex(self) -> String {
+        hex::encode(self.0)
+    }
+
     /// Stands in for a session, so that all of an owner's new objects are in one account and can be used together.
     pub(super) const fn session(self) -> u32 {
         let [a, b, c, d, ..] = self.0;
@@ -183,7 +199,7 @@ fn split_tag<'a>(text: &'a str, marker: &str) -> Option<([u8; 10], &'a str)> {
 }
 
 fn split_last_segment(id: &str) -> (&str, &str) {
-    let is_path = id.contains("files/") || id.contains("cachedContents/");
+    let is_path = ["files/", "cachedContents/", "batches/"].iter().any(|folder| id.contains(folder));
     id.split_at(id.rfind('/').filter(|_| is_path).map_or(0, |slash| slash + 1))
 }
 

@@ -6,13 +6,17 @@
 //!  client ◀─ gateway's ID ─ Rewriter: encrypt owner, account and ID ◀─ provider's ID ──┘
 //! ```
 //!
-//! An ID holds all that is needed, so the cluster stores nothing and any node serves any follow-up.
+//! An ID holds all that is needed, so any node serves any follow-up. The cluster stores only [`jobs`].
 
 mod access;
 pub(super) mod affinity;
 pub(super) mod background;
+mod batch;
+mod deletion;
 pub(super) mod endpoint;
 mod ids;
+pub(crate) mod jobs;
+mod lines;
 mod list;
 mod placement;
 mod resumable;

@@ -32,14 +32,18 @@ pub(super) fn rewrite_url(
     headers.remove("x-guploader-uploadid");
     let url = headers.remove(UPLOAD_URL).and_then(|url| {
         let id = gateway.cipher().encrypt(origin, url.to_str().ok()?.split_once('?')?.1);
-        let is_tls = accepted.inbound_port.protocol == Protocol::Https
-            || accepted.headers.get("x-forwarded-proto").is_some_and(|scheme| scheme == "https");
-        let authority = accepted.uri.authority().map(Authority::as_str);
-        let host = authority.or_else(|| accepted.headers.get(header::HOST)?.to_str().ok())?;
-        let scheme = if is_tls { "https" } else { "http" };
-        HeaderValue::try_from(format!("{scheme}://{host}/upload/v1beta/files/{id}")).ok()
+        HeaderValue::try_from(format!("{}/upload/v1beta/files/{id}", base_url(accepted))).ok()
     });
     headers.extend(url.map(|url| (UPLOAD_URL, url)));
+}
+
+/// The scheme and authority by which the client reached the gateway.
+pub(super) fn base_url(accepted: &Accepted) -> String {
+    let is_tls = accepted.inbound_port.protocol == Protocol::Https
+        || accepted.headers.get("x-forwarded-proto").is_some_and(|scheme| scheme == "https");
+    let authority = accepted.uri.authority().map(Authority::as_str);
+    let host = authority.or_else(|| accepted.headers.get(header::HOST)?.to_str().ok()).unwrap_or_default();
+    format!("{}://{host}", if is_tls { "https" } else { "http" })
 }
 
 /// Forwards a part of the upload `id`. `rules` have its backend.

@@ -28,6 +28,8 @@ pub(crate) struct Plan {
     pub(crate) terms: BillingTerms,
     /// Set for requests that budgets and the ledger ignore: redirects, and MCP messages other than tool calls.
     pub(crate) is_free: bool,
+    /// Set for the requests of a batch, which have their own prices.
+    pub(crate) is_batch: bool,
     pub(crate) affinity: Affinity,
     /// Set for a model call that may use or create stored objects.
     pub(crate) objects: Option<Box<(Scope, Involvement)>>,
@@ -37,7 +39,7 @@ impl Plan {
     /// A plan without billing terms, affinity or stored objects.
     pub(crate) fn new(config: Arc<ActiveConfig>, rule: Arc<Rule>, caller: Caller) -> Self {
         let (terms, affinity) = (BillingTerms::default(), Affinity::default());
-        Self { config, rule, caller, terms, is_free: false, affinity, objects: None }
+        Self { config, rule, caller, terms, is_free: false, is_batch: false, affinity, objects: None }
     }
 }
 

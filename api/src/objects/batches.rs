@@ -1,0 +1,282 @@
+//! The formats of batches: where their requests are, when they have ended, and where their responses are. The fields are
+//! from the types of the `openai`, `anthropic` and `google-genai` packages.
+//!
+//! A member that appears twice is an error, because a provider might read the other one.
+
+use std::ops::Range;
+
+use serde::Deserialize;
+use serde_json::Value;
+use serde_json::value::RawValue;
+
+use crate::endpoint::{Dialect, Endpoint};
+use crate::error::Malformed;
+
+/// Anthropic's limit. OpenAI's is 50,000.
+pub const MAX_REQUESTS: u64 = 100_000;
+/// The endpoints of OpenAI's batches whose usage can be metered.
+const ENDPOINTS: [(&str, Endpoint); 5] = [
+    ("chat/completions", Endpoint::ChatCompletions),
+    ("responses", Endpoint::Responses),
+    ("embeddings", Endpoint::Embeddings),
+    ("completions", Endpoint::Completions),
+    ("moderations", Endpoint::Moderations),
+];
+
+/// What a request to create a batch contains.
+#[derive(Debug, PartialEq, Eq)]
+pub enum Input {
+    /// The ID of a file with one request per line, and where the ID is in the body.
+    File(String, Range<usize>),
+    /// Where each request is in the body.
+    Inline(Vec<Range<usize>>),
+}
+
+/// The state of a batch.
+#[derive(Debug, PartialEq, Eq)]
+pub enum Progress {
+    /// It may still bill more.
+    Running,
+    /// It has ended, and this path has one result per line.
+    Download(Vec<String>),
+    /// It has ended, and these are its responses.
+    Inline(Vec<Range<usize>>),
+}
+
+#[derive(Deserialize)]
+struct List<T> {
+    requests: T,
+}
+
+#[derive(Deserialize)]
+struct Request<'a> {
+    #[serde(borrow, alias = "request")]
+    params: &'a RawValue,
+}
+
+/// Returns the endpoint that a new batch calls, and its requests.
+pub fn input(dialect: Dialect, body: &[u8]) -> Result<(Endpoint, Input), Malformed> {
+    #[derive(Deserialize)]
+    struct OpenAi<'a> {
+        endpoint: String,
+        #[serde(borrow)]
+        input_file_id: &'a RawValue,
+    }
+    #[derive(Deserialize)]
+    struct Gemini<'a> {
+        #[serde(borrow)]
+        batch: GeminiBatch<'a>,
+    }
+    #[derive(Deserialize)]
+    struct GeminiBatch<'a> {
+        #[serde(borrow, alias = "inputConfig")]
+        input_config: List<Option<List<Vec<Request<'a>>>>>,
+    }
+    let inline = |requests: Vec<Request<'_>>| {
+        Input::Inline(requests.iter().map(|one| range(body, one.params)).collect())
+    };
+    match dialect {
+        Dialect::Anthropic => Ok((Endpoint::Messages, inline(parse::<List<_>>(body)?.requests))),
+        Dialect::Gemini => {
+            let no_file = || {
+                Malformed::at(
+                    "inputConfig",
+                    "send the requests inline: Google does not let a gateway read an uploaded file",
+                )
+            };
+            let list =
+                parse::<Gemini<'_>>(body).map_err(|error| if has_file(body) { no_file() } else { error })?;
+            Ok((
+                Endpoint::GenerateContent,
+                inline(list.batch.input_config.requests.ok_or_else(no_file)?.requests),
+            ))
+        }
+        Dialect::OpenAi | Dialect::Cohere => {
+            let OpenAi { endpoint: path, input_file_id } = parse(body)?;
+            Ok((
+                endpoint(&path)?,
+                Input::File(parse(input_file_id.get().as_bytes())?, range(body, input_file_id)),
+            ))
+        }
+    }
+}
+
+fn has_file(body: &[u8]) -> bool {
+    ["\"fileName\"", "\"file_name\""].iter().any(|name| memchr::memmem::find(body, name.as_bytes()).is_some())
+}
+
+/// Returns where the request is in a line of OpenAI's input file.
+pub fn request_of_line(expected: Endpoint, line: &[u8]) -> Result<Range<usize>, Malformed> {
+    #[derive(Deserialize)]
+    struct Line<'a> {
+        url: String,
+        #[serde(borrow)]
+        body: &'a RawValue,
+    }
+    let Line { url, body } = parse(line.strip_prefix("\u{feff}".as_bytes()).unwrap_or(line))?;
+    if endpoint(&url)? != expected {
+        return Err(Malformed::at("url", "`url` must be the batch's `endpoint`"));
+    }
+    Ok(range(line, body))
+}
+
+/// The `model` of a request, or of the `batch` in a Gemini body. Gemini has it in the path, and allows it in both.
+pub fn named_models(request: &[u8]) -> Result<Vec<String>, Malformed> {
+    #[derive(Deserialize)]
+    struct Named {
+        model: Option<String>,
+        batch: Option<Box<Named>>,
+    }
+    let Named { model, batch } = parse(request)?;
+    Ok(model.into_iter().chain(batch.and_then(|batch| batch.model)).collect())
+}
+
+/// The provider's ID of a batch.
+pub fn id(batch: &Value) -> Option<&str> {
+    batch["id"].as_str().or_else(|| batch["name"].as_str())
+}
+
+/// The path of a batch, after the version prefix.
+pub fn path(dialect: Dialect, id: &str) -> Vec<String> {
+    let id = id.trim_start_matches("batches/");
+    let parent = (dialect == Dialect::Anthropic).then_some("messages");
+    parent.into_iter().chain(["batches", id]).map(str::to_owned).collect()
+}
+
+/// Reads a provider's batch object. Expired and cancelled batches can have results too. `None` if it is not a batch.
+pub fn progress(dialect: Dialect, body: &[u8]) -> Option<Progress> {
+    #[derive(Deserialize)]
+    struct Batch<'a> {
+        #[serde(alias = "name")]
+        id: String,
+        #[serde(alias = "processing_status", default)]
+        status: String,
+        #[serde(default)]
+        done: bool,
+        output_file_id: Option<String>,
+        #[serde(borrow)]
+        response: Option<&'a RawValue>,
+        #[serde(borrow)]
+        metadata: Option<&'a RawValue>,
+    }
+    let Batch { id, status, done, output_file_id, response, metadata } = parse(body).ok()?;
+    Some(match (dialect, &*status, output_file_id) {
+        (Dialect::OpenAi, "completed" | "failed" | "expired" | "cancelled", file) => file
+            .map_or(Progress::Inline(Vec::new()), |file| {
+                Progress::Download(vec!["files".to_owned(), file, "content".to_owned()])
+            }),
+        (Dialect::Anthropic, "ended", _) => {
+            Progress::Download([path(dialect, &id), vec!["results".to_owned()]].concat())
+        }
+        (Dialect::Gemini, ..) if done => {
+            let output = response.or_else(|| member(metadata?, &["output"]));
+            let Some(list) =
+                output.and_then(|output| member(output, &["inlinedResponses", "inlinedResponses"]))
+            else {
+                let has_file = output.and_then(|output| member(output, &["responsesFile"])).is_some();
+                return (!has_file).then(|| Progress::Inline(Vec::new()));
+            };
+            let results: Vec<&RawValue> = parse(list.get().as_bytes()).ok()?;
+            Progress::Inline(
+                results
+                    .iter()
+                    .filter_map(|result| Some(range(body, member(result, &["response"])?)))
+                    .collect(),
+            )
+        }
+        _ => Progress::Running,
+    })
+}
+
+/// Returns where the response is in a line of results, or `None` for a request that failed and is not billed.
+pub fn response_of_line(dialect: Dialect, line: &[u8]) -> Result<Option<Range<usize>>, Malformed> {
+    let result: &RawValue = parse(line)?;
+    let response = if dialect == Dialect::Anthropic {
+        member(result, &["result", "message"])
+    } else {
+        let is_success =
+            member(result, &["response", "status_code"]).is_some_and(|status| status.get() == "200");
+        member(result, &["response", "body"]).filter(|_| is_success)
+    };
+    Ok(response.map(|response| range(line, response)))
+}
+
+/// Azure's paths may lack the version.
+fn endpoint(path: &str) -> Result<Endpoint, Malformed> {
+    let name = path.strip_prefix("/v1/").or_else(|| path.strip_prefix('/'));
+    let found = ENDPOINTS.iter().find(|(known, _)| Some(*known) == name).map(|(_, endpoint)| *endpoint);
+    let supported = || ENDPOINTS.map(|(name, _)| format!("/v1/{name}")).join(", ");
+    found.ok_or_else(|| Malformed::at("endpoint", format!("a batch can call only {}", supported())))
+}
+
+fn member<'a>(value: &'a RawValue, path: &[&str]) -> Option<&'a RawValue> {
+    path.iter().try_fold(value, |value, name| {
+        let mut members: std::collections::BTreeMap<String, &RawValue> =
+            serde_json::from_str(value.get()).ok()?;
+        members.remove(*name).filter(|member| member.get() != "null")
+    })
+}
+
+fn parse<'a, T: Deserialize<'a>>(text: &'a [u8]) -> Result<T, Malformed> {
+    serde_json::from_slice(text).map_err(|error| Malformed::new(format!("invalid JSON: {error}")))
+}
+
+/// `part` must borrow from `text`.
+fn range(text: &[u8], part: &RawValue) -> Range<usize> {
+    let start = part.get().as_ptr().addr() - text.as_ptr().addr();
+    start..start + part.get().len()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    const LINE: &str = r#"{"custom_id":"a","url":"/v1/responses","body":{"model":"m"}}"#;
+
+    #[test]
+    fn a_line_names_one_request_to_the_batch_endpoint() {
+        #[rustfmt::skip]
+        let cases = [
+            (LINE.to_owned(),                                true),
+            (format!("\u{feff}{LINE}\r"),                    true),  // saved on Windows
+            (LINE.replace("/v1/", "/"),                      true),  // Azure
+            (LINE.replace("responses", "embeddings"),        false),
+            (LINE.replace("}}", r#"},"body":{}}"#),          false), // the provider might read either
+            (LINE.replace("}}", "}"),                        false),
+        ];
+        for (line, is_valid) in cases {
+            let request =
+                request_of_line(Endpoint::Responses, line.as_bytes()).ok().map(|range| &line[range]);
+            assert_eq!(request, is_valid.then_some(r#"{"model":"m"}"#), "{line}");
+        }
+    }
+
+    #[test]
+    fn mutated_texts_give_an_error_or_a_json_value() {
+        let samples = [
+            LINE,
+            r#"{"requests":[{"custom_id":"a","params":{"model":"é"}}],"result":{"message":{}}}"#,
+            r#"{"batch":{"inputConfig":{"requests":{"requests":[{"request":{"contents":[]}}]}}}}"#,
+            r#"{"name":"b","done":true,"response":{"inlinedResponses":{"inlinedResponses":[{"response":{}}]}}}"#,
+        ];
+        let (mut state, mut found) = (1_usize, 0);
+        for sample in samples.iter().cycle().take(20_000) {
+            state = state.wrapping_mul(1_103_515_245).wrapping_add(12_345) % (1 << 31);
+            let mut text = sample.as_bytes().to_vec();
+            text[(state >> 8) % sample.len()] = b"{}[]\",: \\x0\xff"[(state >> 20) % 12];
+            let mut ranges: Vec<_> = request_of_line(Endpoint::Responses, &text).into_iter().collect();
+            for dialect in [Dialect::OpenAi, Dialect::Anthropic, Dialect::Gemini] {
+                if let Ok((_, Input::Inline(requests))) = input(dialect, &text) {
+                    ranges.extend(requests);
+                }
+                if let Some(Progress::Inline(responses)) = progress(dialect, &text) {
+                    ranges.extend(responses);
+                }
+                ranges.extend(response_of_line(dialect, &text).ok().flatten());
+            }
+            found += ranges.len();
+            assert!(ranges.into_iter().all(|range| parse::<&RawValue>(&text[range]).is_ok()), "{text:?}");
+        }
+        assert!(found > 1_000, "{found}");
+    }
+}

@@ -1,0 +1,123 @@
+//! Checks the input file of an OpenAI batch. The file is read back from the provider, so it does not matter how it was
+//! uploaded. If a request must be changed, for example because its model is renamed, the batch gets a copy of the file.
+
+use bytes::Bytes;
+use http::{HeaderValue, Method, header};
+use serde_json::Value;
+use tokio::sync::mpsc;
+use tollgate_api::objects::batches;
+use tollgate_upstream::body::UpstreamBody;
+
+use super::check::{Checker, invalid, locate};
+use crate::request::forward::account::{AccountClient, AccountRequest, Payload};
+use crate::request::objects::lines::Lines;
+use crate::request::objects::scope::Scope;
+use crate::request::refusal::Refusal;
+use crate::telemetry::context::RequestContext;
+
+/// OpenAI's limit is 200 MB.
+const MAX_BYTES: u64 = 200 * 1024 * 1024;
+const QUEUED_LINES: usize = 2;
+
+/// A file at a provider, and what is needed to check its lines.
+pub(super) struct InputFile<'a> {
+    pub(super) account: &'a AccountClient,
+    pub(super) id: &'a str,
+    pub(super) scope: &'a Scope,
+    /// The prefix that marks a file's name as the owner's.
+    pub(super) name_prefix: String,
+}
+
+impl InputFile<'_> {
+    /// Checks every line. Returns the provider's ID of the copy, if one was needed.
+    pub(super) async fn check(
+        &self,
+        checker: &mut Checker<'_>,
+        context: &mut RequestContext,
+    ) -> Result<Option<String>, Refusal> {
+        let (mut lines, mut is_changed, mut sizes) = (self.open().await?, false, [0, 0]);
+        while let Some((line, new_line)) = self.next(&mut lines, checker, context).await? {
+            is_changed |= line != new_line[..new_line.len() - 1];
+            sizes = [sizes[0] + line.len() as u64, sizes[1] + new_line.len() as u64];
+            if sizes[0] > MAX_BYTES {
+                return Err(invalid(format!("the input file is larger than {MAX_BYTES} bytes")));
+            }
+        }
+        if !is_changed {
+            return Ok(None);
+        }
+        checker.restart();
+        self.copy(sizes[1], checker, context).await.map(Some)
+    }
+
+    async fn open(&self) -> Result<Lines<'_>, Refusal> {
+        Lines::open(self.account, &["files", self.id, "content"], self.account.gateway.limits.body_bytes)
+            .await
+    }
+
+    /// Returns the next line as it is, and as it must be with a line break.
+    async fn next(
+        &self,
+        lines: &mut Lines<'_>,
+        checker: &mut Checker<'_>,
+        context: &mut RequestContext,
+    ) -> Result<Option<(Bytes, Bytes)>, Refusal> {
+        let Some(line) = lines.next().await? else { return Ok(None) };
+        let new_line = async {
+            let range = batches::request_of_line(checker.endpoint, &line).map_err(Refusal::Malformed)?;
+            let request = self.scope.clone().resolve(&line.slice(range.clone()))?;
+            let request = checker.check(request, context).await?;
+            Ok([&line[..range.start], &request, &line[range.end..], b"\n"].concat().into())
+        };
+        let new_line =
+            new_line.await.map_err(|refusal| locate(refusal, &format!("line {}", lines.number)))?;
+        Ok(Some((line, new_line)))
+    }
+
+    /// Uploads the checked lines, which have `length` bytes, while they are downloaded again.
+    async fn copy(
+        &self,
+        length: u64,
+        checker: &mut Checker<'_>,
+        context: &mut RequestContext,
+    ) -> Result<String, Refusal> {
+        let boundary = format!("{:032x}", rand::random::<u128>());
+        let part = format!("--{boundary}\r\nContent-Disposition: form-data; name=");
+        let head = format!(
+            "{part}\"purpose\"\r\n\r\nbatch\r\n{part}\"file\"; filename=\"{}batch_input.jsonl\"\r\n\r\n",
+            self.name_prefix
+        );
+        let tail = format!("\r\n--{boundary}--\r\n");
+        let mut account = self.account.clone();
+        let content_type = HeaderValue::try_from(format!("multipart/form-data; boundary={boundary}"));
+        account.headers.insert(header::CONTENT_TYPE, content_type.expect("the boundary is hexadecimal"));
+        let (sender, chunks) = mpsc::channel(QUEUED_LINES);
+        let payload =
+            Payload::Form(UpstreamBody::Channel(chunks), Some(length + (head.len() + tail.len()) as u64));
+        let feed = async {
+            let (mut lines, mut next) = (self.open().await?, Some(Bytes::from(head)));
+            // If the provider stops reading, its response tells why.
+            while let Some(chunk) = next
+                && sender.send(Some(chunk)).await.is_ok()
+            {
+                next = self.next(&mut lines, checker, context).await?.map(|(_, new_line)| new_line);
+            }
+            let is_complete = sender.send(Some(tail.into())).await.is_ok();
+            let _stopped_reading = sender.send(None).await;
+            Ok::<_, Refusal>(is_complete)
+        };
+        let upload = async {
+            let response = account
+                .send(AccountRequest { method: Method::POST, segments: &["files"], query: &[], payload })
+                .await?;
+            account.collect(response.into_body()).await
+        };
+        let (is_complete, file) = tokio::try_join!(feed, upload)?;
+        let file: Value = serde_json::from_slice(&file).unwrap_or_default();
+        file["id"]
+            .as_str()
+            .filter(|_| is_complete)
+            .map(str::to_owned)
+            .ok_or_else(|| account.invalid("it did not store the batch's input"))
+    }
+}
