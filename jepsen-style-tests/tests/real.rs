@@ -10,9 +10,10 @@ const REAL: &str = env!("CARGO_BIN_EXE_real");
 /// The environment variable with the path of an older binary. If it is unset, nodes are upgraded to the same version.
 const OLDER: &str = "TOLLGATE_TEST_OLDER";
 
-const SAFETY_PROPERTIES: [&str; 6] = [
+const SAFETY_PROPERTIES: [&str; 7] = [
     "nothing is overspent",
     "the ledger is true",
+    "batches are booked once",
     "acknowledged settings stay",
     "current means current",
     "what is ended ends",
@@ -44,6 +45,8 @@ fn assert_holds(line: &str, extra_args: &[&str], expected: &[&str]) {
     for property in SAFETY_PROPERTIES {
         assert!(printed.contains(&format!("holds  {property}")), "{property}");
     }
+    // An older release has no batches.
+    assert!(std::env::var_os(OLDER).is_some() || !printed.contains("accepted 0 batches"));
     for text in expected {
         assert!(printed.contains(text), "missing from the output: {text}");
     }

@@ -99,8 +99,17 @@ impl Testbed {
     pub(super) fn start_provider(&self) -> Result<Child, String> {
         let listen = provider_address().to_string();
         // Slow enough that faults hit in-flight requests.
-        let args =
-            ["simulate-provider", "--listen", &listen, "--no-auth", "--latency", "20ms", "--rate", "500"];
+        let args = [
+            "simulate-provider",
+            "--listen",
+            &listen,
+            "--no-auth",
+            "--accounts",
+            "--latency",
+            "20ms",
+            "--rate",
+            "500",
+        ];
         self.start(Host::Provider, "provider", &self.binary, &args)
     }
 

@@ -19,6 +19,12 @@ pub(super) fn all(provider: &str, limit: u64) -> String {
     gateway(provider) + &fixed.concat() + &scarce(limit) + &swing(true) + &consumers.concat() + &guest()
 }
 
+/// The consumer that creates batches, and its budget.
+pub(super) fn batches(limit: u64) -> String {
+    consumer("batch", "batch")
+        + &budget("batch", "user: batch", &format!("limit: {limit}, window: {{lifetime: true}}"))
+}
+
 /// The budget whose limit is raised periodically.
 pub(super) fn scarce(limit: u64) -> String {
     budget("scarce", "organization: scarce", &format!("limit: {limit}, window: {{lifetime: true}}"))

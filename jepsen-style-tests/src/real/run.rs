@@ -20,8 +20,8 @@ use super::fleet::{Fleet, is_ready};
 use super::history::{Budget, History, LedgerUsage, ReadKind, RequestOutcome, SwitchTarget};
 use super::hosts::{Testbed, admin_json, elements, provider_address};
 use super::load::chats::{self, Client, PROMPT};
-use super::load::{INITIAL_LIMIT, Run, footprint, operator, pollers};
-use super::properties::ledger_accuracy;
+use super::load::{INITIAL_LIMIT, Run, batches, footprint, operator, pollers};
+use super::properties::{batches_are_booked, ledger_accuracy};
 use super::schedule::{FaultKind, Plan, schedule};
 use super::{manifest, regions};
 
@@ -56,6 +56,7 @@ pub(super) async fn run(testbed: &Testbed, plan: &Plan) -> Result<History, Strin
         reads.spawn(pollers::read(busy, about, first));
     }
     reads.spawn(pollers::read(busy, ReadKind::Replica, 0));
+    let batches = tokio::spawn(batches::create_all(busy));
     let (footprints, faults, changes, keys, limits, spendings, requests, probes, leaders, reads) = tokio::join!(
         footprint::watch(run, &fleet),
         faults::run_schedule(&fleet, schedule(plan), clock),
@@ -74,6 +75,7 @@ pub(super) async fn run(testbed: &Testbed, plan: &Plan) -> Result<History, Strin
         lasted_ms: run.end_ms,
         faults: faults?,
         requests: requests.into_iter().flatten().collect(),
+        batches: batches.await.map_err(|error| error.to_string())?,
         changes,
         switches: keys.into_iter().chain(limits).collect(),
         probes: probes.into_iter().flatten().collect(),
@@ -87,6 +89,7 @@ pub(super) async fn run(testbed: &Testbed, plan: &Plan) -> Result<History, Strin
     history.requests.sort_by_key(|request| request.from_ms);
     history.probes.sort_by_key(|probe| probe.at_ms);
     history.leaders.sort_by_key(|leader| leader.at_ms);
+    println!("nodes accepted {} batches", history.batches);
     settle(&mut history).await;
     if wait_for_groups(testbed).await.is_err() {
         history.without_group = testbed.nodes_without_group().await;
@@ -115,7 +118,8 @@ async fn start(testbed: &Testbed, plan: &Plan) -> Result<(Fleet, Child), String>
     let token = testbed.data(0).join("join-token");
     std::fs::copy(&token, testbed.join_token_file())
         .map_err(|error| format!("{}: {error}", token.display()))?;
-    operator::change(0, "PUT", manifest::all(&provider_address().to_string(), INITIAL_LIMIT)).await?;
+    let resources = manifest::all(&provider_address().to_string(), INITIAL_LIMIT);
+    operator::change(0, "PUT", resources + &manifest::batches(batches::limit(plan.seconds * 1_000))).await?;
     for index in 1..testbed.nodes {
         fleet.add()?;
         wait_for("a joining node to be ready", async || is_ready(index).await).await?;
@@ -193,7 +197,9 @@ async fn settle(history: &mut History) {
                 break;
             }
         }
-        correct_polls = if ledger_accuracy::check(history).is_empty() { correct_polls + 1 } else { 0 };
+        let is_correct =
+            ledger_accuracy::check(history).is_empty() && batches_are_booked::check(history).is_empty();
+        correct_polls = if is_correct { correct_polls + 1 } else { 0 };
         sleep(Duration::from_secs(1)).await;
     }
     for index in 0..history.nodes {

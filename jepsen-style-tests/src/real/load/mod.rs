@@ -1,6 +1,7 @@
-//! The workload of a run: chat clients (`chats`), an operator (`operator`) and monitoring (`pollers`, `footprint`).
-//! Each task records what it observes until the run ends.
+//! The workload of a run: clients (`chats`, `batches`), an operator (`operator`) and monitoring (`pollers`,
+//! `footprint`). Each task records what it observes until the run ends.
 
+pub(super) mod batches;
 pub(super) mod chats;
 pub(super) mod footprint;
 pub(super) mod operator;

@@ -10,6 +10,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use crate::real::history::{History, LedgerUsage, Request, RequestOutcome};
+use crate::real::load::batches;
 
 /// A node reports its usage to the cluster within this time.
 const REPORT_DELAY_MS: u64 = 5_000;
@@ -28,7 +29,8 @@ pub fn check(history: &History) -> Vec<String> {
         recorded.estimated_requests + recorded.unknown_requests.min(killed_requests(history, model))
     };
     let mut violations = Vec::new();
-    for (model, recorded) in history.ledger.iter().filter(|(model, _)| !history.truth.contains_key(*model)) {
+    let unseen = history.ledger.iter().filter(|(model, _)| !history.truth.contains_key(*model));
+    for (model, recorded) in unseen.filter(|(model, _)| *model != batches::MODEL) {
         if recorded.requests > max_unsent(model, recorded) {
             violations.push(format!("{model}: in the ledger but unknown to the provider: {recorded:?}"));
         }

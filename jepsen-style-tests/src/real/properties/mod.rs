@@ -1,5 +1,6 @@
 //! The properties that real nodes must satisfy under any fault, one per file. Each checks a complete history.
 
+pub mod batches_are_booked;
 pub mod durable_settings;
 pub mod every_request_is_answered;
 pub mod groups_are_open;
@@ -24,9 +25,10 @@ pub struct Property {
 }
 
 /// All properties.
-pub const PROPERTIES: [Property; 11] = [
+pub const PROPERTIES: [Property; 12] = [
     Property { name: "nothing is overspent", check: nothing_overspent::check },
     Property { name: "the ledger is true", check: ledger_accuracy::check },
+    Property { name: "batches are booked once", check: batches_are_booked::check },
     Property { name: "acknowledged settings stay", check: durable_settings::check },
     Property { name: "current means current", check: linearizability::check },
     Property { name: "what is ended ends", check: revocation::check },

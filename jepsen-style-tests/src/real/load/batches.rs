@@ -1,0 +1,57 @@
+//! A client that creates batches on each node in turn, and never polls them.
+
+use std::time::Duration;
+
+use serde_json::json;
+use tokio::time::sleep;
+
+use super::Run;
+use super::chats::PROMPT;
+use crate::real::client::{self, RequestSpec, Speed};
+use crate::real::hosts::client_address;
+
+/// The model that only batches use.
+pub(in crate::real) const MODEL: &str = "batch";
+pub(in crate::real) const REQUESTS_PER_BATCH: u64 = 2;
+const INTERVAL: Duration = Duration::from_secs(1);
+/// A node that responds within this time has recorded the provider's ID in the cluster.
+const TIMEOUT: Duration = Duration::from_secs(8);
+
+/// The limit of the strict budget for batches, which is exhausted late in a run without faults.
+pub(in crate::real) const fn limit(run_ms: u64) -> u64 {
+    500 + run_ms / 30
+}
+
+/// Returns the number of batches that nodes accepted.
+pub(in crate::real) async fn create_all(run: Run) -> u64 {
+    let mut accepted = 0;
+    for node in (0..run.nodes).cycle().take_while(|_| run.is_active()) {
+        accepted += u64::from(create(node).await.is_some());
+        sleep(INTERVAL).await;
+    }
+    accepted
+}
+
+async fn create(node: usize) -> Option<()> {
+    let post = async |path, content_type, body| {
+        let spec = RequestSpec {
+            method: "POST",
+            path,
+            token: "key-of-batch",
+            content_type,
+            body,
+            speed: Speed::Fast,
+        };
+        client::send(client_address(node), &spec, TIMEOUT).await.filter(|response| response.status == 200)
+    };
+    let body = json!({"model": MODEL, "max_tokens": 20, "messages": [{"role": "user", "content": PROMPT}]});
+    let line = |id| json!({"custom_id": id, "url": "/v1/chat/completions", "body": body}).to_string() + "\n";
+    let lines: String = (0..REQUESTS_PER_BATCH).map(line).collect();
+    let form = format!(
+        "--b\r\nContent-Disposition: form-data; name=\"file\"; filename=\"f\"\r\n\r\n{lines}\r\n--b--\r\n"
+    );
+    let file = post("/v1/files", "multipart/form-data; boundary=b", form).await?.json();
+    let batch =
+        json!({"input_file_id": file["id"], "endpoint": "/v1/chat/completions", "completion_window": "24h"});
+    post("/v1/batches", "application/json", batch.to_string()).await.map(drop)
+}
