@@ -124,11 +124,31 @@ fn read_nested_files(folder: &std::path::Path) -> Vec<String> {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn codex() {
     let Some(fixture) = Fixture::new("codex", CODEX).await else { return };
+    run_codex(&fixture, "");
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn codex_over_websocket() {
+    let Some(fixture) = Fixture::new("codex_over_websocket", CODEX).await else { return };
+    run_codex(&fixture, "supports_websockets = true");
+    fixture
+        .gateway
+        .logged_where(|line| line["original_model"] == SMALL_CONTEXT && line["status"] == 400)
+        .await;
+    // Codex falls back to HTTP silently. Only the turns of a connection are logged with its handshake's method.
+    let log = fixture.gateway.log();
+    let turns: Vec<_> = log.iter().filter(|line| line["path"] == "/v1/responses").collect();
+    assert!(turns.iter().all(|line| line["method"] == "GET"), "{turns:?}");
+    assert!(turns.iter().filter(|line| line["usage"] == "reported").count() >= 2 * MODELS.len(), "{turns:?}");
+}
+
+/// `setting` is added to the provider's configuration.
+fn run_codex(fixture: &Fixture, setting: &str) {
     let home = fixture.home.path().join("codex");
     std::fs::create_dir(&home).unwrap();
     let config = format!(
         "model_provider = \"tollgate\"\n[model_providers.tollgate]\nname = \"tollgate\"\nbase_url = \"{}/v1\"\nenv_key = \"KEY\"\n\
-         wire_api = \"responses\"\n",
+         wire_api = \"responses\"\n{setting}\n",
         fixture.url()
     );
     std::fs::write(home.join("config.toml"), config).unwrap();

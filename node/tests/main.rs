@@ -72,3 +72,4 @@ mod traffic_table;
 mod upgrade;
 mod upstreams;
 mod verdicts;
+mod websockets;

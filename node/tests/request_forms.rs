@@ -60,7 +60,7 @@ async fn a_key_in_the_query_authenticates_and_is_not_forwarded() {
 }
 
 #[tokio::test]
-async fn a_websocket_client_is_told_to_use_http() {
+async fn an_incomplete_websocket_handshake_gets_426() {
     let (gateway, _mock) = start().await;
     for path in ["/v1/responses", "/responses"] {
         gateway

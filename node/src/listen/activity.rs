@@ -1,21 +1,24 @@
 //! Tracks a connection's activity, to decide whether it can be closed without interrupting a request.
 
-use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
+use std::sync::{Arc, OnceLock};
+
+use crate::request::websocket::Session;
 
 /// Shared by all tasks of one connection. They run on one thread, so relaxed ordering is sufficient.
-#[derive(Debug, Default)]
+#[derive(Default)]
 pub(crate) struct Activity {
     has_requests: AtomicBool,
     in_flight: AtomicUsize,
     /// A write is waiting for the client to read.
     blocked: AtomicBool,
     written: AtomicBool,
+    /// Takes over the connection after a WebSocket handshake.
+    pub(super) session: OnceLock<Session>,
 }
 
 /// Counts a request as in flight until it is dropped together with the response body.
-#[derive(Debug)]
-pub(crate) struct RequestGuard(Arc<Activity>);
+pub(crate) struct RequestGuard(pub(super) Arc<Activity>);
 
 impl Activity {
     /// Records the start of a request.

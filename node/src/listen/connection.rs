@@ -25,6 +25,7 @@ use super::activity::Activity;
 use super::linger::Lingering;
 use super::write_timeout::WriteTimeout;
 use super::{Address, ListenerContext};
+use crate::request::websocket::Session;
 use crate::request::{self, accept::Incoming};
 
 const HANDSHAKE_TIMEOUT: Duration = Duration::from_secs(10);
@@ -50,6 +51,10 @@ pub(crate) async fn serve(
     if let Err(error) = client.run(stream).await {
         tracing::debug!(%peer, error, "connection ended");
     }
+    // A WebSocket session runs in this task, so that it counts toward the connection limit and a drain waits for it.
+    if let Some(session) = client.activity.session.get() {
+        session.run(client.context.draining.clone()).await;
+    }
 }
 
 type ConnectionResult = Result<(), Box<dyn Error + Send + Sync>>;
@@ -62,7 +67,7 @@ struct ClientConnection {
 }
 
 impl ClientConnection {
-    async fn run(self, stream: TcpStream) -> ConnectionResult {
+    async fn run(&self, stream: TcpStream) -> ConnectionResult {
         let tls = match self.context.certificates.server_config(self.address) {
             Some(config) => self.unless_draining(starts_with_tls(&stream)).await?.then_some(config),
             None => None,
@@ -80,7 +85,7 @@ impl ClientConnection {
 
     /// `server_name` is the TLS server name (SNI) that the client sent.
     async fn serve_http(
-        self,
+        &self,
         stream: impl AsyncRead + AsyncWrite + Send + Unpin + 'static,
         (protocol, server_name): (Protocol, Option<Arc<str>>),
     ) -> ConnectionResult {
@@ -93,7 +98,10 @@ impl ClientConnection {
             let (guard, server_name) = (activity.begin(), server_name.clone());
             async move {
                 let incoming = Incoming { request, peer, inbound_port, sni: server_name };
-                let response = request::handle(&gateway, incoming).await;
+                let mut response = request::handle(&gateway, incoming).await;
+                if let Some(session) = response.extensions_mut().remove::<Session>() {
+                    guard.0.session.get_or_init(|| session);
+                }
                 Ok::<_, Infallible>(response.map(|body| {
                     body.map_err(move |error| {
                         let _dropped_with_the_body = &guard;

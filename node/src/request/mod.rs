@@ -12,6 +12,8 @@
 //! Requests about stored objects name no model and cost nothing. [`objects`] serves them after authentication, and also
 //! replaces the objects' IDs in model calls.
 //!
+//! On a [`websocket`] connection, each turn is a model call of its own.
+//!
 //! A future is as large as its largest branch, and is copied when it is created. Rare branches are therefore boxed.
 
 pub(crate) mod accept;
@@ -27,6 +29,7 @@ mod route;
 mod settle;
 pub(crate) mod stream;
 mod translate;
+pub(crate) mod websocket;
 
 use std::sync::Arc;
 
@@ -59,6 +62,7 @@ pub(crate) async fn handle(gateway: &Arc<Gateway>, mut incoming: Incoming) -> Re
         Ok(Target::Object(route)) => {
             Box::pin(objects::endpoint::serve(ingress, incoming, *route, &mut context)).await
         }
+        Ok(Target::WebSocket(api)) => Box::pin(websocket::accept(ingress, incoming, api, &mut context)).await,
         Ok(Target::McpMetadata(document)) => Ok(document.serve(gateway, incoming.request.method()).await),
         Ok(Target::Preflight(response)) => Ok(response.map(|()| ResponseBody::from_chunks(Vec::new()))),
         Err(refusal) => Err(refusal),

@@ -160,7 +160,7 @@ impl RequestContext {
         part
     }
 
-    /// Drops the context without recording it.
+    /// Drops the context without recording it, for a check or a reservation that did not become a request.
     pub(crate) fn discard(mut self) {
         self.telemetry = None;
     }

@@ -64,6 +64,12 @@ impl TransportConfig {
         Self { unix: None, egress: Egress::Direct, tls, h2: true }
     }
 
+    /// The same settings without HTTP/2, for a protocol upgrade.
+    #[must_use]
+    pub fn http1_only(self) -> Self {
+        Self { tls: self.tls.map(|tls| UpstreamTls { offers_h2: false, ..tls }), h2: false, ..self }
+    }
+
     /// Whether connections use TLS.
     pub fn is_tls(&self) -> bool {
         self.tls.is_some()

@@ -44,6 +44,11 @@ impl BodyMemory {
 }
 
 impl MemoryPermit {
+    /// The bytes that this permit accounts for.
+    pub(crate) const fn bytes(&self) -> usize {
+        self.bytes
+    }
+
     /// Adds `bytes` to the permit. On failure, nothing is added.
     pub(crate) fn grow(&mut self, bytes: usize) -> Result<(), MemoryFull> {
         let BodyMemory { limit, used } = &*self.memory;

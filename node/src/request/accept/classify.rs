@@ -17,6 +17,7 @@ use crate::config::ActiveConfig;
 use crate::request::mcp::{self, ErrorFormat, MetadataDocument};
 use crate::request::objects;
 use crate::request::refusal::Refusal;
+use crate::request::websocket;
 
 const AZURE_PREFIX: &str = "/openai";
 
@@ -44,6 +45,8 @@ pub(crate) enum Target {
     },
     /// An endpoint for stored objects.
     Object(Box<Route>),
+    /// The handshake of a model API over WebSocket.
+    WebSocket(websocket::Api),
     McpMetadata(MetadataDocument),
     /// A CORS preflight, with its response.
     Preflight(Box<Response<()>>),
@@ -69,7 +72,8 @@ impl Target {
     fn yields_to_http_routes(&self, path: &str) -> bool {
         match self {
             Self::Object(route) => !objects::endpoint::has_gateway_id(route),
-            Self::Upstream(
+            Self::WebSocket(_)
+            | Self::Upstream(
                 UpstreamTarget {
                     kind: Kind::Model(Endpoint::Compact | Endpoint::Moderations | Endpoint::CreateCache),
                     ..
@@ -101,6 +105,9 @@ pub(crate) fn classify(config: &ActiveConfig, incoming: &Incoming) -> Classified
     let target = match (&cors, route.as_ref().map(|route| &route.rule.mcp)) {
         (Some(cors), _) if cors::is_preflight(request.method(), request.headers()) => {
             Ok(Target::Preflight(Box::new(cors.preflight_response())))
+        }
+        (None, None) if matches!(target, Ok(Target::WebSocket(_))) => {
+            websocket::check_origin(request.headers()).and(target)
         }
         (_, None) => target,
         (_, Some(None)) => Ok(upstream(Kind::Http)),
@@ -180,7 +187,9 @@ fn model_endpoint<B>(request: &Request<B>) -> Result<Target, Refusal> {
         "/chat/completions" if dialect.is_none() => post(Endpoint::ChatCompletions),
         "/completions" if dialect.is_none() => post(Endpoint::Completions),
         "/embeddings" if dialect.is_none() => post(Endpoint::Embeddings),
-        "/responses" if dialect.is_none() && is_websocket(request) => return Err(Refusal::NoWebSocket),
+        "/responses" if dialect.is_none() && is_websocket(request) => {
+            (Method::GET, Target::WebSocket(websocket::Api::Responses))
+        }
         "/responses" if dialect.is_none() => post(Endpoint::Responses),
         "/responses/input_tokens" if dialect.is_none() => post(Endpoint::InputTokens),
         "/responses/compact" if dialect.is_none() => post(Endpoint::Compact),

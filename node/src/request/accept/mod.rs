@@ -10,6 +10,7 @@ mod cors;
 mod encoding;
 mod listener;
 pub(super) mod path;
+mod turn;
 
 use std::net::{IpAddr, SocketAddr};
 use std::sync::Arc;
@@ -209,7 +210,11 @@ async fn read_model_body(
     }
 }
 
-fn max_body_bytes(gateway: &Gateway, config: &ActiveConfig, listener: Option<ListenerId>) -> usize {
+pub(super) fn max_body_bytes(
+    gateway: &Gateway,
+    config: &ActiveConfig,
+    listener: Option<ListenerId>,
+) -> usize {
     gateway
         .limits
         .body_bytes(listener.and_then(|listener| config.snapshot.listeners[listener].max_body_bytes))

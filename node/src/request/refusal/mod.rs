@@ -37,8 +37,12 @@ pub(crate) enum Refusal {
     #[error("{path} requires {expected}, got {got}")]
     WrongMethod { got: String, path: String, expected: Method },
     /// Clients such as Codex fall back to HTTP when their WebSocket handshake gets 426.
-    #[error("WebSocket is not supported on this path; use HTTP POST")]
+    #[error(
+        "expected a WebSocket handshake over HTTP/1.1, with Sec-WebSocket-Key and Sec-WebSocket-Version 13"
+    )]
     NoWebSocket,
+    #[error("a web page of another origin may open a WebSocket only if a CORS policy allows that origin")]
+    ForeignOrigin,
     #[error("unsupported content-encoding {encoding}; send the body as gzip or uncompressed")]
     UnsupportedEncoding { encoding: String },
     #[error("the request body is larger than the limit of {limit} bytes")]
@@ -201,6 +205,7 @@ impl Refusal {
             Self::Misdirected { .. } => "misdirected",
             Self::WrongMethod { .. } => "wrong_method",
             Self::NoWebSocket => "no_websocket",
+            Self::ForeignOrigin => "foreign_origin",
             Self::UnsupportedEncoding { .. } => "encoded_body",
             Self::TooLarge { .. } => "too_large",
             Self::BodyTimeout { .. } => "body_timeout",
@@ -286,7 +291,9 @@ impl Refusal {
             | Self::ExpiredKey { .. }
             | Self::NoToken
             | Self::BadToken { .. } => (Code::UNAUTHORIZED, Kind::Authentication, Never),
-            Self::Forbidden { .. } | Self::McpForbidden { .. } => (Code::FORBIDDEN, Kind::Permission, Never),
+            Self::Forbidden { .. } | Self::McpForbidden { .. } | Self::ForeignOrigin => {
+                (Code::FORBIDDEN, Kind::Permission, Never)
+            }
             Self::ExternalAuthDenied { status, .. } | Self::ExternalAuthFailed { status } => {
                 (*status, Kind::Permission, ByStatus)
             }
