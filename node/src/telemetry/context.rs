@@ -160,7 +160,7 @@ impl RequestContext {
         part
     }
 
-    /// Drops the context without recording it, for a check or a reservation that did not become a request.
+    /// Drops the context without recording it.
     pub(crate) fn discard(mut self) {
         self.telemetry = None;
     }

@@ -1,5 +1,7 @@
 //! Model APIs over WebSocket, with a real client library.
 
+mod provider;
+mod realtime;
 mod responses;
 
 use futures_util::{SinkExt as _, StreamExt as _};

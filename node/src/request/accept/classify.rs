@@ -190,6 +190,7 @@ fn model_endpoint<B>(request: &Request<B>) -> Result<Target, Refusal> {
         "/responses" if dialect.is_none() && is_websocket(request) => {
             (Method::GET, Target::WebSocket(websocket::Api::Responses))
         }
+        "/realtime" if dialect.is_none() => (Method::GET, Target::WebSocket(websocket::Api::Realtime)),
         "/responses" if dialect.is_none() => post(Endpoint::Responses),
         "/responses/input_tokens" if dialect.is_none() => post(Endpoint::InputTokens),
         "/responses/compact" if dialect.is_none() => post(Endpoint::Compact),

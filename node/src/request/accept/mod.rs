@@ -80,6 +80,8 @@ pub(crate) struct Accepted {
     pub(crate) unread_body: Option<Box<UnreadBody>>,
     /// The fields of `body` that routing and admission need, such as the model.
     pub(crate) peek: Peek,
+    /// For a turn of a Realtime session, the max tokens of the conversation, which is not in `body`.
+    pub(crate) session_tokens: Option<u64>,
     /// Accounts for the memory of `body`.
     _permit: MemoryPermit,
 }
@@ -146,6 +148,7 @@ pub(crate) async fn read(
         body,
         unread_body,
         peek,
+        session_tokens: None,
         _permit: permit,
     })
 }

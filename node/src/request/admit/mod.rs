@@ -15,6 +15,7 @@ mod estimate;
 mod grow;
 pub(crate) mod job;
 mod large_reservations;
+mod pinned;
 mod post_charge;
 mod prompt;
 mod reserve;

@@ -36,6 +36,11 @@ pub(super) struct Prompt {
 impl Prompt {
     pub(super) fn new(accepted: &Accepted, account: &Account) -> Self {
         let Accepted { peek, body, .. } = accepted;
+        if let reported @ Some(tokens) = accepted.session_tokens {
+            // Audio output is not counted as it arrives, so it is capped instead.
+            let request = Bound { has_hidden_output: true, ..Bound::from_input(tokens) };
+            return Self { request, body_bytes: body.len(), stored: Some(0), counted: None, reported };
+        }
         // Without budgets, only an estimate of the input is needed. The size of a file does not indicate its tokens.
         let needs_inspection =
             || !account.covering.is_empty() || peek.form.is_some() || bound::may_have_attachments(body);

@@ -164,7 +164,7 @@ impl AccountClient {
         }
     }
 
-    async fn authenticate(
+    pub(super) async fn authenticate(
         &self,
         upstream: &Upstream,
         (method, uri, body): (&Method, &Uri, Option<Segments>),
@@ -192,7 +192,7 @@ impl AccountClient {
             .map_err(|reason| translate::no_credential(backend, reason))
     }
 
-    fn unreachable(&self, reason: &'static str) -> Refusal {
+    pub(super) fn unreachable(&self, reason: &'static str) -> Refusal {
         Refusal::Unreachable { backend: self.candidate().backend.name.to_string(), reason }
     }
 }

@@ -16,6 +16,7 @@ pub(super) mod send;
 mod stream_start;
 mod tls_error;
 mod token_count;
+pub(super) mod websocket;
 
 use std::borrow::Cow;
 use std::sync::atomic::{AtomicBool, AtomicU32, Ordering};

@@ -3,6 +3,7 @@
 
 mod client;
 mod event;
+mod realtime;
 mod responses;
 mod socket;
 
@@ -31,6 +32,7 @@ const BETA_HEADER: &str = "openai-beta";
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Api {
     Responses,
+    Realtime,
 }
 
 /// The rest of a connection after its handshake. It reaches the connection's task as an extension of the response.
@@ -65,15 +67,19 @@ pub(super) async fn accept(
     let mut handshake = accept::read(incoming, target, ingress, context).await?;
     handshake.unread_body = None;
     let client = Client { gateway: Arc::clone(ingress.gateway), handshake, peer };
-    client.authenticate(context).await?;
+    let provider = match api {
+        Api::Responses => client.authenticate(context).await.map(|()| None)?,
+        Api::Realtime => Some(realtime::Link::open(&client, context).await?),
+    };
     let max_bytes = accept::max_body_bytes(ingress.gateway, ingress.config, ingress.listener);
     let start: Start = Box::new(move |draining| {
         Box::pin(async move {
             let Some(socket) = Socket::open(upgrade, &client.gateway, max_bytes, draining).await else {
                 return;
             };
-            match api {
-                Api::Responses => responses::serve(&client, socket).await,
+            match provider {
+                None => responses::serve(&client, socket).await,
+                Some(provider) => realtime::serve(&client, socket, provider).await,
             }
         })
     });

@@ -105,3 +105,23 @@ impl Conversation {
         Some(History { lane, response_id, conversation: self, _permit: permit })
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_output_that_a_provider_can_read_again_is_kept() {
+        let message = r#"{"id":"msg","type":"message"}"#;
+        for (reasoning, expected) in [
+            (r#"{"encrypted_content":"a","type":"reasoning"}"#, None),
+            (r#"{"content":[1],"type":"reasoning"}"#, None),
+            (r#"{"content":[],"encrypted_content":null,"type":"reasoning"}"#, Some(r#"[{"type":"message"}]"#)),
+        ] {
+            let output = format!("[{reasoning},{message}]");
+            let mut conversation = Conversation { stored_id: None, items: Vec::new() };
+            conversation.extend(serde_json::from_str(&output).unwrap());
+            assert_eq!(serde_json::to_string(&conversation.items).unwrap(), expected.unwrap_or(&output));
+        }
+    }
+}

@@ -1,0 +1,107 @@
+//! A Realtime server. It starts a response on `response.create`, and by itself when audio ends with `END_OF_SPEECH`.
+//!
+//! A response with the instructions `hold` runs until it is cancelled, and one with `mute` never reports its usage.
+
+use std::sync::{Arc, Mutex};
+
+use futures_util::{SinkExt as _, StreamExt as _};
+use serde_json::{Value, json};
+use tokio::net::{TcpListener, TcpStream};
+use tokio_tungstenite::accept_hdr_async;
+use tokio_tungstenite::tungstenite::Message;
+use tokio_tungstenite::tungstenite::handshake::server::{Request, Response};
+use tokio_tungstenite::tungstenite::protocol::CloseFrame;
+
+pub(super) const END_OF_SPEECH: &str = "AAAA";
+/// The audio of each response: 200 tokens.
+const AUDIO_CHARS: usize = 640_000;
+
+pub(super) struct Provider {
+    pub(super) address: String,
+    received: Arc<Mutex<Vec<Value>>>,
+}
+
+impl Provider {
+    pub(super) async fn start() -> Self {
+        let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
+        let provider = Self { address: listener.local_addr().unwrap().to_string(), received: Arc::default() };
+        let received = Arc::clone(&provider.received);
+        tokio::spawn(async move {
+            while let Ok((stream, _)) = listener.accept().await {
+                tokio::spawn(serve(stream, Arc::clone(&received)));
+            }
+        });
+        provider
+    }
+
+    /// The events of one type. A handshake has the type `handshake`.
+    pub(super) fn received(&self, kind: &str) -> Vec<Value> {
+        self.received.lock().unwrap().iter().filter(|event| event["type"] == kind).cloned().collect()
+    }
+}
+
+#[expect(clippy::result_large_err, reason = "the callback's type is tungstenite's")]
+async fn serve(stream: TcpStream, received: Arc<Mutex<Vec<Value>>>) {
+    let record = |request: &Request, response: Response| {
+        let (uri, headers) = (request.uri().to_string(), format!("{:?}", request.headers()));
+        received.lock().unwrap().push(json!({"type": "handshake", "uri": uri, "headers": headers}));
+        Ok(response)
+    };
+    let mut socket = accept_hdr_async(stream, record).await.unwrap();
+    let mut session = json!({"model": "voice-2026"});
+    let mut replies = vec![json!({"type": "session.created", "session": session})];
+    loop {
+        for reply in replies {
+            let _the_gateway_may_be_gone = socket.send(Message::text(reply.to_string())).await;
+        }
+        let Some(Ok(Message::Text(text))) = socket.next().await else { return };
+        let event: Value = serde_json::from_str(&text).unwrap();
+        received.lock().unwrap().push(event.clone());
+        match event["type"].as_str() {
+            Some("test.close") => {
+                _ = socket.close(Some(CloseFrame { code: 4321.into(), reason: "".into() })).await
+            }
+            Some("test.crash") => return,
+            _ => {}
+        }
+        replies = reply(&event, &mut session);
+    }
+}
+
+fn reply(event: &Value, session: &mut Value) -> Vec<Value> {
+    let created = json!({"type": "response.created", "response": {"id": "resp_1"}});
+    let delta = json!({"type": "response.output_audio.delta", "response_id": "resp_1", "delta": "A".repeat(AUDIO_CHARS)});
+    let usage = json!({
+        "input_tokens": 100, "output_tokens": 50, "total_tokens": 150,
+        "input_token_details": {"text_tokens": 40, "audio_tokens": 60, "cached_tokens": 30,
+                                "cached_tokens_details": {"text_tokens": 10, "audio_tokens": 20}},
+        "output_token_details": {"text_tokens": 10, "audio_tokens": 40},
+    });
+    let done = json!({"type": "response.done", "response": {"id": "resp_1", "usage": usage}});
+    match (event["type"].as_str().unwrap(), event["response"]["instructions"].as_str()) {
+        ("session.update", _) => {
+            *session = event["session"].clone();
+            vec![json!({"type": "session.updated", "session": session})]
+        }
+        ("response.create", Some("invalid")) => {
+            vec![json!({"type": "error", "error": {"event_id": event["event_id"]}})]
+        }
+        ("response.create", Some(instructions @ ("hold" | "mute"))) => {
+            session["instructions"] = instructions.into();
+            vec![created, delta]
+        }
+        ("response.create", _) => vec![created, delta, done],
+        ("response.cancel", _) if session["instructions"] != "mute" => vec![done],
+        ("input_audio_buffer.append", _) if event["audio"] == END_OF_SPEECH => {
+            if session["instructions"] == "hold" { vec![created, delta] } else { vec![created, delta, done] }
+        }
+        ("input_audio_buffer.commit", _) => {
+            let usage = json!({"type": "tokens", "input_tokens": 7, "output_tokens": 3});
+            let transcribed =
+                json!({"type": "conversation.item.input_audio_transcription.completed", "usage": usage});
+            vec![json!({"type": "input_audio_buffer.committed"}), transcribed]
+        }
+        ("input_audio_buffer.clear", _) => vec![json!({"type": "input_audio_buffer.cleared"})],
+        _ => Vec::new(),
+    }
+}

@@ -1,0 +1,217 @@
+//! The Realtime API, against a mock provider.
+
+use serde_json::{Value, json};
+use tollgate_harness::manifest::{GATEWAY, anthropic, backend, openai, price_list, route, rule};
+use tollgate_harness::{Gateway, until};
+
+use super::provider::{END_OF_SPEECH, Provider};
+use super::{CONSUMERS, Client, budget, numbers, revoke, settled_row};
+
+const MODEL: &str = "gpt-voice";
+const PATH: &str = "/v1/realtime?model=gpt-voice";
+const PRICES: &str = r#"
+    {models: [voice], perMillionTokens: {input: "4", cachedInput: "1", output: "16", audioInput: "32", cachedAudioInput: "2", audioOutput: "64"}},
+    {models: [scribe], perMillionTokens: {input: "1", output: "5"}}"#;
+/// The cost of one response: text, cached text, audio and cached audio input, then text and audio output.
+const COST_NANO_USD: u64 = (30 * 4 + 10 + 40 * 32 + 20 * 2 + 10 * 16 + 40 * 64) * 1_000;
+
+/// The preferred backend refuses connections.
+async fn start(resources: &str) -> (Provider, Gateway) {
+    let provider = Provider::start().await;
+    let backends = openai("one", &provider.address)
+        + &openai("down", "127.0.0.1:1")
+        + &anthropic("claude", &provider.address)
+        + &backend("azure", "{name: AzureOpenAI, version: 2025-04-01-preview}", &provider.address);
+    let rules = rule(MODEL, "{name: down}, {name: one, priority: 1, modelNameOverride: voice}", "")
+        + &rule("claude", "{name: claude}", "")
+        + &rule("azure", "{name: azure}", "");
+    let prices = price_list(
+        "own",
+        &format!("{PRICES}, {{models: [{MODEL}], perMillionTokens: {{input: \"1\", output: \"1\"}}}}"),
+    );
+    let manifest = [GATEWAY, &backends, &route("all", "", &rules), CONSUMERS, &prices, resources].concat();
+    (provider, Gateway::start(&manifest).await)
+}
+
+fn create(instructions: &str) -> Value {
+    json!({"type": "response.create", "event_id": "mine", "response": {"instructions": instructions}})
+}
+
+fn audio(audio: &str) -> Value {
+    json!({"type": "input_audio_buffer.append", "audio": audio})
+}
+
+fn update(session: Value) -> Value {
+    let mut event = json!({"type": "session.update"});
+    event["session"] = session;
+    event
+}
+
+fn transcribe(model: &str) -> Value {
+    update(json!({"audio": {"input": {"transcription": {"model": model}}}}))
+}
+
+async fn respond(client: &mut Client, event: Value) {
+    client.send(event).await;
+    client.expect("response.done").await;
+}
+
+#[tokio::test]
+async fn requested_and_spoken_turns_are_charged_exactly() {
+    let (provider, gateway) = start(&budget("limit: 100 USD")).await;
+    let protocols = [("sec-websocket-protocol", "realtime, openai-insecure-api-key.sk-ann")];
+    let mut client = Client::try_open(&gateway, PATH, &protocols).await.unwrap();
+    respond(&mut client, create("")).await;
+    respond(&mut client, audio(END_OF_SPEECH)).await;
+    client.send(create("invalid")).await;
+    assert_eq!(client.expect("error").await["error"]["event_id"], "mine");
+    client.send(audio("silence")).await;
+    drop(client);
+    until("the session to end", async || provider.received("input_audio_buffer.clear").pop()).await;
+
+    let row = settled_row(&gateway, MODEL, 2).await;
+    assert_eq!(numbers(&row["usage"], ["input", "cached_input", "output"]), [200, 60, 100]);
+    assert_eq!(numbers(&row, ["cost_nano_usd", "estimated_requests"]), [2 * COST_NANO_USD, 0]);
+    gateway.logged_where(|line| line["status"] == 400).await;
+    assert_eq!(gateway.log().iter().filter(|line| line["output_tokens"] == 50).count(), 2);
+    let handshake = &provider.received("handshake")[0];
+    assert_eq!(handshake["uri"], "/v1/realtime?model=voice");
+    let headers = handshake["headers"].as_str().unwrap();
+    assert!(headers.contains("authorization") && !headers.contains("sk-ann"), "{headers}");
+}
+
+#[tokio::test]
+async fn the_handshake_is_authorized_and_routed() {
+    let (provider, gateway) = start("").await;
+    for (path, key, expected) in [
+        (PATH, "sk-nobody", Err(401)),
+        ("/v1/realtime?model=azure", "sk-eve", Err(403)),
+        ("/v1/realtime?model=unknown", "sk-ann", Err(404)),
+        ("/v1/realtime?model=claude", "sk-ann", Err(422)),
+        ("/v1/realtime", "sk-ann", Err(400)),
+        ("/v1/realtime?model=gpt-voice&call_id=1", "sk-ann", Err(400)),
+        ("/openai/realtime?api-version=1&deployment=azure", "sk-ann", Ok(())),
+    ] {
+        assert_eq!(Client::try_open(&gateway, path, &[("api-key", key)]).await.map(drop), expected, "{path}");
+    }
+    let uris: Vec<_> =
+        provider.received("handshake").into_iter().map(|mut seen| seen["uri"].take()).collect();
+    assert_eq!(uris, ["/openai/realtime?api-version=2025-04-01-preview&deployment=azure"]);
+}
+
+#[tokio::test]
+async fn no_event_selects_another_model() {
+    let (provider, gateway) = start("").await;
+    let mut eve = Client::open(&gateway, PATH, "eve").await;
+    for (event, status) in [
+        (update(json!({"model": "gpt-other"})), 400),
+        (json!({"type": "response.create", "response": {"model": "gpt-other"}}), 400),
+        (transcribe("scribe"), 403),
+        (json!("text"), 400),
+    ] {
+        eve.send(event).await;
+        eve.error(status).await;
+    }
+    eve.send(update(json!({"model": MODEL, "instructions": "hi"}))).await;
+    eve.expect("session.updated").await;
+    assert_eq!(provider.received("session.update"), [update(json!({"instructions": "hi"}))]);
+    assert!(provider.received("response.create").is_empty());
+}
+
+#[tokio::test]
+async fn a_transcription_is_charged_at_its_own_price() {
+    let (_provider, gateway) = start("").await;
+    let mut client = Client::open(&gateway, PATH, "ann").await;
+    for event in [transcribe("scribe"), audio("speech"), json!({"type": "input_audio_buffer.commit"})] {
+        client.send(event).await;
+    }
+    let row = settled_row(&gateway, MODEL, 1).await;
+    assert_eq!(numbers(&row["usage"], ["input", "output"]), [7, 3]);
+    assert_eq!(row["cost_nano_usd"], (7 + 3 * 5) * 1_000);
+}
+
+#[tokio::test]
+async fn an_exhausted_budget_ends_the_session_before_the_provider_gets_more() {
+    for event in [create(""), audio(END_OF_SPEECH)] {
+        let (provider, gateway) = start(&budget("unit: requests, limit: 2")).await;
+        let mut client = Client::open(&gateway, PATH, "ann").await;
+        for _ in 0..2 {
+            respond(&mut client, event.clone()).await;
+        }
+        client.send(event.clone()).await;
+        assert_eq!(client.error(429).await["code"], "insufficient_quota");
+        assert_eq!(client.close_code().await, 1008);
+        assert_eq!(provider.received(event["type"].as_str().unwrap()).len(), 2);
+        assert_eq!(Client::try_open(&gateway, PATH, &[("api-key", "sk-ann")]).await.map(drop), Err(429));
+    }
+}
+
+#[tokio::test]
+async fn a_low_budget_limits_the_output() {
+    let (provider, gateway) = start(&budget("unit: outputTokens, limit: 190")).await;
+    let mut client = Client::open(&gateway, PATH, "ann").await;
+    respond(&mut client, create("")).await;
+    let cap = provider.received("response.create")[0]["response"]["max_output_tokens"].as_u64();
+    assert!(cap.is_some_and(|cap| cap <= 190), "{cap:?}");
+    client.send(update(json!({"instructions": "hold"}))).await;
+    respond(&mut client, audio(END_OF_SPEECH)).await;
+    assert_eq!(provider.received("response.cancel").len(), 1, "the provider started this response");
+}
+
+#[tokio::test]
+async fn a_disconnect_cancels_the_response_and_is_charged() {
+    for (instructions, output, estimated) in [("hold", 50, 0), ("mute", 200, 1)] {
+        let (provider, gateway) = start("").await;
+        let mut client = Client::open(&gateway, PATH, "ann").await;
+        client.send(create(instructions)).await;
+        client.expect("response.output_audio.delta").await;
+        drop(client);
+        let row = settled_row(&gateway, MODEL, 1).await;
+        assert!(numbers(&row["usage"], ["output"]) >= [output], "{row}");
+        assert_eq!(row["estimated_requests"], estimated, "{row}");
+        assert_eq!(provider.received("response.cancel").len(), 1);
+    }
+}
+
+#[tokio::test]
+async fn the_end_of_the_providers_connection_reaches_the_client() {
+    let (_provider, gateway) = start("").await;
+    let mut client = Client::open(&gateway, PATH, "ann").await;
+    client.expect("session.created").await;
+    client.send(json!({"type": "test.close"})).await;
+    assert_eq!(client.close_code().await, 4321);
+
+    let mut client = Client::open(&gateway, PATH, "ann").await;
+    client.send(create("hold")).await;
+    client.expect("response.output_audio.delta").await;
+    client.send(json!({"type": "test.crash"})).await;
+    client.error(502).await;
+    assert_eq!(client.close_code().await, 1011);
+    assert_eq!(settled_row(&gateway, MODEL, 1).await["estimated_requests"], 1);
+}
+
+#[tokio::test]
+async fn a_revoked_key_ends_the_session() {
+    let (_provider, gateway) = start("").await;
+    let mut client = Client::open(&gateway, PATH, "ann").await;
+    respond(&mut client, create("")).await;
+    revoke(&gateway);
+    client.error(401).await;
+    assert_eq!(client.close_code().await, 1008);
+}
+
+#[tokio::test]
+async fn a_drain_lets_the_running_response_finish() {
+    let (_provider, mut gateway) = start("").await;
+    let (mut idle, mut busy) =
+        (Client::open(&gateway, PATH, "ann").await, Client::open(&gateway, PATH, "ann").await);
+    busy.send(create("hold")).await;
+    busy.expect("response.created").await;
+    gateway.process.terminate();
+    idle.error(503).await;
+    respond(&mut busy, json!({"type": "response.cancel"})).await;
+    assert_eq!(busy.error(503).await["code"], "server_shutting_down");
+    assert_eq!(busy.close_code().await, 1001);
+    assert_eq!(gateway.process.exited().await.code(), Some(0));
+    gateway.logged_where(|line| line["output_tokens"] == 50).await;
+}
