@@ -5,12 +5,18 @@
 use std::sync::{Arc, Mutex};
 
 use futures_util::{SinkExt as _, StreamExt as _};
+use rustls::ServerConfig;
+use rustls::pki_types::pem::PemObject as _;
+use rustls::pki_types::{CertificateDer, PrivateKeyDer};
 use serde_json::{Value, json};
-use tokio::net::{TcpListener, TcpStream};
+use tokio::io::{AsyncRead, AsyncWrite};
+use tokio::net::TcpListener;
+use tokio_rustls::TlsAcceptor;
 use tokio_tungstenite::accept_hdr_async;
 use tokio_tungstenite::tungstenite::Message;
 use tokio_tungstenite::tungstenite::handshake::server::{Request, Response};
 use tokio_tungstenite::tungstenite::protocol::CloseFrame;
+use tollgate_harness::tls::Identity;
 
 pub(super) const END_OF_SPEECH: &str = "AAAA";
 /// The audio of each response: 200 tokens.
@@ -22,13 +28,22 @@ pub(super) struct Provider {
 }
 
 impl Provider {
-    pub(super) async fn start() -> Self {
+    /// With an `identity`, it uses TLS and prefers HTTP/2, as real providers do.
+    pub(super) async fn start(identity: Option<&Identity>) -> Self {
+        let tls = identity.map(acceptor);
         let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
         let provider = Self { address: listener.local_addr().unwrap().to_string(), received: Arc::default() };
         let received = Arc::clone(&provider.received);
         tokio::spawn(async move {
             while let Ok((stream, _)) = listener.accept().await {
-                tokio::spawn(serve(stream, Arc::clone(&received)));
+                let Some(tls) = &tls else {
+                    tokio::spawn(serve(stream, Arc::clone(&received)));
+                    continue;
+                };
+                let stream = tls.accept(stream).await.unwrap();
+                if stream.get_ref().1.alpn_protocol() != Some(b"h2") {
+                    tokio::spawn(serve(stream, Arc::clone(&received)));
+                }
             }
         });
         provider
@@ -40,8 +55,18 @@ impl Provider {
     }
 }
 
+fn acceptor(identity: &Identity) -> TlsAcceptor {
+    let chain = CertificateDer::from_pem_slice(identity.certificate.as_bytes()).unwrap();
+    let key = PrivateKeyDer::from_pem_slice(identity.key.as_bytes()).unwrap();
+    let builder = ServerConfig::builder_with_provider(Arc::new(rustls::crypto::ring::default_provider()));
+    let builder = builder.with_safe_default_protocol_versions().unwrap().with_no_client_auth();
+    let mut config = builder.with_single_cert(vec![chain], key).unwrap();
+    config.alpn_protocols = vec![b"h2".to_vec(), b"http/1.1".to_vec()];
+    TlsAcceptor::from(Arc::new(config))
+}
+
 #[expect(clippy::result_large_err, reason = "the callback's type is tungstenite's")]
-async fn serve(stream: TcpStream, received: Arc<Mutex<Vec<Value>>>) {
+async fn serve(stream: impl AsyncRead + AsyncWrite + Unpin, received: Arc<Mutex<Vec<Value>>>) {
     let record = |request: &Request, response: Response| {
         let (uri, headers) = (request.uri().to_string(), format!("{:?}", request.headers()));
         received.lock().unwrap().push(json!({"type": "handshake", "uri": uri, "headers": headers}));
@@ -59,7 +84,7 @@ async fn serve(stream: TcpStream, received: Arc<Mutex<Vec<Value>>>) {
         received.lock().unwrap().push(event.clone());
         match event["type"].as_str() {
             Some("test.close") => {
-                _ = socket.close(Some(CloseFrame { code: 4321.into(), reason: "".into() })).await
+                _ = socket.close(Some(CloseFrame { code: 4321.into(), reason: "".into() })).await;
             }
             Some("test.crash") => return,
             _ => {}

@@ -2,6 +2,7 @@
 
 use serde_json::{Value, json};
 use tollgate_harness::manifest::{GATEWAY, anthropic, backend, openai, price_list, route, rule};
+use tollgate_harness::tls::{Authority, indented};
 use tollgate_harness::{Gateway, until};
 
 use super::provider::{END_OF_SPEECH, Provider};
@@ -17,7 +18,7 @@ const COST_NANO_USD: u64 = (30 * 4 + 10 + 40 * 32 + 20 * 2 + 10 * 16 + 40 * 64) 
 
 /// The preferred backend refuses connections.
 async fn start(resources: &str) -> (Provider, Gateway) {
-    let provider = Provider::start().await;
+    let provider = Provider::start(None).await;
     let backends = openai("one", &provider.address)
         + &openai("down", "127.0.0.1:1")
         + &anthropic("claude", &provider.address)
@@ -214,4 +215,57 @@ async fn a_drain_lets_the_running_response_finish() {
     assert_eq!(busy.close_code().await, 1001);
     assert_eq!(gateway.process.exited().await.code(), Some(0));
     gateway.logged_where(|line| line["output_tokens"] == 50).await;
+}
+
+/// The Backend `far`, which has the address of `provider`.
+fn far_backend(provider: &Provider) -> String {
+    let port = provider.address.rsplit(':').next().unwrap();
+    format!(
+        "---\nkind: Backend\nmetadata: {{name: far}}\nspec: {{endpoints: [{{ip: {{address: 127.0.0.1, port: {port}}}}}]}}\n"
+    )
+}
+
+#[tokio::test]
+async fn a_tls_backend_is_reached_without_http2() {
+    let authority = Authority::new();
+    let provider = Provider::start(Some(&authority.sign(&["up.test"]))).await;
+    let resources = "---
+kind: AIServiceBackend
+metadata: {name: far}
+spec: {schema: {name: OpenAI}, backendRef: {group: gateway.envoyproxy.io, kind: Backend, name: far}}
+---
+kind: BackendTLSPolicy
+metadata: {name: far}
+spec:
+  targetRefs: [{group: gateway.envoyproxy.io, kind: Backend, name: far}]
+  validation: {caCertificateRefs: [{group: \"\", kind: ConfigMap, name: ca}], hostname: up.test}
+---
+apiVersion: v1
+kind: ConfigMap
+metadata: {name: ca}
+data:
+  ca.crt: |
+";
+    let route = route("all", "", &rule(MODEL, "{name: far}", ""));
+    let manifest =
+        [GATEWAY, &route, &far_backend(&provider), resources, &indented(&authority.pem())].concat();
+    let gateway = Gateway::start(&manifest).await;
+    respond(&mut Client::open(&gateway, PATH, "anybody").await, create("")).await;
+}
+
+#[tokio::test]
+async fn an_http_route_keeps_the_paths_that_it_matches() {
+    let far = Provider::start(None).await;
+    let http_route = "---
+kind: HTTPRoute
+metadata: {name: far}
+spec:
+  parentRefs: [{name: tollgate}]
+  rules: [{backendRefs: [{group: gateway.envoyproxy.io, kind: Backend, name: far}]}]
+";
+    let (_provider, gateway) = start(&(far_backend(&far) + http_route)).await;
+    for path in [PATH, "/v1/responses"] {
+        Client::open(&gateway, path, "ann").await;
+        assert_eq!(far.received("handshake").pop().unwrap()["uri"], path);
+    }
 }

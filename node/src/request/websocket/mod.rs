@@ -79,7 +79,7 @@ pub(super) async fn accept(
             };
             match provider {
                 None => responses::serve(&client, socket).await,
-                Some(provider) => realtime::serve(&client, socket, provider).await,
+                Some(provider) => Box::pin(realtime::serve(&client, socket, provider)).await,
             }
         })
     });

@@ -67,7 +67,7 @@ impl Conversation {
             (_, Value::String(text)) => self.new_tokens += (name.len() + text.len()) as u64,
             (_, Value::Array(items)) => items.iter().for_each(|item| self.add_content("", item)),
             (_, Value::Object(members)) => {
-                members.iter().for_each(|(name, value)| self.add_content(name, value))
+                members.iter().for_each(|(name, value)| self.add_content(name, value));
             }
             (_, Value::Null | Value::Bool(_) | Value::Number(_)) => self.new_tokens += name.len() as u64,
         }

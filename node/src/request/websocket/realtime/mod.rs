@@ -129,7 +129,7 @@ impl Session<'_> {
                     | Refusal::BodyMemoryFull { .. },
                 ) => context.discard(),
                 Err(refusal) => {
-                    self.ending = Some(Failure::of_turn(refusal, context).closing(CloseCode::Policy))
+                    self.ending = Some(Failure::of_turn(refusal, context).closing(CloseCode::Policy));
                 }
             }
         }

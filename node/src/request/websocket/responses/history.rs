@@ -116,7 +116,10 @@ mod tests {
         for (reasoning, expected) in [
             (r#"{"encrypted_content":"a","type":"reasoning"}"#, None),
             (r#"{"content":[1],"type":"reasoning"}"#, None),
-            (r#"{"content":[],"encrypted_content":null,"type":"reasoning"}"#, Some(r#"[{"type":"message"}]"#)),
+            (
+                r#"{"content":[],"encrypted_content":null,"type":"reasoning"}"#,
+                Some(r#"[{"type":"message"}]"#),
+            ),
         ] {
             let output = format!("[{reasoning},{message}]");
             let mut conversation = Conversation { stored_id: None, items: Vec::new() };

@@ -94,7 +94,8 @@ impl<'a> Turn<'a> {
                 line.extend_from_slice(part);
                 if !line.ends_with(b"\n") {
                     continue;
-                } else if let Some(more) = line.strip_prefix(b"data:") {
+                }
+                if let Some(more) = line.strip_prefix(b"data:") {
                     data.extend_from_slice(more);
                 } else if line.trim_ascii().is_empty() {
                     self.on_event(&std::mem::take(&mut data)).await;
