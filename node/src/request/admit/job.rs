@@ -15,9 +15,8 @@ use tollgate_ratelimit::window::{Period, Window};
 use tollgate_ratelimit::{Row, RowKey};
 
 use super::bill::Bill;
-use super::estimate::CostEstimate;
 use super::post_charge::Charges;
-use super::{Admission, AttemptState};
+use super::{Admission, AttemptState, reserve};
 use crate::config::ActiveConfig;
 use crate::member::Member;
 use crate::quota::{self, Account, Share};
@@ -67,8 +66,8 @@ pub(crate) struct JobUsage {
 
 impl JobCost {
     /// Adds one request of a batch. Returns the output cap to send with it.
-    pub(crate) fn add(&mut self, routed: Routed<'_>, candidate: usize) -> Result<Option<u64>, Refusal> {
-        let estimate = CostEstimate::new(routed, candidate)?;
+    pub(crate) async fn add(&mut self, routed: Routed<'_>, candidate: usize) -> Result<Option<u64>, Refusal> {
+        let estimate = reserve::estimate(routed, candidate).await?;
         let (length, cap) = estimate.longest();
         let requested = &routed.accepted.peek.model;
         let upstream = routed.plan.rule.candidates[candidate].model(requested);

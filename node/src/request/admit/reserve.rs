@@ -105,20 +105,8 @@ pub(super) async fn reserve_for(
     candidate: usize,
     others: OtherCandidates,
 ) -> Result<ActiveReservation, Denial> {
-    let gateway = routed.gateway;
+    let (gateway, estimate) = (routed.gateway, estimate(routed, candidate).await?);
     let wait = gateway.admission_wait();
-    let registration_deadline = Instant::now() + wait.max(MIN_NEW_BUDGET_WAIT);
-    let estimate = loop {
-        match CostEstimate::new(routed, candidate) {
-            // The budget is new, and the cluster will register it shortly.
-            Err(Refusal::Budget(BudgetRefusal::NoQuorum { budget: Some(_), .. }))
-                if Instant::now() < registration_deadline =>
-            {
-                tokio::time::sleep(MIN_BACKOFF).await;
-            }
-            estimate => break estimate?,
-        }
-    };
     let started = Instant::now();
     let mut deadline = started + wait;
     let final_deadline = deadline + gateway.limits.contention_wait;
@@ -146,6 +134,20 @@ pub(super) async fn reserve_for(
             let last_denial = contention.filter(|_| denial.is_inconclusive()).unwrap_or(denial);
             Box::pin(pending.wait(last_denial, others)).await
         }
+    }
+}
+
+/// Estimates the request's cost. If one of its budgets is new, waits for the cluster to register it.
+pub(super) async fn estimate(routed: Routed<'_>, candidate: usize) -> Result<CostEstimate<'_>, Refusal> {
+    let mut deadline = None;
+    let new_deadline = || Instant::now() + routed.gateway.admission_wait().max(MIN_NEW_BUDGET_WAIT);
+    loop {
+        match CostEstimate::new(routed, candidate) {
+            Err(Refusal::Budget(BudgetRefusal::NoQuorum { budget: Some(_), .. }))
+                if Instant::now() < *deadline.get_or_insert_with(new_deadline) => {}
+            estimate => return estimate,
+        }
+        tokio::time::sleep(MIN_BACKOFF).await;
     }
 }
 

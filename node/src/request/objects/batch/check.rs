@@ -109,7 +109,7 @@ impl<'a> Checker<'a> {
         }
         (plan.terms, accepted.peek, accepted.body) = (peek.terms, peek, body);
         let output_cap =
-            self.cost.add(Routed { gateway: self.ingress.gateway, plan, accepted }, *candidate)?;
+            self.cost.add(Routed { gateway: self.ingress.gateway, plan, accepted }, *candidate).await?;
         let (source, options) = (
             Source { accepted, endpoint, body: &accepted.body },
             RequestOptions { output_cap, ..RequestOptions::default() },
