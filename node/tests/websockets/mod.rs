@@ -76,8 +76,9 @@ impl Client {
     }
 
     async fn message(&mut self) -> Message {
+        let deadline = tokio::time::Instant::now() + WAIT_TIMEOUT;
         loop {
-            let message = tokio::time::timeout(WAIT_TIMEOUT, self.0.next()).await.unwrap().unwrap().unwrap();
+            let message = tokio::time::timeout_at(deadline, self.0.next()).await.unwrap().unwrap().unwrap();
             if !message.is_ping() {
                 return message;
             }
