@@ -187,14 +187,21 @@ async fn a_drain_lets_the_running_turn_finish() {
 
 #[tokio::test]
 async fn a_disconnect_during_a_turn_is_charged() {
+    for model in ["claude", "gpt"] {
+        check_disconnect(model).await;
+    }
+}
+
+async fn check_disconnect(model: &str) {
     let (simulator, gateway) = start("", &[]).await;
     let mut client = slow_client(&gateway).await;
-    client.send(create("claude", json!({}))).await;
+    client.send(create(model, json!({}))).await;
     client.expect("response.output_text.delta").await;
     drop(client);
-    let line = gateway.logged_where(|line| line["original_model"] == "claude").await;
+    let line = gateway.logged_where(|line| line["original_model"] == model).await;
     assert_eq!(line["end"], "client_gone", "{line}");
-    assert!(numbers(&settled_row(&gateway, "claude", 1).await["usage"], ["output"]) > [0]);
-    until("the stream to end", async || (simulator.model("claude").await["open_streams"] == 0).then_some(()))
+    let row = settled_row(&gateway, model, 1).await;
+    assert!(numbers(&row["usage"], ["output"]) > [0] && row["unknown_requests"] == 0, "{row}");
+    until("the stream to end", async || (simulator.model(model).await["open_streams"] == 0).then_some(()))
         .await;
 }

@@ -46,6 +46,8 @@ pub(super) struct Features {
     pub(super) is_full: bool,
     /// A budget counts the input, and only the provider knows its size.
     pub(super) has_unknown_input: bool,
+    /// The provider continues the response without the client.
+    pub(super) is_background: bool,
     /// The request belongs to an Anthropic thread, a conversation that the provider stores.
     pub(super) is_thread: bool,
     /// The request offers tools that the provider runs, such as web search.
@@ -89,7 +91,7 @@ impl ActiveReservation {
         let has_final_output = stats.complete && stats.usage.is_some();
         if self.features.is_full && !has_final_output {
             return *counted = self.worst_case();
-        } else if stats.in_background {
+        } else if stats.in_background && self.features.is_background {
             usage.output = self.length; // A background response may use its whole reservation.
             counted.certainty = Certainty::Unknown;
         } else if let Some(growing) =

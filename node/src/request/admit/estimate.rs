@@ -472,6 +472,7 @@ impl<'a> CostEstimate<'a> {
             features: Features {
                 is_full: self.is_full,
                 has_unknown_input: self.counts_usage() && self.prompt.is_unknown(),
+                is_background: self.routed.accepted.peek.background,
                 is_thread: request.is_thread,
                 has_hosted_tools: !request.hosted.is_empty(),
                 has_other_models: request.other_models().next().is_some(),
