@@ -102,7 +102,8 @@ fn reply(event: &Value, session: &mut Value) -> Vec<Value> {
                                 "cached_tokens_details": {"text_tokens": 10, "audio_tokens": 20}},
         "output_token_details": {"text_tokens": 10, "audio_tokens": 40},
     });
-    let done = json!({"type": "response.done", "response": {"id": "resp_1", "usage": usage}});
+    let id = event["response_id"].as_str().unwrap_or("resp_1");
+    let done = json!({"type": "response.done", "response": {"id": id, "usage": usage}});
     match (event["type"].as_str().unwrap(), event["response"]["instructions"].as_str()) {
         ("session.update", _) => {
             *session = event["session"].clone();
@@ -119,6 +120,9 @@ fn reply(event: &Value, session: &mut Value) -> Vec<Value> {
         ("response.cancel", _) if session["instructions"] != "mute" => vec![done],
         ("input_audio_buffer.append", _) if event["audio"] == END_OF_SPEECH => {
             if session["instructions"] == "hold" { vec![created, delta] } else { vec![created, delta, done] }
+        }
+        ("input_audio_buffer.append", _) if event["audio"] == "interruption" => {
+            vec![done, json!({"type": "response.created", "response": {"id": "resp_2"}})]
         }
         ("input_audio_buffer.commit", _) => {
             let usage = json!({"type": "tokens", "input_tokens": 7, "output_tokens": 3});

@@ -148,6 +148,19 @@ async fn an_exhausted_budget_ends_the_session_before_the_provider_gets_more() {
 }
 
 #[tokio::test]
+async fn a_response_that_the_provider_starts_beyond_the_budget_is_cancelled_and_charged() {
+    let (_provider, gateway) = start(&budget("unit: requests, limit: 1")).await;
+    let mut client = Client::open(&gateway, PATH, "ann").await;
+    client.send(create("hold")).await;
+    client.expect("response.created").await;
+    client.send(audio("interruption")).await;
+    client.error(429).await;
+    assert_eq!(client.close_code().await, 1008);
+    let row = settled_row(&gateway, MODEL, 2).await;
+    assert_eq!(numbers(&row, ["cost_nano_usd", "estimated_requests"]), [2 * COST_NANO_USD, 0]);
+}
+
+#[tokio::test]
 async fn a_low_budget_limits_the_output() {
     let (provider, gateway) = start(&budget("unit: outputTokens, limit: 190")).await;
     let mut client = Client::open(&gateway, PATH, "ann").await;

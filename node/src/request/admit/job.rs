@@ -30,7 +30,7 @@ use crate::request::route::Routed;
 const MIN_WINDOW_MS: u64 = 3_600_000;
 
 /// The max cost of a job.
-#[derive(Default)]
+#[derive(Clone, Default)]
 pub(crate) struct JobCost {
     parts: Vec<(Share, Amount)>,
     models: Vec<ModelCharge>,
@@ -108,6 +108,13 @@ impl JobCost {
         }
     }
 
+    /// Keeps the budgets and the ledger row, but reserves nothing.
+    pub(crate) fn emptied(mut self) -> Self {
+        self.parts.iter_mut().for_each(|(_, amount)| *amount = 0);
+        self.models.iter_mut().for_each(|model| model.max = Row::default());
+        self
+    }
+
     /// The buckets, and the amount to reserve from each.
     pub(crate) fn parts(&self) -> Vec<(BucketName, Amount)> {
         self.parts.iter().map(|(share, amount)| (share.allotment.name().clone(), *amount)).collect()
@@ -167,12 +174,16 @@ fn limits_rate(budget: &CompiledBudget) -> bool {
 impl Admission {
     /// The reservation as a job. `None` if a limit needs this node to see the response end.
     pub(crate) fn as_job(&self, requested: &str) -> Option<JobCost> {
-        let active = self.active.as_ref()?;
         let is_movable = |Share { budget, .. }: &Share| match budget.reservation_mode {
             ReservationMode::MaxCost => budget.budget.unit == Unit::Requests || !limits_rate(budget),
             ReservationMode::OneUnit => budget.budget.unit == Unit::Requests,
             ReservationMode::Concurrency => false,
         };
+        self.active.as_ref()?.account.shares.iter().all(is_movable).then(|| self.job_cost(requested))?
+    }
+
+    pub(crate) fn job_cost(&self, requested: &str) -> Option<JobCost> {
+        let active = self.active.as_ref()?;
         let bill = Bill::new(
             (&self.rule, self.candidate),
             &active.account,
@@ -193,7 +204,7 @@ impl Admission {
             .map(|(part, share)| (share, active.reservation.amount(part)));
         let mut cost = JobCost::default();
         cost.add_request((requested, &bill.candidate.model(requested)), parts, &intent);
-        active.account.shares.iter().all(is_movable).then_some(cost)
+        Some(cost)
     }
 
     /// Ends a reservation that a job has replaced. The request still counts toward rate limits.

@@ -67,7 +67,8 @@ impl Poller {
             && !account.has_client_credentials()
             && gateway.member.partition_reason().is_none();
         let cost = admission.as_job(&request.original_model).filter(|_| is_possible)?;
-        let mut job = Job::new(gateway, (Kind::Response, Endpoint::Responses, *origin), &cost, request);
+        let mut job =
+            Job::new(gateway, (Kind::Response, Endpoint::Responses, Some(origin.owner)), &cost, request);
         job.task.id = Some(gateway.cipher().encrypt(*origin, stats.response_id.as_ref()?));
         Some((job, cost))
     }

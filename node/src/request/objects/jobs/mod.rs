@@ -7,18 +7,20 @@
 
 pub(crate) mod poller;
 pub(super) mod results;
+pub(crate) mod unreserved;
 
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use serde::{Deserialize, Serialize};
+use tollgate_api::endpoint::Endpoint;
 use tollgate_cluster::state::{Applied, Proposal};
 use tollgate_cluster::wallet::clock;
 use tollgate_ratelimit::ledger::jobs::{JobCommand, JobId};
 use tollgate_ratelimit::ledger::outcome::Rejected;
 use tollgate_ratelimit::{Command, Outcome};
 
-use super::ids::{Origin, Owner};
+use super::ids::Owner;
 use crate::request::admit::job::{JobCharges, JobCost, JobUsage};
 use crate::request::gateway::Gateway;
 use crate::request::refusal::Refusal;
@@ -81,12 +83,12 @@ pub(super) struct Job {
 impl Job {
     pub(super) fn new(
         gateway: &Arc<Gateway>,
-        (kind, endpoint, origin): (Kind, tollgate_api::endpoint::Endpoint, Origin),
+        (kind, endpoint, owner): (Kind, Endpoint, Option<Owner>),
         cost: &JobCost,
         request: &RequestContext,
     ) -> Self {
         let task = Task {
-            owner: origin.owner.to_hex(),
+            owner: owner.map(Owner::to_hex).unwrap_or_default(),
             id: None,
             kind,
             endpoint: endpoint.path().to_owned(),

@@ -58,7 +58,7 @@ impl Session<'_> {
         // The response's own instructions and input do not stay in the conversation.
         self.conversation.new_tokens = earlier_tokens;
         self.standby.take().into_iter().for_each(Turn::release);
-        let mut turn = self.link.admit(self.client, demand).await?;
+        let mut turn = self.admit(demand).await?;
         if let Some(max_output) = turn.start() {
             response.set("max_output_tokens", &max_output);
         }
@@ -117,7 +117,7 @@ impl Session<'_> {
         }
         self.standby.take().into_iter().for_each(Turn::release);
         let demand = Demand { input_tokens: demand.input_tokens.saturating_add(STANDBY_TOKENS), ..demand };
-        let standby = self.link.admit(self.client, demand).await;
+        let standby = self.admit(demand).await;
         self.standby = Some(standby.map_err(|failure| failure.closing(CloseCode::Policy))?);
         Ok(())
     }

@@ -3,10 +3,11 @@
 use serde_json::Value;
 use tokio_tungstenite::tungstenite::Utf8Bytes;
 use tokio_tungstenite::tungstenite::protocol::frame::coding::CloseCode;
+use tollgate_api::canonical::Usage;
 use tollgate_api::usage_details::CallUsage;
 
 use super::conversation::read_usage;
-use super::turn::{Demand, Turn};
+use super::turn::{Demand, Turn, response_stats};
 use super::{End, Session};
 use crate::telemetry::context::EndReason;
 
@@ -22,6 +23,10 @@ impl Session<'_> {
                 self.conversation.record_settings(&event["session"]);
             }
             "response.created" => _ = self.turn_of(response_id).await?,
+            "response.done" if self.refused.iter().any(|id| id == response_id) => {
+                self.refused.retain(|id| id != response_id);
+                self.charge_unreserved(read_usage(&event["response"]["usage"]));
+            }
             "response.done" => {
                 let index = self.turn_of(response_id).await?;
                 let (turn, reported) = (self.turns.remove(index), read_usage(&event["response"]["usage"]));
@@ -71,6 +76,17 @@ impl Session<'_> {
         Ok(())
     }
 
+    /// Charges a response or transcriptions that could not be admitted. Without `reported` usage, the input is estimated.
+    pub(super) fn charge_unreserved(&mut self, reported: Option<CallUsage>) {
+        let input = self.conversation.demand(None).input_tokens;
+        let estimate =
+            CallUsage { usage: Usage { input, total: input, ..Usage::default() }, ..CallUsage::default() };
+        let stats = response_stats(reported.ok_or(estimate), &mut self.conversation);
+        if let Some(payer) = self.payer.clone() {
+            payer.charge(stats);
+        }
+    }
+
     /// The index of a response's turn. A new response belongs to the oldest request, if there is one.
     async fn turn_of(&mut self, response_id: &str) -> Result<usize, End> {
         let find = |id| self.turns.iter().position(|turn| turn.response_id.as_deref() == id);
@@ -79,6 +95,7 @@ impl Session<'_> {
         } else {
             let turn = self.unrequested_turn(self.conversation.demand(None)).await;
             if turn.is_err() {
+                self.refused.push(response_id.to_owned());
                 let _the_session_ends_anyway = self.cancel(response_id).await;
             }
             let mut turn = turn?;
@@ -94,7 +111,7 @@ impl Session<'_> {
     async fn unrequested_turn(&mut self, demand: Demand) -> Result<Turn, End> {
         let turn = match self.standby.take() {
             Some(standby) => Ok(standby),
-            None => self.link.admit(self.client, demand).await,
+            None => self.admit(demand).await,
         };
         let mut turn = turn.map_err(|failure| End::Local(Some(failure.closing(CloseCode::Policy))))?;
         turn.cancel_at_tokens = turn.start();

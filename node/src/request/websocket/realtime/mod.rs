@@ -22,11 +22,13 @@ use tokio::time::timeout;
 use tokio_tungstenite::tungstenite::Message;
 use tokio_tungstenite::tungstenite::protocol::CloseFrame;
 use tokio_tungstenite::tungstenite::protocol::frame::coding::CloseCode;
+use tollgate_api::usage_details::CallUsage;
 
 use super::client::Client;
 use super::event::Failure;
 use super::socket::{Input, Socket};
 use crate::request::forward::websocket::ProviderSocket;
+use crate::request::objects::jobs::unreserved::Payer;
 use crate::request::refusal::Refusal;
 use crate::telemetry::context::EndReason;
 use conversation::Conversation;
@@ -47,6 +49,10 @@ struct Session<'a> {
     turns: Vec<Turn>,
     /// The reservation for a response that the provider may start.
     standby: Option<Turn>,
+    /// The responses that the provider started, that were refused, and whose usage has not arrived yet.
+    refused: Vec<String>,
+    /// Who pays for those: the payer of the last turn.
+    payer: Option<Payer>,
     /// The error that closes the connection when no turn runs any more.
     ending: Option<Failure>,
 }
@@ -61,8 +67,9 @@ enum End {
 
 /// Serves a session until either side closes it.
 pub(super) async fn serve(client: &Client, mut socket: Socket, (link, provider): (Link, ProviderSocket)) {
-    let (conversation, turns) = Default::default();
-    let mut session = Session { client, link, provider, conversation, turns, standby: None, ending: None };
+    let (conversation, turns, refused, payer) = Default::default();
+    let mut session =
+        Session { client, link, provider, conversation, turns, standby: None, refused, payer, ending: None };
     let end = loop {
         if let Err(end) = session.step(&mut socket).await {
             break end;
@@ -136,6 +143,12 @@ impl Session<'_> {
         Ok(())
     }
 
+    async fn admit(&mut self, demand: Demand) -> Result<Turn, Failure> {
+        let turn = self.link.admit(self.client, demand).await?;
+        self.payer = Payer::of(&self.client.gateway, &turn.admission, &turn.context);
+        Ok(turn)
+    }
+
     async fn send(&mut self, event: String) -> Result<(), End> {
         let sent = timeout(PROVIDER_TIMEOUT, self.provider.stream.send(Message::text(event))).await;
         if matches!(sent, Ok(Ok(()))) { Ok(()) } else { Err(End::ProviderFailed) }
@@ -153,7 +166,12 @@ impl Session<'_> {
         for turn in std::mem::take(&mut self.turns) {
             turn.settle(None, &mut self.conversation, reason);
         }
-        let _the_session_is_over = self.settle_transcriptions().await;
+        for _ in std::mem::take(&mut self.refused) {
+            self.charge_unreserved(None);
+        }
+        if self.settle_transcriptions().await.is_err() {
+            self.charge_unreserved(Some(CallUsage::default()));
+        }
         self.standby.take().into_iter().for_each(Turn::release);
         let _may_be_closed = timeout(USAGE_TIMEOUT, self.provider.stream.close(None)).await;
     }
@@ -165,7 +183,10 @@ impl Session<'_> {
         if has_audio {
             self.send(json!({"type": "input_audio_buffer.clear"}).to_string()).await?;
         }
-        while has_audio || !self.turns.is_empty() || self.conversation.open_transcriptions > 0 {
+        while has_audio
+            || self.turns.len() + self.refused.len() > 0
+            || self.conversation.open_transcriptions > 0
+        {
             while let Some(turn) =
                 self.turns.iter_mut().find(|turn| turn.response_id.is_some() && !turn.context.is_abandoned)
             {
@@ -177,7 +198,10 @@ impl Session<'_> {
                 self.provider.stream.next().await.and_then(Result::ok).ok_or(End::ProviderFailed)?
             {
                 has_audio &= !text.contains("\"input_audio_buffer.cleared\"");
-                self.on_provider_event(text).await?;
+                // A refusal does not stop the reading, because the session is already ending.
+                if matches!(self.on_provider_event(text).await, Err(End::ProviderFailed)) {
+                    return Err(End::ProviderFailed);
+                }
             }
         }
         Ok(())

@@ -29,7 +29,7 @@ impl Demand {
 
 /// An admitted response. If it is dropped after `start`, an estimate is charged.
 pub(super) struct Turn {
-    admission: Admission,
+    pub(super) admission: Admission,
     pub(super) context: RequestContext,
     pub(super) demand: Demand,
     /// The provider's ID, once it has created the response.
@@ -102,20 +102,7 @@ impl Turn {
         conversation: &mut Conversation,
         end: EndReason,
     ) {
-        let complete = reported.is_some();
-        let CallUsage { usage, modalities, .. } = reported.unwrap_or_else(|| self.observed(conversation));
-        let stats = ResponseStats {
-            free: complete && usage.total == 0,
-            usage: Some(usage),
-            modalities,
-            details: UsageDetails {
-                calls: std::mem::take(&mut conversation.transcriptions),
-                ..UsageDetails::default()
-            },
-            response_model: conversation.model.clone().filter(|model| model.len() <= MAX_MODEL_BYTES),
-            complete,
-            ..ResponseStats::default()
-        };
+        let stats = response_stats(reported.ok_or_else(|| self.observed(conversation)), conversation);
         let mut counted = self.admission.count(&stats);
         if self.context.end != EndReason::Truncated {
             self.context.end = end;
@@ -136,5 +123,26 @@ impl Turn {
         let mut observed = CallUsage { usage, ..CallUsage::default() };
         observed.modalities.audio.output = audio;
         observed
+    }
+}
+
+/// Combines a response's reported usage, or else an estimate, with the conversation's unsettled transcriptions.
+pub(super) fn response_stats(
+    usage: Result<CallUsage, CallUsage>,
+    conversation: &mut Conversation,
+) -> ResponseStats {
+    let complete = usage.is_ok();
+    let (Ok(CallUsage { usage, modalities, .. }) | Err(CallUsage { usage, modalities, .. })) = usage;
+    ResponseStats {
+        free: complete && usage.total == 0,
+        usage: Some(usage),
+        modalities,
+        details: UsageDetails {
+            calls: std::mem::take(&mut conversation.transcriptions),
+            ..UsageDetails::default()
+        },
+        response_model: conversation.model.clone().filter(|model| model.len() <= MAX_MODEL_BYTES),
+        complete,
+        ..ResponseStats::default()
     }
 }
