@@ -92,7 +92,7 @@ impl Import {
 
     fn add(&mut self, vendor: Option<Vendor>, read: impl FnOnce(Vendor) -> Option<Model>) {
         let Some(vendor) = vendor else { return self.other_vendors += 1 };
-        // Skip realtime models, which the gateway does not serve. Also skip OpenAI's open-weight models: other hosts
+        // Skip realtime and live models, which get their prices from a PriceList. Also skip OpenAI's open-weight models: other hosts
         // serve them through the OpenAI API, at their own prices.
         let is_served = |name: &String| {
             let is_session = name.contains("realtime") || name.split(['-', '*']).any(|word| word == "live");

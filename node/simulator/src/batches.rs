@@ -90,8 +90,10 @@ fn create(accounts: &Accounts, request: &RecordedRequest, run: Runner<'_>) -> Re
         });
         let (id, output) =
             (format!("{number:016x}"), json!({"inlinedResponses": responses.collect::<Vec<_>>()}));
-        let running = json!({"name": format!("batches/{id}"), "metadata": {"name": format!("batches/{id}")}});
-        (id, running, json!({"done": true, "response": {"inlinedResponses": output}}))
+        let (name, output) = (format!("batches/{id}"), json!({"inlinedResponses": output}));
+        let running = json!({"name": name, "metadata": {"name": name, "state": "BATCH_STATE_RUNNING"}});
+        let metadata = json!({"name": name, "state": "BATCH_STATE_SUCCEEDED", "output": output});
+        (id, running, json!({"done": true, "metadata": metadata, "response": output}))
     } else if let Some(messages) = path.strip_suffix("/batches").filter(|path| path.ends_with("/messages")) {
         results.extend(each(&body["requests"]).map(|one| {
             let result = run(messages, &one["params"]);

@@ -68,6 +68,9 @@ pub(crate) async fn respond(
             result.map_or_else(|error| exchange.refusal(&error), |body| plain(StatusCode::OK, JSON, body));
         let url = accounts::upload_url(&request).and_then(|url| HeaderValue::try_from(url).ok());
         response.headers_mut().extend(url.map(|url| (HeaderName::from_static("x-goog-upload-url"), url)));
+        if request.uri.query().is_some_and(|query| query.starts_with("upload_id=")) {
+            response.headers_mut().insert("x-goog-upload-status", HeaderValue::from_static("final"));
+        }
         return Ok(response);
     }
     let prepared = too_long.map_or_else(|| prepare(&server, &request), Err);

@@ -1,6 +1,7 @@
 //! Batches on one node: checks of their requests, owners, reservations and prices.
 
 use serde_json::{Value, json};
+use tollgate_harness::gateway::Settings;
 use tollgate_harness::manifest::{KeyKind, backend, key, route, rule};
 use tollgate_harness::request::form;
 use tollgate_harness::{Gateway, Simulator, TestRequest, TestResponse, until};
@@ -18,7 +19,7 @@ metadata: {name: own}
 spec:
   prices:
   - {models: [gpt], perMillionTokens: {input: '2', output: '8'}, serviceTiers: [{name: batch, factor: '0.5'}]}
-  - {models: [gemini], perMillionTokens: {input: '2', output: '8'}}
+  - {models: [gemini, claude-small], perMillionTokens: {input: '2', output: '8'}}
 ";
 
 pub(super) fn budget(limit: u64, window: &str) -> String {
@@ -142,6 +143,8 @@ async fn a_refused_batch_names_the_cause_and_leaves_nothing_reserved() {
     #[rustfmt::skip]
     let cases = [
         ("ann", format!("{good}\n{{oops\n"),                              400, "line 3"),
+        ("ann", good.replace('"', "\"\0"),                                400, "UTF-8"),
+        ("ann", format!("[{good}]"),                                      400, "one request per line"),
         ("ann", String::new(),                                            400, "no requests"),
         ("ann", good.replace("chat/completions", "embeddings"),           400, "`url`"),
         ("ann", good.replace("\"model\"", "\"stream\":true,\"model\""),   400, "`stream`"),
@@ -202,7 +205,8 @@ async fn an_anthropic_batch_is_charged_by_model_and_has_its_results_at_the_gatew
     );
     assert_eq!(create(&gateway, "ann", versioned(delete(&path))).await, id);
     check_ledger(&gateway, &simulator, ("claude", "claude"), 1).await;
-    check_ledger(&gateway, &simulator, ("haiku", "claude-small"), 2).await;
+    let row = check_ledger(&gateway, &simulator, ("haiku", "claude-small"), 2).await;
+    assert_eq!(row["cost_nano_usd"], half_price(&row));
 }
 
 #[tokio::test]
@@ -238,4 +242,42 @@ async fn a_gemini_batch_costs_half() {
             .text()
             .contains("inline")
     );
+}
+
+#[tokio::test]
+async fn a_batch_is_not_reported_missing_while_no_route_has_its_backend() {
+    let (simulator, gateway) = super::start("").await;
+    let id = create(&gateway, "ann", prepare(&gateway, "ann", &line("gpt")).await).await;
+    let get = || TestRequest::get(&format!("/v1/batches/{id}"));
+    let renamed =
+        manifest(&simulator, "").replace("name: one", "name: uno").replace("name: two", "name: dos");
+    std::fs::write(gateway.file(), renamed).unwrap();
+    let has_failed =
+        async || Some(send(&gateway, "ann", get()).await).filter(|response| response.status != 200);
+    until("the new names", has_failed).await.expect(502);
+    send(&gateway, "bob", get()).await.expect(404);
+}
+
+#[tokio::test]
+async fn a_gemini_batch_that_is_too_large_to_read_is_charged_its_reservation() {
+    let simulator = Simulator::start(&["--accounts"]).await;
+    let google = backend("google", "{name: GCPVertexAI, prefix: v1beta}", &simulator.address());
+    let manifest = [
+        &manifest(&simulator, ""),
+        &google,
+        &key("google", KeyKind::OpenAi, "g"),
+        &route("more", "", &rule("gemini", "{name: google}", "")),
+    ];
+    let arguments = &["--max-body", "65536", "--body-memory", "65536"];
+    let gateway = Gateway::with(Settings {
+        manifest: &manifest.map(String::as_str).concat(),
+        arguments,
+        ..Settings::default()
+    })
+    .await;
+    let requests = vec![json!({"request": {"contents": [{"role": "user", "parts": [{"text": "Hi"}]}]}}); 300];
+    let body = json!({"batch": {"inputConfig": {"requests": {"requests": requests}}}});
+    json(&gateway, "ann", TestRequest::post("/v1beta/models/gemini:batchGenerateContent", body.to_string()))
+        .await;
+    assert_eq!(gateway.ledger_row("gemini", 300).await["unknown_requests"], 300);
 }

@@ -50,3 +50,23 @@ async fn jobs_are_charged_once_after_their_node_and_the_leader_are_killed() {
     cluster.restart(second).await;
     check(cluster.nodes[second].as_ref().unwrap()).await;
 }
+
+#[tokio::test]
+async fn a_background_response_that_a_stopping_node_polls_is_charged_its_reservation() {
+    let simulator = Simulator::start(&["--accounts"]).await;
+    let file = tempfile::Builder::new().suffix(".yaml").tempfile().unwrap();
+    std::fs::write(&file, manifest(&simulator, "") + &budget(1_000_000, "{rolling: 1m}")).unwrap();
+    let path = file.path().display().to_string().leak();
+    let mut cluster = Cluster::with_arguments(vec!["--drain-timeout", "1s", "-f", path]).await;
+    let node = cluster.nodes[0].as_ref().unwrap();
+    let background = TestRequest::responses("gpt")
+        .with("background", true)
+        .with("max_output_tokens", 30_000)
+        .with("metadata", json!({"takes_s": 600}));
+    until("the route", async || (send(node, "ann", background.clone()).await.status == 200).then_some(()))
+        .await;
+    cluster.stop(0).await;
+    cluster.restart(0).await;
+    let row = cluster.nodes[0].as_ref().unwrap().ledger_row("gpt", 1).await;
+    assert_eq!([&row["unknown_requests"], &row["usage"]["output"]], [1, 30_000]);
+}

@@ -205,3 +205,16 @@ async fn check_disconnect(model: &str) {
     until("the stream to end", async || (simulator.model(model).await["open_streams"] == 0).then_some(()))
         .await;
 }
+
+#[tokio::test]
+async fn after_a_reconnect_an_unstored_response_is_not_found() {
+    let (_simulator, gateway) = start("", &[]).await;
+    for model in ["claude", "gpt"] {
+        let mut client = Client::open(&gateway, PATH, "ann").await;
+        client.send(create(model, json!({"store": false}))).await;
+        let id = client.expect("response.completed").await["response"]["id"].take();
+        let mut client = Client::open(&gateway, PATH, "ann").await;
+        client.send(create(model, json!({"store": false, "previous_response_id": id}))).await;
+        assert_eq!(client.error(404).await["code"], "previous_response_not_found", "{model}");
+    }
+}

@@ -109,7 +109,7 @@ impl ActiveReservation {
     pub(super) fn estimate_from_duration(&self, time: Duration, early: Option<MeteredUsage>) -> MeteredUsage {
         let mut counted = match early {
             Some(early) if early.certainty == Certainty::Reported => return early,
-            _ if self.features.is_full => return self.worst_case(),
+            _ if self.features.is_full || self.features.is_background => return self.worst_case(),
             Some(early) if self.max_hidden_output.is_none() => return early,
             Some(early) => early,
             None => {

@@ -18,6 +18,9 @@ use crate::quota::Account;
 use crate::request::meter::{self, MeteredUsage};
 use crate::telemetry::billing;
 
+/// The models of OpenAI and Anthropic. Other servers with their APIs may give no discount for batches.
+const DISCOUNTED_MODELS: [&str; 3] = ["gpt-", "text-embedding-", "claude-"];
+
 /// The inputs for pricing a request at one candidate.
 #[derive(Clone, Copy)]
 pub(super) struct Bill<'a> {
@@ -29,6 +32,7 @@ pub(super) struct Bill<'a> {
     /// The options that affect the price: those that the client requested, until the response reports different ones.
     terms: BillingTerms,
     is_batch: bool,
+    is_half_price: bool,
 }
 
 /// Why an amount cannot be computed.
@@ -50,20 +54,27 @@ impl<'a> Bill<'a> {
     ) -> Self {
         let candidate = &rule.candidates[candidate];
         let terms = BillingTerms { geo: terms.geo.or(candidate.backend.pricing_location()), ..terms };
-        Self { rule, candidate, account, prices, terms, is_batch: false }
+        Self { rule, candidate, account, prices, terms, is_batch: false, is_half_price: false }
     }
 
-    /// Switches to batch prices.
-    pub(super) fn for_batch(self) -> Self {
-        Self { terms: BillingTerms { tier: TermValue::new("batch"), ..self.terms }, is_batch: true, ..self }
+    /// Switches to the batch prices of `model`. OpenAI, Azure, Anthropic and Google charge half, according to their batch
+    /// guides. Only Anthropic's says that this includes cached input.
+    pub(super) fn for_batch(self, model: &str) -> Self {
+        let is_half_price =
+            matches!(self.candidate.backend.schema, Schema::GcpVertexAi | Schema::AzureOpenAi)
+                || (DISCOUNTED_MODELS.iter().any(|prefix| model.starts_with(prefix))
+                    && !model.starts_with("gpt-oss"));
+        Self {
+            terms: BillingTerms { tier: TermValue::new("batch"), ..self.terms },
+            is_batch: true,
+            is_half_price,
+            ..self
+        }
     }
 
-    /// Whether the price lacks Google's batch discount, which is half of everything but cached input.
-    /// <https://ai.google.dev/gemini-api/docs/batch-api>
+    /// Whether the price lacks a batch discount that the provider gives.
     fn lacks_discount(&self, price: &Price) -> bool {
-        self.is_batch
-            && self.candidate.backend.schema == Schema::GcpVertexAi
-            && !price.has_term(self.terms.tier)
+        self.is_half_price && !price.has_term(self.terms.tier)
     }
 
     /// The price of the main model, or of another model at the same backend.
@@ -166,6 +177,8 @@ impl<'a> Bill<'a> {
         let cost = prices.cost(&counted.usage, &counted.extra);
         if !self.lacks_discount(price) {
             return cost;
+        } else if self.candidate.backend.schema == Schema::Anthropic {
+            return cost.div_ceil(2);
         }
         let cached = Usage { input: cached_input, cached_input, total: cached_input, ..Usage::default() };
         cost.midpoint(prices.cost(&cached, &ExtraUsage::default()))

@@ -202,7 +202,7 @@ impl<'a> CostEstimate<'a> {
         let plan = self.routed.plan;
         let prices = &plan.config.snapshot.quota.prices;
         let bill = Bill::new((&plan.rule, self.candidate), &self.account, prices, plan.terms);
-        if plan.is_batch { bill.for_batch() } else { bill }
+        if plan.is_batch { bill.for_batch(&self.model) } else { bill }
     }
 
     /// The max length of the response, and the cap that the upstream needs to guarantee it.

@@ -257,7 +257,7 @@ impl JobMeter<'_> {
         let Some(model) = self.charges.models.get(index) else { return };
         let (account, quota) = (self.account(model, named), &self.config.snapshot.quota);
         let bill = Bill::new(self.served_by, &account, &quota.prices, stats.terms.unwrap_or_default());
-        let bill = if self.is_batch { bill.for_batch() } else { bill };
+        let bill = if self.is_batch { bill.for_batch(&model.upstream) } else { bill };
         bill.report_unknown(&stats.details);
         let row =
             bill.row(meter::count(stats, model.max.usage.input / model.max.requests.max(1)), &stats.details);

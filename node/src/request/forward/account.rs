@@ -27,6 +27,9 @@ use crate::request::translate::{self, hop};
 
 /// The max time for the response headers, and for a body that is read whole.
 pub(crate) const TIMEOUT: Duration = Duration::from_mins(2);
+const MAX_BATCH_BYTES: usize = 256 * 1024 * 1024;
+/// The reason for a batch that can never be read.
+pub(crate) const OVERSIZED_BATCH: &str = "the batch with its results is larger than 256 MiB or --body-memory";
 /// The max time for an upload.
 const UPLOAD_TIMEOUT: Duration = Duration::from_hours(1);
 
@@ -133,6 +136,23 @@ impl AccountClient {
         let collected =
             collected.and_then(Result::ok).ok_or_else(|| self.invalid("incomplete or oversized body"))?;
         Ok(collected.to_bytes())
+    }
+
+    /// Reads a batch. Gemini's contains all its results, so it may be large, and it counts toward the body memory.
+    pub(crate) async fn collect_batch(&self, mut body: PermitBody) -> Result<Bytes, Refusal> {
+        let memory = &self.gateway.limits.body_memory;
+        let (mut permit, mut batch, limit) =
+            (memory.empty_permit(), Vec::new(), MAX_BATCH_BYTES.min(memory.limit()));
+        let incomplete = || self.invalid("incomplete body");
+        while let Some(frame) = with_timeout(Some(TIMEOUT), body.frame()).await.ok_or_else(incomplete)? {
+            let chunk = frame.map_err(|_| incomplete())?.into_data().unwrap_or_default();
+            if batch.len() + chunk.len() > limit {
+                return Err(self.invalid(OVERSIZED_BATCH));
+            }
+            permit.grow(chunk.len()).map_err(|_| Refusal::BodyMemoryFull { limit: memory.limit() })?;
+            batch.extend_from_slice(&chunk);
+        }
+        Ok(batch.into())
     }
 
     pub(crate) fn invalid(&self, reason: &str) -> Refusal {

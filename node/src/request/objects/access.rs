@@ -5,9 +5,12 @@ use std::borrow::Cow;
 use std::sync::Arc;
 
 use http::HeaderMap;
-use tollgate_crds::{Candidate, Rule, Snapshot};
+use tollgate_crds::{Candidate, ObjectPolicy, Rule, Snapshot};
 
 use super::ids::BackendId;
+use super::placement;
+use super::scope::Scope;
+use crate::identity::consumer::Consumer;
 use crate::request::accept::{Accepted, Ingress, Kind, MODEL_HEADER};
 use crate::request::identify::{self, Caller};
 use crate::request::refusal::Refusal;
@@ -71,6 +74,28 @@ pub(super) async fn grants(
         }
     }
     Ok(grants)
+}
+
+/// The error for a client's own object if no rule has its backend. A 404 would make the client give the object up, although
+/// the cause may be a mistake in the configuration.
+pub(super) async fn missing_backend(
+    ingress @ Ingress { gateway, config, .. }: Ingress<'_>,
+    accepted: &Accepted,
+    id: Option<&str>,
+) -> Option<Refusal> {
+    let identity =
+        identify::authenticate_for_listener(ingress, (&accepted.headers, &accepted.uri), None).await.ok()?;
+    let consumer = identity.map_or(Consumer::Anonymous, |record| Consumer::Authenticated(record.consumer));
+    let (origin, _) =
+        Scope::new(gateway.cipher(), &consumer, ObjectPolicy::default()).open(id?, None).ok()?;
+    let is_routed = config
+        .snapshot
+        .routes
+        .rules()
+        .iter()
+        .any(|rule| placement::candidate_of(gateway, rule, origin.account).is_some());
+    let reason = "no route has it any more; contact the gateway operator";
+    (!is_routed).then(|| Refusal::Unreachable { backend: "of this object".to_owned(), reason })
 }
 
 /// The rules of the request's host that have a suitable candidate.

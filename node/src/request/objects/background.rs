@@ -1,5 +1,5 @@
 //! Settles background responses. The node that admitted one moves its reservation to a job, which the leader settles. If
-//! that is not possible, the node keeps the reservation and polls the provider itself. If it then dies, the whole
+//! that is not possible, the node keeps the reservation and polls the provider itself. If it then stops, the whole
 //! reservation is charged.
 
 use std::time::{Duration, Instant};
@@ -48,8 +48,8 @@ impl Poller {
             }
             context.operation = "responses_background";
             context.begin_attempt(&self.0.rule, self.0.candidate, &context.original_model.clone());
-            (context.status, context.end) = (StatusCode::OK, EndReason::Complete);
             let stats = self.final_stats(stats.response_id.as_deref()).await.unwrap_or(stats);
+            (context.status, context.end) = (StatusCode::OK, EndReason::Complete);
             let mut counted = admission.count(&stats);
             context.cost_nano_usd = admission.settle(&mut counted, &stats, OutputTiming::default());
             context.record_usage(counted.usage, counted.certainty, OutputTiming::default());

@@ -77,7 +77,8 @@ pub(crate) async fn serve(
     }
     let mut grants = access::grants(ingress, (&accepted, rules), context).await?;
     if grants.is_empty() {
-        return Err(not_found(&route, None));
+        let missing = Box::pin(access::missing_backend(ingress, &accepted, first_id(&route))).await;
+        return Err(missing.unwrap_or_else(|| not_found(&route, None)));
     }
     let unread = accepted.unread_body.take().ok_or_else(|| not_found(&route, None))?;
     let (mut input, _memory) = match route.action {
@@ -230,7 +231,7 @@ impl<'a> Call<'a> {
                 new.create(ingress, context).await.map_err(|refusal| scope.explain(refusal))?
             }
             Input::Json(_) | Input::Form(_) => {
-                account.collect(self.send(&accepted.method, input).await?.into_body()).await?
+                account.collect_batch(self.send(&accepted.method, input).await?.into_body()).await?
             }
         };
         Ok(json(batch::present(

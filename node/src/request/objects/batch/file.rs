@@ -64,6 +64,11 @@ impl InputFile<'_> {
     ) -> Result<Option<(Bytes, Bytes)>, Refusal> {
         let Some(line) = lines.next().await? else { return Ok(None) };
         let new_line = async {
+            if std::str::from_utf8(&line).is_err() || line.contains(&0) {
+                return Err(invalid("this is not UTF-8; save the file with that encoding"));
+            } else if line.starts_with(b"[") {
+                return Err(invalid("expected one request per line (JSONL), not an array"));
+            }
             let range = batches::request_of_line(checker.endpoint, &line).map_err(Refusal::Malformed)?;
             let request = self.scope.clone().resolve(&line.slice(range.clone()))?;
             let request = checker.check(request, context).await?;

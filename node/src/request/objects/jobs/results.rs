@@ -5,7 +5,7 @@ use std::net::{Ipv4Addr, SocketAddr};
 use std::sync::Arc;
 
 use bytes::Bytes;
-use http::{HeaderMap, Request, StatusCode};
+use http::{HeaderMap, Method, Request, StatusCode};
 use tollgate_api::endpoint::Endpoint;
 use tollgate_api::exchange;
 use tollgate_api::objects::batches::{self, Progress};
@@ -14,7 +14,7 @@ use tollgate_ratelimit::Certainty;
 use super::{Job, Kind, no_quorum};
 use crate::identity::consumer::Consumer;
 use crate::request::admit::job::{JobMeter, JobUsage};
-use crate::request::forward::account::AccountClient;
+use crate::request::forward::account::{AccountClient, AccountRequest, OVERSIZED_BATCH, Payload};
 use crate::request::objects::lines::Lines;
 use crate::request::objects::placement;
 use crate::request::refusal::Refusal;
@@ -56,7 +56,7 @@ impl Job {
         match self.read(&account, &provider_id).await? {
             Reading::Running => return Ok(Polled::Running),
             Reading::Ended(usage) => self.settle(&usage, Some(&account)).await?,
-            Reading::Unreadable => self.give_up("a result cannot be read").await?,
+            Reading::Unreadable => self.give_up("its results are too large or cannot be read").await?,
         }
         Ok(Polled::Settled)
     }
@@ -101,7 +101,14 @@ impl Job {
             let stats = exchange::whole_response_stats(endpoint, &response);
             stats.inspect(|stats| meter.add(stats, &mut usage)).is_some()
         };
-        let batch = account.get(&as_strs(&batches::path(dialect, id)), &[]).await?;
+        let (path, payload) = (batches::path(dialect, id), Payload::Json(Bytes::new()));
+        let request = AccountRequest { method: Method::GET, segments: &as_strs(&path), query: &[], payload };
+        let batch = match account.collect_batch(account.send(request).await?.into_body()).await {
+            Err(Refusal::InvalidResponse { reason, .. }) if reason == OVERSIZED_BATCH => {
+                return Ok(Reading::Unreadable);
+            }
+            batch => batch?,
+        };
         let is_readable = match batches::progress(dialect, &batch)
             .ok_or_else(|| account.invalid("it is not a batch"))?
         {

@@ -13,7 +13,7 @@ use crate::request::gateway::Limits;
 use crate::request::refusal::Refusal;
 use crate::request::websocket::event::{Object, invalid};
 
-const PREVIOUS: &str = "previous_response_id";
+pub(super) const PREVIOUS: &str = "previous_response_id";
 /// Starts the IDs of responses that exist only in a connection.
 pub(super) const LOCAL_PREFIX: &str = "resp_warmup_";
 

@@ -10,7 +10,7 @@ use tollgate_api::endpoint::Endpoint;
 use tollgate_api::error::ApiError;
 use tollgate_runtime::clock;
 
-use super::history::{Conversation, History, LOCAL_PREFIX};
+use super::history::{Conversation, History, LOCAL_PREFIX, PREVIOUS};
 use super::{Create, Lane, OPERATION};
 use crate::request::admit;
 use crate::request::forward::model_call::{self, Admitted};
@@ -72,7 +72,7 @@ impl<'a> Turn<'a> {
         request.remove("generate");
         self.may_be_stored = !is_warmup && request.get("store") != Some(false);
         self.conversation = Some(Conversation::expand(request, previous.as_deref())?);
-        let body = request.to_json().into();
+        let (body, stored_id) = (request.to_json().into(), request.get::<String>(PREVIOUS));
         drop((create, previous));
 
         let (gateway, (plan, accepted)) = (&self.client.gateway, self.client.plan(body, context).await?);
@@ -82,7 +82,12 @@ impl<'a> Turn<'a> {
         }
         let admission = admit::reserve(Routed { gateway, plan: &plan, accepted: &accepted }, context).await?;
         let admitted = Admitted { plan, accepted, endpoint: Endpoint::Responses, admission };
-        model_call::run(Arc::clone(gateway), admitted, context).await
+        model_call::run(Arc::clone(gateway), admitted, context).await.map_err(|refusal| {
+            // A client that has reconnected sends its history again only after this error.
+            let is_missing = matches!(&refusal, Refusal::Untranslatable(error) if error.param.as_deref() == Some(PREVIOUS))
+                || matches!(refusal, Refusal::Upstream { status: StatusCode::NOT_FOUND, .. });
+            stored_id.filter(|_| is_missing).map_or(refusal, |id| Refusal::unknown_object(&id, Some(PREVIOUS)))
+        })
     }
 
     /// Reads the body to its end, which settles the turn. The pipeline limits the size of an event.
