@@ -81,7 +81,7 @@ impl Session<'_> {
         let input = self.conversation.demand(None).input_tokens;
         let estimate =
             CallUsage { usage: Usage { input, total: input, ..Usage::default() }, ..CallUsage::default() };
-        let stats = response_stats(reported.ok_or(estimate), &mut self.conversation);
+        let stats = response_stats(reported, estimate, &mut self.conversation);
         if let Some(payer) = self.payer.clone() {
             payer.charge(stats);
         }

@@ -102,7 +102,7 @@ impl Turn {
         conversation: &mut Conversation,
         end: EndReason,
     ) {
-        let stats = response_stats(reported.ok_or_else(|| self.observed(conversation)), conversation);
+        let stats = response_stats(reported, self.observed(conversation), conversation);
         let mut counted = self.admission.count(&stats);
         if self.context.end != EndReason::Truncated {
             self.context.end = end;
@@ -126,13 +126,14 @@ impl Turn {
     }
 }
 
-/// Combines a response's reported usage, or else an estimate, with the conversation's unsettled transcriptions.
+/// Combines a response's `reported` usage, or else the `estimate`, with the conversation's unsettled transcriptions.
 pub(super) fn response_stats(
-    usage: Result<CallUsage, CallUsage>,
+    reported: Option<CallUsage>,
+    estimate: CallUsage,
     conversation: &mut Conversation,
 ) -> ResponseStats {
-    let complete = usage.is_ok();
-    let (Ok(CallUsage { usage, modalities, .. }) | Err(CallUsage { usage, modalities, .. })) = usage;
+    let complete = reported.is_some();
+    let CallUsage { usage, modalities, .. } = reported.unwrap_or(estimate);
     ResponseStats {
         free: complete && usage.total == 0,
         usage: Some(usage),
