@@ -74,6 +74,7 @@ fn every_variant_has_a_sample() {
     check_variants(&samples::dimensions());
     check_variants(&samples::enforcements());
     check_variants(&samples::on_exhausted());
+    check_variants(&samples::job_commands());
     check_variants(&records());
 }
 
@@ -125,6 +126,7 @@ fn wire_encodings_are_stable() {
     part(&mut text, &samples::dimensions());
     part(&mut text, &samples::enforcements());
     part(&mut text, &samples::on_exhausted());
+    part(&mut text, &samples::job_commands());
     check("wire/parts.txt", &text);
 }
 

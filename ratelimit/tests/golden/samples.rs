@@ -4,6 +4,7 @@ use tollgate_ratelimit::budget::{BucketName, Budget, BudgetId, Enforcement, Key,
 use tollgate_ratelimit::ledger::command::{
     Adjustment, Batch, BucketAdjustment, Command, Item, Keep, LeaseId, NodeId, SessionId, Target,
 };
+use tollgate_ratelimit::ledger::jobs::{JobCommand, JobId};
 use tollgate_ratelimit::ledger::outcome::{
     BatchResponse, BatchVerdict, Field, ItemResponse, LeaseNotification, LeaseRecord, LeaseState,
     NotificationReason, Outcome, Rejected, UnfinishedSession, Verdict,
@@ -157,6 +158,16 @@ pub(super) fn commands() -> Vec<Command> {
         Command::Adjust(Box::new(adjustment)),
         Command::Tick,
         RegionCommand::Close { group: SessionId(3) }.into(),
+        Command::Job(Box::new(job_commands().remove(0))),
+    ]
+}
+
+pub(super) fn job_commands() -> Vec<JobCommand> {
+    let (id, rows) = (JobId([7; 16]), vec![(row_key(), row())]);
+    vec![
+        JobCommand::Reserve { id, parts: vec![(bucket(), 500)], task: name("new") },
+        JobCommand::Update { id, task: name("started") },
+        JobCommand::Settle { id, actual: vec![70], rows, receipt: (name("done"), 3_600_000) },
     ]
 }
 
@@ -259,5 +270,6 @@ pub(super) fn rejections() -> Vec<Rejected> {
         Rejected::Full { what: name("budgets"), max: 10_000 },
         Rejected::NoWindow,
         Rejected::OldIncarnation { newest: 9 },
+        Rejected::Unfunded { part: 2, is_leased: true },
     ]
 }
