@@ -8,12 +8,12 @@ use super::settings::CompileSettings;
 use crate::load::Loaded;
 use crate::problem::Problem;
 use crate::resources::{
-    AiGatewayRouteSpec, AiServiceBackendSpec, BackendSecurityPolicySpec, BackendSpec, BackendTlsPolicySpec,
-    BackendTrafficPolicySpec, BudgetSpec, ClientTrafficPolicySpec, ConfigMapContent, ConsumerSpec,
-    EndpointSliceContent, EnvoyProxySpec, ExtensionPolicySpec, GatewayClassSpec, GatewayConfigSpec,
-    GatewaySpec, HttpRouteSpec, InferencePoolSpec, McpRouteSpec, NamespaceContent, PodContent, PriceListSpec,
-    Protection, QuotaPolicySpec, ReferenceGrantSpec, RejectedPolicy, Resource, SERVICE_LABEL, SecretContent,
-    SecurityPolicySpec, ServiceSpec,
+    AdminTokenSpec, AiGatewayRouteSpec, AiServiceBackendSpec, BackendSecurityPolicySpec, BackendSpec,
+    BackendTlsPolicySpec, BackendTrafficPolicySpec, BudgetSpec, ClientTrafficPolicySpec, ConfigMapContent,
+    ConsumerSpec, EndpointSliceContent, EnvoyProxySpec, ExtensionPolicySpec, GatewayClassSpec,
+    GatewayConfigSpec, GatewaySpec, HttpRouteSpec, InferencePoolSpec, McpRouteSpec, NamespaceContent,
+    PodContent, PriceListSpec, Protection, QuotaPolicySpec, ReferenceGrantSpec, RejectedPolicy, Resource,
+    SERVICE_LABEL, SecretContent, SecurityPolicySpec, ServiceSpec, SignInSpec,
 };
 use crate::snapshot::{ReferenceSet, ResourceName, labels_match};
 
@@ -75,6 +75,8 @@ pub(super) struct Index<'a> {
     /// Budgets that failed validation.
     pub(super) rejected_budgets: Vec<&'a Loaded>,
     pub(super) price_lists: Entries<'a, PriceListSpec>,
+    pub(super) sign_ins: Entries<'a, SignInSpec>,
+    pub(super) admin_tokens: Entries<'a, AdminTokenSpec>,
     pub(super) grants: Entries<'a, ReferenceGrantSpec>,
     /// The kind and name of each resource that failed validation.
     rejected: BTreeSet<(&'a str, &'a ResourceName)>,
@@ -127,6 +129,8 @@ impl<'a> Index<'a> {
                 Resource::Consumer(spec) => index.consumers.add(loaded, spec),
                 Resource::Budget(spec) => index.budgets.add(loaded, spec),
                 Resource::PriceList(spec) => index.price_lists.add(loaded, spec),
+                Resource::SignIn(spec) => index.sign_ins.add(loaded, spec),
+                Resource::AdminToken(spec) => index.admin_tokens.add(loaded, spec),
                 Resource::ReferenceGrant(spec) => index.grants.add(loaded, spec),
                 Resource::Rejected => {
                     index.rejected_budgets.extend((loaded.kind == "Budget").then_some(loaded));
@@ -143,7 +147,12 @@ impl<'a> Index<'a> {
                 problems.push(loaded.problem("metadata.name", loaded.name.to_string(), expected));
             }
         }
-        for class in index.classes.iter() {
+        index.report_class_parameters(problems);
+        index
+    }
+
+    fn report_class_parameters(&self, problems: &mut Vec<Problem>) {
+        for class in self.classes.iter() {
             // Any `controllerName` is accepted, and `description` is informational.
             let GatewayClassSpec { controller_name: _, parameters_ref, description: _ } = class.spec;
             if parameters_ref.is_some() {
@@ -151,7 +160,6 @@ impl<'a> Index<'a> {
                 problems.push(class.loaded.not_honoured("spec.parametersRef", expected));
             }
         }
-        index
     }
 
     /// All resources in input order, including rejected ones.

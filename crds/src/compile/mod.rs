@@ -24,6 +24,7 @@ mod google;
 mod grants;
 mod http_routes;
 mod index;
+mod key_values;
 mod keys;
 mod listener_conflicts;
 mod mcp_routes;
@@ -32,6 +33,7 @@ mod oidc;
 mod openai;
 mod pools;
 mod quota;
+mod roles;
 mod rules;
 mod security;
 mod services;
@@ -95,12 +97,11 @@ pub fn compile_with<L: Borrow<Loaded>>(
         })
         .collect();
     let mut table = TableBuilder::default();
-    let policies = TrafficPolicies::new(&index);
     let context = rules::Context {
         index: &index,
         backends: &usable,
         access_policies: &access_policies,
-        policies: &policies,
+        policies: &TrafficPolicies::new(&index),
     };
     for route in &routes {
         rules::compile(&context, route, &mut table, &mut problems);
@@ -141,6 +142,8 @@ pub fn compile_with<L: Borrow<Loaded>>(
         http,
         quota,
         tenants,
+        sign_in: roles::sign_in(&index, &mut problems),
+        admin_tokens: roles::admin_tokens(&index, &mut problems),
         references: index.into_references(),
     };
     (snapshot, problems)

@@ -5,6 +5,7 @@
 //! descriptions. Code that reads a spec destructures it without `..`, so a new field does not compile until it is
 //! handled.
 
+mod admin_token;
 mod ai_gateway_route;
 mod ai_service_backend;
 mod backend;
@@ -45,9 +46,11 @@ mod rejected_policy;
 mod secret;
 mod security_policy;
 mod service;
+mod sign_in;
 mod text;
 mod unsupported;
 
+pub use admin_token::AdminTokenSpec;
 pub use ai_gateway_route::AiGatewayRouteSpec;
 pub use ai_service_backend::AiServiceBackendSpec;
 pub use backend::BackendSpec;
@@ -77,6 +80,7 @@ pub use rejected_policy::RejectedPolicy;
 pub use secret::SecretContent;
 pub use security_policy::SecurityPolicySpec;
 pub use service::ServiceSpec;
+pub use sign_in::SignInSpec;
 
 pub(crate) use ai_gateway_route::{
     BackendRef, HeaderMatchType, HttpHeaderMatch, RouteMatch, RouteRule, Timeouts,
@@ -147,6 +151,7 @@ pub(crate) use security_policy::{
     JwtProvider, LocalJwks, RemoteJwks, SUPPORTED_FIELDS as SECURITY_FIELDS, ValueReference,
 };
 pub(crate) use service::ServicePort;
+pub(crate) use sign_in::{ClaimNames, RoleRuleSpec};
 pub(crate) use text::{
     AmountText, DateText, DayText, GatewayDuration, Group, HeaderName, Hostname, KindName, NameText,
     ObjectName, Pattern, PriceText, Untyped,
@@ -221,6 +226,10 @@ pub enum Resource {
     Budget(Box<BudgetSpec>),
     /// Tollgate: model prices.
     PriceList(Box<PriceListSpec>),
+    /// Tollgate: the OpenID Connect provider and the roles of people.
+    SignIn(Box<SignInSpec>),
+    /// Tollgate: a token with a role in the admin API.
+    AdminToken(Box<AdminTokenSpec>),
     /// A security or TLS policy that failed validation. Its targets are disabled.
     RejectedPolicy(Box<RejectedPolicy>),
     /// Any other resource that failed validation. References to it are reported as problems.
@@ -228,7 +237,7 @@ pub enum Resource {
 }
 
 /// Returns the definitions of all supported kinds.
-pub(crate) fn definitions() -> [Definition; 27] {
+pub(crate) fn definitions() -> [Definition; 29] {
     [
         gateway_class::definition(),
         gateway::definition(),
@@ -257,6 +266,8 @@ pub(crate) fn definitions() -> [Definition; 27] {
         consumer::definition(),
         budget::definition(),
         price_list::definition(),
+        sign_in::definition(),
+        admin_token::definition(),
     ]
 }
 

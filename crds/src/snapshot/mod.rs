@@ -17,6 +17,8 @@ mod model_override;
 mod objects;
 mod quota;
 mod references;
+mod roles;
+mod sign_in;
 mod specificity;
 mod table;
 pub(crate) mod tags;
@@ -59,6 +61,8 @@ pub use quota::{
     KeyRecord, KeyRejection, KeySource, ModelFacts, Price, PriceTable, Quota, ReservationMode,
 };
 pub use references::ReferenceSet;
+pub use roles::{AdminToken, AdminTokenTable, Grant, Role};
+pub use sign_in::{Authorization, Person, SignIn};
 pub use table::RouteTable;
 pub use tags::Tags;
 pub use tenants::{RequestScope, TenantTable};
@@ -72,6 +76,7 @@ pub(crate) use quota::{
     PathMatch, PriceOverride, PriceRow, PriceRows, PriceScope,
 };
 pub(crate) use references::labels_match;
+pub(crate) use sign_in::RoleRule;
 pub(crate) use specificity::MatchSyntax;
 pub(crate) use table::{Attachment, Listing, NewEntry, TableBuilder};
 
@@ -95,6 +100,10 @@ pub struct Snapshot {
     pub quota: Quota,
     /// Where the Consumers and issuers of tenants are valid.
     pub tenants: TenantTable,
+    /// How people sign in, if they can.
+    pub sign_in: Option<SignIn>,
+    /// The tokens that have a role in the admin API.
+    pub admin_tokens: AdminTokenTable,
     /// The Secrets, ConfigMaps and Services that the configuration references, including missing ones.
     pub references: ReferenceSet,
 }

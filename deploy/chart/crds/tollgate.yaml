@@ -1186,3 +1186,351 @@ spec:
     storage: true
     subresources:
       status: {}
+---
+apiVersion: apiextensions.k8s.io/v1
+kind: CustomResourceDefinition
+metadata:
+  name: signins.tollgate.dev
+spec:
+  group: tollgate.dev
+  names:
+    kind: SignIn
+    listKind: SignInList
+    plural: signins
+    singular: signin
+  scope: Namespaced
+  versions:
+  - additionalPrinterColumns:
+    - description: Type of the latest condition.
+      jsonPath: ".status.conditions[-1:].type"
+      name: Status
+      type: string
+    name: v1alpha1
+    schema:
+      openAPIV3Schema:
+        description: "Lets people sign in to the dashboard, the admin API and the CLI with OpenID Connect. A cluster has at most one."
+        properties:
+          apiVersion:
+            description: API group and version of this object.
+            type: string
+          kind:
+            description: Kind of this object.
+            type: string
+          metadata:
+            type: object
+          spec:
+            description: "Lets people sign in to the dashboard, the admin API and the CLI with OpenID Connect. A cluster has at most one."
+            properties:
+              claims:
+                description: The claims that describe a person.
+                properties:
+                  groups:
+                    description: "The person's groups or application roles. Defaults to `groups`."
+                    maxLength: 128
+                    minLength: 1
+                    type: string
+                  organization:
+                    description: "The person's organization."
+                    maxLength: 128
+                    minLength: 1
+                    type: string
+                  team:
+                    description: "The person's team, or a list of teams. Used for rules that name no team."
+                    maxLength: 128
+                    minLength: 1
+                    type: string
+                  user:
+                    description: "The user in budgets, the ledger and the audit log. People must not be able to change it. Defaults to `email`."
+                    maxLength: 128
+                    minLength: 1
+                    type: string
+                type: object
+              clientID:
+                description: The ID of the client that is registered at the provider.
+                maxLength: 253
+                minLength: 1
+                type: string
+              clientSecretRef:
+                description: The Secret that holds the client secret. Omit it for a public client.
+                properties:
+                  key:
+                    description: The key of the entry in the Secret.
+                    maxLength: 253
+                    minLength: 1
+                    type: string
+                  name:
+                    description: Name of the Secret.
+                    maxLength: 253
+                    minLength: 1
+                    type: string
+                required:
+                - name
+                - key
+                type: object
+              issuer:
+                description: "The provider's issuer URL, exactly as in its tokens. Must use https, unless the host is a loopback address."
+                maxLength: 253
+                minLength: 1
+                type: string
+              maxKeyDays:
+                description: "The max lifetime of the personal API keys and admin tokens that team admins and members create, from 1 to 3650 days. Defaults to 90."
+                format: int64
+                maximum: 3650
+                minimum: 1
+                type: integer
+              roles:
+                description: Assigns roles. A person who matches no rule cannot sign in. From 1 to 256.
+                items:
+                  description: "Gives a role to the people who match. A rule without `group` and `user` matches everybody."
+                  properties:
+                    group:
+                      description: "One of the person's groups must match. `*` matches any sequence of characters."
+                      maxLength: 256
+                      minLength: 1
+                      type: string
+                    role:
+                      description: "The role: admin, read-only, team-admin or member."
+                      enum:
+                      - member
+                      - team-admin
+                      - read-only
+                      - admin
+                      type: string
+                    team:
+                      description: "The team. `*` stands for the text that the only `*` in `group` matched. Defaults to the team claim."
+                      maxLength: 128
+                      minLength: 1
+                      type: string
+                    user:
+                      description: "The user must match. `*` matches any sequence of characters."
+                      maxLength: 256
+                      minLength: 1
+                      type: string
+                  required:
+                  - role
+                  type: object
+                maxItems: 256
+                minItems: 1
+                type: array
+              scopes:
+                description: "The scopes to request in addition to `openid`. Defaults to `email` and `profile`, and `groups` if the provider offers it. At most 16."
+                items:
+                  maxLength: 128
+                  minLength: 1
+                  type: string
+                maxItems: 16
+                type: array
+              tokenLifetime:
+                description: "How long a token is valid before the provider is asked again, from 10s to 24h. Defaults to 1h."
+                pattern: "^([0-9]{1,5}(h|m|s|ms)){1,4}$"
+                type: string
+              url:
+                description: "The URL at which browsers reach the admin port, without a path. The redirect URI is this URL followed by `/auth/callback`."
+                maxLength: 253
+                minLength: 1
+                type: string
+            required:
+            - issuer
+            - clientID
+            - url
+            - roles
+            type: object
+          status:
+            description: "The status of the resource, set by the gateway."
+            properties:
+              conditions:
+                description: "The conditions of the resource, with the latest one last."
+                items:
+                  description: "One aspect of the resource's current state."
+                  properties:
+                    lastTransitionTime:
+                      description: When the status last changed.
+                      format: date-time
+                      type: string
+                    message:
+                      description: A human-readable explanation.
+                      maxLength: 32768
+                      type: string
+                    observedGeneration:
+                      description: The generation that the condition is based on.
+                      format: int64
+                      minimum: 0
+                      type: integer
+                    reason:
+                      description: A machine-readable reason.
+                      maxLength: 1024
+                      minLength: 1
+                      pattern: "^[A-Za-z]([A-Za-z0-9_,:]*[A-Za-z0-9_])?$"
+                      type: string
+                    status:
+                      description: Status of the condition.
+                      enum:
+                      - "True"
+                      - "False"
+                      - Unknown
+                      type: string
+                    type:
+                      description: "Type of the condition: Accepted or NotAccepted."
+                      maxLength: 316
+                      pattern: "^([a-z0-9]([-a-z0-9]*[a-z0-9])?(\\.[a-z0-9]([-a-z0-9]*[a-z0-9])?)*/)?(([A-Za-z0-9][-A-Za-z0-9_.]*)?[A-Za-z0-9])$"
+                      type: string
+                  required:
+                  - lastTransitionTime
+                  - message
+                  - reason
+                  - status
+                  - type
+                  type: object
+                type: array
+            type: object
+        required:
+        - spec
+        type: object
+    served: true
+    storage: true
+    subresources:
+      status: {}
+---
+apiVersion: apiextensions.k8s.io/v1
+kind: CustomResourceDefinition
+metadata:
+  name: admintokens.tollgate.dev
+spec:
+  group: tollgate.dev
+  names:
+    kind: AdminToken
+    listKind: AdminTokenList
+    plural: admintokens
+    singular: admintoken
+  scope: Namespaced
+  versions:
+  - additionalPrinterColumns:
+    - description: Type of the latest condition.
+      jsonPath: ".status.conditions[-1:].type"
+      name: Status
+      type: string
+    name: v1alpha1
+    schema:
+      openAPIV3Schema:
+        description: A bearer token that gives Prometheus or a script a role in the admin API.
+        properties:
+          apiVersion:
+            description: API group and version of this object.
+            type: string
+          kind:
+            description: Kind of this object.
+            type: string
+          metadata:
+            type: object
+          spec:
+            description: A bearer token that gives Prometheus or a script a role in the admin API.
+            properties:
+              hash:
+                description: "The SHA-256 hash of the token, as `sha256:` followed by 64 lowercase hex digits."
+                pattern: "^sha256:[0-9a-f]{64}$"
+                type: string
+              notAfter:
+                description: "The time (RFC 3339) at which the token expires. By default, it never expires."
+                format: date-time
+                type: string
+              organization:
+                description: The organization of the Consumers that the token creates.
+                maxLength: 128
+                minLength: 1
+                type: string
+              role:
+                description: "The role: admin, read-only, team-admin or member."
+                enum:
+                - member
+                - team-admin
+                - read-only
+                - admin
+                type: string
+              secretRef:
+                description: "The Secret that holds the token. Exactly one of `secretRef` and `hash` must be set."
+                properties:
+                  key:
+                    description: The key of the entry in the Secret.
+                    maxLength: 253
+                    minLength: 1
+                    type: string
+                  name:
+                    description: Name of the Secret.
+                    maxLength: 253
+                    minLength: 1
+                    type: string
+                required:
+                - name
+                - key
+                type: object
+              team:
+                description: The team. Required for the role team-admin.
+                maxLength: 128
+                minLength: 1
+                type: string
+              user:
+                description: The user that the token acts for. Required for the role member.
+                maxLength: 128
+                minLength: 1
+                type: string
+            required:
+            - role
+            type: object
+            x-kubernetes-validations:
+            - message: "must have exactly one of secretRef, hash"
+              rule: "has(self.secretRef) != has(self.hash)"
+          status:
+            description: "The status of the resource, set by the gateway."
+            properties:
+              conditions:
+                description: "The conditions of the resource, with the latest one last."
+                items:
+                  description: "One aspect of the resource's current state."
+                  properties:
+                    lastTransitionTime:
+                      description: When the status last changed.
+                      format: date-time
+                      type: string
+                    message:
+                      description: A human-readable explanation.
+                      maxLength: 32768
+                      type: string
+                    observedGeneration:
+                      description: The generation that the condition is based on.
+                      format: int64
+                      minimum: 0
+                      type: integer
+                    reason:
+                      description: A machine-readable reason.
+                      maxLength: 1024
+                      minLength: 1
+                      pattern: "^[A-Za-z]([A-Za-z0-9_,:]*[A-Za-z0-9_])?$"
+                      type: string
+                    status:
+                      description: Status of the condition.
+                      enum:
+                      - "True"
+                      - "False"
+                      - Unknown
+                      type: string
+                    type:
+                      description: "Type of the condition: Accepted or NotAccepted."
+                      maxLength: 316
+                      pattern: "^([a-z0-9]([-a-z0-9]*[a-z0-9])?(\\.[a-z0-9]([-a-z0-9]*[a-z0-9])?)*/)?(([A-Za-z0-9][-A-Za-z0-9_.]*)?[A-Za-z0-9])$"
+                      type: string
+                  required:
+                  - lastTransitionTime
+                  - message
+                  - reason
+                  - status
+                  - type
+                  type: object
+                type: array
+            type: object
+        required:
+        - spec
+        type: object
+    served: true
+    storage: true
+    subresources:
+      status: {}

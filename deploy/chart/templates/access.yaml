@@ -73,10 +73,10 @@ rules:
   - quotapolicies/status
   verbs: [patch]
 - apiGroups: [tollgate.dev]
-  resources: [consumers, budgets, pricelists]
+  resources: [consumers, budgets, pricelists, signins, admintokens]
   verbs: [list, watch]
 - apiGroups: [tollgate.dev]
-  resources: [consumers/status, budgets/status, pricelists/status]
+  resources: [consumers/status, budgets/status, pricelists/status, signins/status, admintokens/status]
   verbs: [patch]
 - apiGroups: [gateway.networking.k8s.io]
   resources: [gatewayclasses, gateways, httproutes, backendtlspolicies, referencegrants]

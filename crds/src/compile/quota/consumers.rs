@@ -7,17 +7,17 @@ use tollgate_ratelimit::selector::{BudgetSelector, Dimension, Matcher};
 use tollgate_ratelimit::unit::{Amount, Unit};
 use tollgate_ratelimit::window::{Rolling, Window};
 
-use super::super::{certificates, tenants};
+use super::super::{key_values, tenants};
 use super::budgets::{self, Context};
 use super::covers;
 use crate::compile::index::{Entry, Index};
 use crate::load::Loaded;
 use crate::problem::{Problem, excerpt};
-use crate::resources::{ApiKey, ConsumerSpec, JwtSubject, KeyReference, LimitedTo, NameText, Pattern};
+use crate::resources::{ApiKey, ConsumerSpec, JwtSubject, LimitedTo, NameText, Pattern};
 use crate::schema::parse_unix_seconds;
 use crate::snapshot::{
-    Allowlist, BudgetBuilder, CompiledBudget, Consumer, ConsumerBuilder, ConsumerTable, Digest,
-    DuplicateCredential, IssuerTable, KeyRecord, ReservationMode, ResourceName,
+    Allowlist, BudgetBuilder, CompiledBudget, Consumer, ConsumerBuilder, ConsumerTable, DuplicateCredential,
+    IssuerTable, KeyRecord, ReservationMode,
 };
 
 /// The time over which the concurrency slots of a crashed node become available again.
@@ -31,7 +31,7 @@ pub(super) fn compile(
     problems: &mut Vec<Problem>,
 ) -> ConsumerTable {
     let mut table = ConsumerBuilder::default();
-    if index.all().any(|loaded| loaded.kind == "Consumer" && !index.is_tenant(loaded)) {
+    if index.all().any(|loaded| ["Consumer", "SignIn"].contains(&loaded.kind) && !index.is_tenant(loaded)) {
         table.require_auth();
     }
     let mut all = Vec::new();
@@ -68,7 +68,9 @@ pub(super) fn compile(
     for (loaded, ConsumerSpec { api_keys, jwt, .. }, consumer) in all {
         for (i, key) in api_keys.iter().enumerate() {
             let field = format!("spec.apiKeys[{i}]");
-            let Some(digest) = digest(index, loaded, (&field, key), problems) else { continue };
+            let ApiKey { name: _, secret_ref, hash, not_after: _, limited_to: _ } = key;
+            let value = (hash.as_deref(), secret_ref.as_ref());
+            let Some(digest) = key_values::digest(index, (loaded, &field), value, problems) else { continue };
             let record = KeyRecord {
                 consumer: Arc::clone(&consumer),
                 key: format!("{}/{}", loaded.name, key.name).into(),
@@ -145,26 +147,4 @@ pub(super) fn concurrency_limits(
 /// The window of a concurrency budget. It only serves to recover the slots of a crashed node.
 pub(super) fn concurrency_window(max: Amount) -> Window {
     Window::Rolling(Rolling { period_ms: SLOT_RECOVERY_MS, burst: max })
-}
-
-fn digest(
-    index: &Index<'_>,
-    loaded: &Loaded,
-    (field, key): (&str, &ApiKey),
-    problems: &mut Vec<Problem>,
-) -> Option<Digest> {
-    let ApiKey { name: _, secret_ref, hash, not_after: _, limited_to: _ } = key;
-    if let Some(hash) = hash {
-        return Digest::parse(hash); // Schema validation has checked the format.
-    }
-    let KeyReference { name, key } = secret_ref.as_ref()?;
-    let target = ResourceName::new(&*loaded.name.namespace, &**name);
-    let read = index.secret(&target).and_then(|secret| certificates::text(secret, key, problems));
-    match read {
-        Ok(text) => Some(Digest::of(text.expose().as_bytes())),
-        Err(expected) => {
-            problems.push(loaded.problem(&format!("{field}.secretRef"), excerpt(name), expected));
-            None
-        }
-    }
 }

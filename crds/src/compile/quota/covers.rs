@@ -106,8 +106,11 @@ fn report_unmatched(
     matchers: &[Matcher],
     problems: &mut Vec<Problem>,
 ) {
+    let has_sign_in = context.index.sign_ins.iter().next().is_some();
     for Matcher { dimension, patterns } in matchers {
         let (field, subject, known): (_, _, Vec<String>) = match dimension {
+            // People who sign in bring these values in their claims.
+            Dimension::Organization | Dimension::Team | Dimension::User if has_sign_in => continue,
             Dimension::Organization => (
                 "organization",
                 "Consumer's organization",

@@ -69,6 +69,7 @@ pub struct ConsumerTable {
     /// The keys that [`ConsumerTable::revoke`] has disabled.
     revoked: HashMap<Digest, KeyRecord>,
     by_subject: HashMap<String, HashMap<String, Arc<Consumer>>>,
+    by_name: HashMap<String, Arc<Consumer>>,
     all: Vec<Arc<Consumer>>,
     auth_required: bool,
 }
@@ -102,6 +103,11 @@ impl ConsumerTable {
     /// Looks up the consumer for a token's issuer and subject. The caller must have verified the token.
     pub fn by_subject(&self, issuer: &str, subject: &str) -> Option<&Arc<Consumer>> {
         self.by_subject.get(issuer)?.get(subject)
+    }
+
+    /// Looks up a consumer by `namespace/name`.
+    pub fn by_name(&self, full_name: &str) -> Option<&Arc<Consumer>> {
+        self.by_name.get(full_name)
     }
 
     /// Returns all consumers in resource order.
@@ -200,6 +206,7 @@ impl ConsumerBuilder {
     /// Adds a consumer. Its credentials are added separately.
     pub(crate) fn add(&mut self, consumer: &Arc<Consumer>) {
         self.0.auth_required |= !consumer.is_tenant;
+        self.0.by_name.insert(consumer.full_name.clone(), Arc::clone(consumer));
         self.0.all.push(Arc::clone(consumer));
     }
 

@@ -1,0 +1,167 @@
+//! Compiles the SignIn and the AdminTokens, which decide who may use the admin API.
+
+use std::net::IpAddr;
+use std::time::Duration;
+
+use http::Uri;
+
+use super::index::{Entry, Index};
+use super::key_values;
+use crate::load::Loaded;
+use crate::problem::{Problem, excerpt};
+use crate::resources::{AdminTokenSpec, ClaimNames, GatewayDuration, NameText, RoleRuleSpec, SignInSpec};
+use crate::schema::parse_unix_seconds;
+use crate::snapshot::{AdminToken, AdminTokenTable, Grant, Role, RoleRule, SignIn};
+
+/// How long a person who has left keeps access. An hour is also the default of most providers.
+const DEFAULT_TOKEN_LIFETIME: Duration = Duration::from_hours(1);
+const TOKEN_LIFETIMES: std::ops::RangeInclusive<Duration> =
+    Duration::from_secs(10)..=Duration::from_hours(24);
+
+/// Compiles the oldest SignIn. If it is invalid, nobody can sign in.
+pub(super) fn sign_in(index: &Index<'_>, problems: &mut Vec<Problem>) -> Option<SignIn> {
+    let mut all = index.sign_ins.oldest_first();
+    all.retain(|entry| may_grant_roles(index, entry.loaded, problems));
+    let (Entry { loaded, spec }, others) = all.split_first()?;
+    for other in others {
+        let expected = format!("at most one SignIn ({} is used)", loaded.name);
+        problems.push(other.loaded.problem("metadata.name", other.loaded.name.to_string(), expected));
+    }
+    let SignInSpec {
+        issuer,
+        client_id,
+        client_secret_ref,
+        url,
+        scopes,
+        claims,
+        roles,
+        token_lifetime,
+        max_key_days,
+    } = &**spec;
+    let before = problems.len();
+    if !is_secure_url(issuer) {
+        let expected = "an https:// URL, or an http:// URL of a loopback address";
+        problems.push(loaded.problem("spec.issuer", excerpt(issuer), expected));
+    }
+    if !is_origin(url) {
+        let expected = "an http:// or https:// URL without a path, such as https://tollgate.example.com";
+        problems.push(loaded.problem("spec.url", excerpt(url), expected));
+    }
+    let lifetime = token_lifetime.as_ref().map_or(DEFAULT_TOKEN_LIFETIME, GatewayDuration::to_duration);
+    if let Some(text) = token_lifetime.as_ref().filter(|_| !TOKEN_LIFETIMES.contains(&lifetime)) {
+        problems.push(loaded.problem("spec.tokenLifetime", excerpt(text), "a duration from 10s to 24h"));
+    }
+    let client_secret = client_secret_ref.as_ref().and_then(|secret| {
+        key_values::local_secret(index, (loaded, "spec.clientSecretRef"), secret, problems)
+    });
+    let ClaimNames { user, team, organization, groups } = claims;
+    let rules = roles.iter().enumerate().filter_map(|(i, spec)| {
+        let report = |expected| problems.push(loaded.problem(&format!("spec.roles[{i}].team"), "", expected));
+        rule(spec, team.as_ref()).map_err(report).ok()
+    });
+    let sign_in = SignIn {
+        issuer: issuer.clone(),
+        client_id: client_id.clone(),
+        client_secret,
+        url: url.trim_end_matches('/').to_owned(),
+        scopes: scopes.as_ref().map(|scopes| scopes.iter().map(|scope| scope.to_string()).collect()),
+        token_lifetime: lifetime,
+        max_key_days: *max_key_days,
+        user_claim: text(user.as_ref()).unwrap_or_else(|| "email".to_owned()),
+        team_claim: text(team.as_ref()),
+        organization_claim: text(organization.as_ref()),
+        groups_claim: text(groups.as_ref()).unwrap_or_else(|| "groups".to_owned()),
+        rules: rules.collect(),
+    };
+    (problems.len() == before).then_some(sign_in)
+}
+
+/// An error is the expected value of the rule's `team`.
+fn rule(
+    RoleRuleSpec { group, user, role, team }: &RoleRuleSpec,
+    team_claim: Option<&NameText>,
+) -> Result<RoleRule, &'static str> {
+    let stars = |text: Option<&str>| text.unwrap_or_default().matches('*').count();
+    if stars(team.as_deref()) > 0 && stars(group.as_deref()) != 1 {
+        return Err("a name without `*`, unless `group` has exactly one `*`");
+    }
+    if *role == Role::TeamAdmin && team.is_none() && team_claim.is_none() {
+        return Err("a team for the role team-admin, or a claim in spec.claims.team");
+    }
+    Ok(RoleRule {
+        group: group.as_deref().map(str::to_owned),
+        user: user.as_deref().map(str::to_lowercase),
+        role: *role,
+        team: text(team.as_ref()),
+    })
+}
+
+/// Compiles every valid AdminToken.
+pub(super) fn admin_tokens(index: &Index<'_>, problems: &mut Vec<Problem>) -> AdminTokenTable {
+    let mut table = AdminTokenTable::default();
+    for Entry { loaded, spec } in index.admin_tokens.oldest_first() {
+        let AdminTokenSpec { role, organization, team, user, secret_ref, hash, not_after } = spec;
+        let before = problems.len();
+        for (field, value, needed_by) in [("team", team, Role::TeamAdmin), ("user", user, Role::Member)] {
+            let expected = match value {
+                Some(value) if value.contains('*') => "a name without `*`".to_owned(),
+                None if *role == needed_by => format!("a {field} for the role {role}"),
+                Some(_) | None => continue,
+            };
+            let value = excerpt(value.as_deref().unwrap_or_default());
+            problems.push(loaded.problem(&format!("spec.{field}"), value, expected));
+        }
+        if !may_grant_roles(index, loaded, problems) || problems.len() > before {
+            continue;
+        }
+        let value = (hash.as_deref(), secret_ref.as_ref());
+        let Some(digest) = key_values::digest(index, (loaded, "spec"), value, problems) else { continue };
+        let token = AdminToken {
+            name: loaded.name.clone(),
+            grant: Grant {
+                role: *role,
+                organization: text(organization.as_ref()),
+                team: text(team.as_ref()),
+                user: text(user.as_ref()),
+            },
+            not_after_s: not_after.as_deref().and_then(parse_unix_seconds),
+        };
+        if let Err(owner) = table.add(digest, token) {
+            problems.push(loaded.problem(
+                "spec",
+                "",
+                format!("a unique token (it already belongs to {owner})"),
+            ));
+        }
+    }
+    table
+}
+
+/// Whoever can create these kinds can become an admin, so Kubernetes namespaces must be trusted explicitly.
+fn may_grant_roles(index: &Index<'_>, loaded: &Loaded, problems: &mut Vec<Problem>) -> bool {
+    let namespace = &loaded.name.namespace;
+    let is_trusted = !loaded.is_from_api_server() || index.settings.platform_namespaces.contains(namespace);
+    if !is_trusted {
+        let expected = "a namespace that is listed in platformNamespaces, because this kind grants roles";
+        problems.push(loaded.problem("metadata.namespace", excerpt(namespace), expected));
+    }
+    is_trusted
+}
+
+fn text(name: Option<&NameText>) -> Option<String> {
+    name.map(|name| name.to_string())
+}
+
+fn is_secure_url(url: &str) -> bool {
+    let Ok(uri) = url.parse::<Uri>() else { return false };
+    let Some(host) = uri.host() else { return false };
+    let is_loopback = host == "localhost"
+        || host.trim_matches(['[', ']']).parse::<IpAddr>().is_ok_and(|ip| ip.is_loopback());
+    uri.scheme_str() == Some("https") || uri.scheme_str() == Some("http") && is_loopback
+}
+
+fn is_origin(url: &str) -> bool {
+    super::oidc::is_http_url(url)
+        && !url.contains(['@', '#'])
+        && url.parse::<Uri>().is_ok_and(|uri| uri.path() == "/" && uri.query().is_none())
+}

@@ -1,0 +1,248 @@
+//! The OpenID Connect settings, and the mapping from verified claims to a role and a team.
+//!
+//! ```text
+//! claims ─ person ─▶ Person (kept in the session) ─ authorize ─▶ Authorization (on every request)
+//! ```
+//!
+//! A session holds claims and no role, so a rule that is removed stops applying at once.
+
+use std::cmp::Reverse;
+use std::time::Duration;
+
+use serde::{Deserialize, Serialize};
+use serde_json::Value;
+use tollgate_ratelimit::selector::matches;
+
+use super::{Grant, Role, Sensitive};
+
+/// The same limit as for the fields of a Consumer, in bytes.
+const MAX_NAME_BYTES: usize = 128;
+/// The max total size of a person's groups, and of their teams. A session must fit into a cookie of 4096 bytes.
+const MAX_LIST_BYTES: usize = 900;
+
+/// The OpenID Connect provider and the rules that assign roles.
+#[derive(Clone, Debug)]
+pub struct SignIn {
+    /// The provider's issuer URL.
+    pub issuer: String,
+    /// The client's ID.
+    pub client_id: String,
+    /// The client's secret. `None` for a public client.
+    pub client_secret: Option<Sensitive>,
+    /// The URL at which browsers reach the admin port, without a trailing slash.
+    pub url: String,
+    /// The scopes in addition to `openid`. `None` selects the default.
+    pub scopes: Option<Vec<String>>,
+    /// How long a session is valid before the provider is asked again.
+    pub token_lifetime: Duration,
+    /// The max lifetime of self-service keys and tokens. `None` selects the default.
+    pub max_key_days: Option<u32>,
+    pub(crate) user_claim: String,
+    pub(crate) team_claim: Option<String>,
+    pub(crate) organization_claim: Option<String>,
+    pub(crate) groups_claim: String,
+    pub(crate) rules: Vec<RoleRule>,
+}
+
+#[derive(Clone, Debug)]
+pub(crate) struct RoleRule {
+    pub(crate) group: Option<String>,
+    /// In lower case.
+    pub(crate) user: Option<String>,
+    pub(crate) role: Role,
+    pub(crate) team: Option<String>,
+}
+
+/// What the provider says about a person. Sessions hold it as JSON, so new fields need a default.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Person {
+    /// The `sub` claim.
+    pub subject: String,
+    /// The user in budgets and in the ledger.
+    pub user: String,
+    organization: Option<String>,
+    /// The values of the team claim.
+    teams: Vec<String>,
+    /// The groups that a rule matched, those with the highest role first.
+    groups: Vec<String>,
+    /// The team that the person chose to act for.
+    chosen_team: Option<String>,
+}
+
+/// What a person may do.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Authorization {
+    /// The role in the admin API, and the identity in budgets.
+    pub grant: Grant,
+    /// Whether the person may call models, which the role read-only alone does not allow.
+    pub may_call_models: bool,
+    /// The teams that the person can choose from.
+    pub teams: Vec<String>,
+}
+
+impl SignIn {
+    /// Whether a configured claim is missing, so that the provider's userinfo endpoint should be asked.
+    pub fn lacks_claims(&self, claims: &Value) -> bool {
+        let groups = self.rules.iter().any(|rule| rule.group.is_some()).then_some(&self.groups_claim);
+        let names =
+            [Some(&self.user_claim), self.team_claim.as_ref(), self.organization_claim.as_ref(), groups];
+        names.into_iter().flatten().any(|name| claim(claims, name).is_null())
+    }
+
+    /// Reads a person from verified claims. An error is a message for that person.
+    pub fn person(&self, claims: &Value, chosen_team: Option<String>) -> Result<Person, String> {
+        let first = |name: &str| texts(claim(claims, name)).into_iter().next();
+        let subject = first("sub").filter(|subject| subject.len() <= 2 * MAX_NAME_BYTES);
+        let subject = subject.ok_or("the claim `sub` is missing or too long")?;
+        let mut user = first(&self.user_claim).ok_or_else(|| {
+            format!(
+                "the provider sent no claim `{}`; check spec.claims.user and spec.scopes",
+                self.user_claim
+            )
+        })?;
+        if self.user_claim == "email" {
+            if claims["email_verified"] == false || claims["email_verified"] == "false" {
+                return Err(format!("the provider has not verified the e-mail address {user}"));
+            }
+            user = user.to_lowercase();
+        }
+        // Entra ID sends a pointer instead of more than 200 groups (OpenID Connect Core, section 5.6.2).
+        if claim(claims, &self.groups_claim).is_null()
+            && !claims["_claim_names"][&self.groups_claim].is_null()
+        {
+            return Err("the provider omitted the groups because there are too many; use application roles"
+                .to_owned());
+        }
+        let organization = self.organization_claim.as_deref().and_then(first);
+        let mut teams = self.team_claim.as_ref().map(|name| texts(claim(claims, name))).unwrap_or_default();
+        if let Some(name) = teams.iter().chain([&user]).chain(&organization).find(|name| !is_name(name)) {
+            let name = &name[..name.floor_char_boundary(MAX_NAME_BYTES)];
+            return Err(format!(
+                "expected a name of at most {MAX_NAME_BYTES} bytes without `*`, got `{name}`"
+            ));
+        }
+        teams.sort_by_key(|team| Some(team) != chosen_team.as_ref());
+        let groups = self.matched_groups(texts(claim(claims, &self.groups_claim)), chosen_team.as_deref());
+        Ok(Person {
+            subject,
+            user,
+            organization,
+            teams: bounded(teams),
+            groups: bounded(groups),
+            chosen_team,
+        })
+    }
+
+    /// Applies the rules. An error is a message for the person.
+    pub fn authorize(&self, person: &Person) -> Result<Authorization, String> {
+        let Person { user, organization, chosen_team, .. } = person;
+        let mut all: Vec<_> = self.rules.iter().flat_map(|rule| rule.roles_of(person)).collect();
+        all.sort_by_key(|(role, team)| (Reverse(*role), team.is_none()));
+        let Some((highest, _)) = all.first() else {
+            return Err(format!(
+                "{user} matches no rule in spec.roles of the SignIn; ask an admin for access"
+            ));
+        };
+        let mut teams: Vec<String> = all.iter().filter_map(|(_, team)| team.clone()).collect();
+        let team = chosen_team.clone().or_else(|| teams.first().cloned());
+        teams.sort();
+        teams.dedup();
+        // Choosing a team lets a person who is also read-only act as its team admin or member.
+        let in_team = || all.iter().filter(|(_, other)| *other == team).map(|(role, _)| *role);
+        let role = match chosen_team {
+            Some(chosen) if !teams.contains(chosen) => {
+                return Err(format!("{user} is not in the team {chosen}"));
+            }
+            Some(_) if *highest != Role::Admin => {
+                in_team().find(|role| *role != Role::ReadOnly).unwrap_or(Role::ReadOnly)
+            }
+            Some(_) | None => *highest,
+        };
+        let may_call_models = role == Role::Admin || in_team().any(|role| role != Role::ReadOnly);
+        let grant = Grant { role, organization: organization.clone(), team, user: Some(user.clone()) };
+        Ok(Authorization { grant, may_call_models, teams })
+    }
+
+    /// The groups that some rule matches: those of the chosen team first, then by role.
+    fn matched_groups(&self, groups: Vec<String>, chosen_team: Option<&str>) -> Vec<String> {
+        let rank = |group: &str| {
+            let rules = self.rules.iter().filter(|rule| rule.matches_group(group));
+            rules
+                .map(|rule| {
+                    (chosen_team.is_some() && rule.team_for(group).as_deref() == chosen_team, rule.role)
+                })
+                .max()
+        };
+        let mut ranked: Vec<_> =
+            groups.into_iter().filter_map(|group| Some((Reverse(rank(&group)?), group))).collect();
+        ranked.sort();
+        ranked.into_iter().map(|(_, group)| group).collect()
+    }
+}
+
+impl RoleRule {
+    /// The roles that this rule gives a person, each with its team.
+    fn roles_of(&self, person: &Person) -> Vec<(Role, Option<String>)> {
+        if self.user.as_ref().is_some_and(|pattern| !matches(pattern, &person.user.to_lowercase())) {
+            return Vec::new();
+        }
+        let mut groups: Vec<&str> =
+            person.groups.iter().map(String::as_str).filter(|group| self.matches_group(group)).collect();
+        match self.group {
+            Some(_) if groups.is_empty() => return Vec::new(),
+            Some(_) => {}
+            None => groups.push(""),
+        }
+        let teams: Vec<Option<String>> = match self.team {
+            Some(_) => groups.iter().filter_map(|group| self.team_for(group)).map(Some).collect(),
+            None if person.teams.is_empty() && self.role != Role::TeamAdmin => vec![None],
+            None => person.teams.iter().cloned().map(Some).collect(),
+        };
+        teams.into_iter().map(|team| (self.role, team)).collect()
+    }
+
+    fn matches_group(&self, group: &str) -> bool {
+        self.group.as_ref().is_some_and(|pattern| matches(pattern, group))
+    }
+
+    /// The rule's team, with `*` replaced by the text that it matched in `group`.
+    fn team_for(&self, group: &str) -> Option<String> {
+        let team = self.team.as_ref()?;
+        if !team.contains('*') {
+            return Some(team.clone());
+        }
+        let (prefix, suffix) = self.group.as_ref()?.split_once('*')?;
+        Some(team.replace('*', group.strip_prefix(prefix)?.strip_suffix(suffix)?))
+            .filter(|team| is_name(team))
+    }
+}
+
+/// Names are used as ledger filters, in which `*` would match the rows of others.
+fn is_name(text: &str) -> bool {
+    (1..=MAX_NAME_BYTES).contains(&text.len()) && !text.contains(|c: char| c == '*' || c.is_control())
+}
+
+fn claim<'c>(claims: &'c Value, name: &str) -> &'c Value {
+    claims.get(name).unwrap_or_else(|| name.split('.').fold(claims, |value, part| &value[part]))
+}
+
+/// The values of a claim that is a string, a number or a list of those.
+fn texts(claim: &Value) -> Vec<String> {
+    let values = claim.as_array().map_or(std::slice::from_ref(claim), Vec::as_slice);
+    let text =
+        |value: &Value| value.as_str().map(str::to_owned).or_else(|| Some(value.as_number()?.to_string()));
+    values.iter().filter_map(text).filter(|text| !text.is_empty()).collect()
+}
+
+fn bounded(mut names: Vec<String>) -> Vec<String> {
+    let mut bytes = 0;
+    names.retain(|name| {
+        bytes += name.len() + r#""","#.len();
+        bytes <= MAX_LIST_BYTES
+    });
+    names
+}
+
+#[cfg(test)]
+#[path = "sign_in_test.rs"]
+mod tests;
