@@ -1,9 +1,11 @@
 //! The command-line interface. Doc comments on commands and arguments become `--help` and the man pages.
 
 mod backup;
+mod budget;
 mod keys;
 mod kubernetes;
 mod ledger;
+mod login;
 mod nodes;
 mod prices;
 mod run;
@@ -18,16 +20,18 @@ use tollgate_ratelimit::ledger::regions::Rules;
 use tollgate_runtime::clock;
 
 pub(crate) use backup::{BackupArgs, RestoreArgs};
+pub(crate) use budget::{AdjustmentArgs, BudgetCommand};
 pub(crate) use keys::{CreateKeyArgs, KeyCommand};
 pub(crate) use kubernetes::{KubernetesArgs, KubernetesCommand};
 pub(crate) use ledger::{AuditArgs, Explain, HistoryArgs, LedgerArgs, TimeRange, VolumeCommand};
+pub(crate) use login::{CreateTokenArgs, LoginArgs, TokenArgs, TokenCommand};
 pub(crate) use nodes::{NodeCommand, RegionCommand};
 pub(crate) use prices::{FallbackArgs, ImportArgs, PricesCommand};
 use values::{nonzero_seconds, secret};
 
 /// Ports 1975 and 1064 match Envoy AI Gateway's standalone mode, so that its clients work unchanged.
 const DEFAULT_LISTEN: &str = "127.0.0.1:1975";
-const DEFAULT_ADMIN: &str = "127.0.0.1:1064";
+pub(crate) const DEFAULT_ADMIN: &str = "127.0.0.1:1064";
 /// The port after the client port.
 pub(crate) const DEFAULT_CLUSTER: &str = "127.0.0.1:1976";
 
@@ -81,6 +85,12 @@ pub(crate) enum Command {
     /// Manage consumers' API keys.
     #[command(subcommand)]
     Key(KeyCommand),
+    /// Sign in with your company's OpenID provider. Other commands then act with your role.
+    Login(LoginArgs),
+    /// Forget the session of `tollgate login`.
+    Logout(AdminArgs),
+    /// Print a short-lived token for model requests, or manage tokens for the admin API.
+    Token(TokenArgs),
     /// Import model prices, or set a price for unlisted models.
     #[command(subcommand)]
     Prices(PricesCommand),
@@ -298,7 +308,7 @@ pub(crate) struct AdminArgs {
     #[arg(long, env = "TOLLGATE_ADMIN", value_name = "ADDR", default_value = DEFAULT_ADMIN)]
     pub(crate) admin: String,
 
-    /// Admin API token, if the node requires one.
+    /// Admin API token [default: the session of `tollgate login`, if there is one].
     #[arg(long, env = "TOLLGATE_ADMIN_TOKEN", hide_env_values = true, value_name = "TOKEN", value_parser = secret)]
     pub(crate) admin_token: Option<String>,
 
@@ -385,53 +395,6 @@ pub(crate) struct Top {
     /// Measure for one interval, print the result and exit.
     #[arg(long)]
     pub(crate) once: bool,
-}
-
-#[derive(Debug, Subcommand)]
-pub(crate) enum BudgetCommand {
-    /// List all budgets and their balances.
-    List(QueryArgs),
-    /// Forecast whether the buckets closest to exhaustion will last until their windows end.
-    Forecast(QueryArgs),
-    /// Show a budget and its buckets.
-    Show {
-        /// Budget name, as shown by `budget list`.
-        name: String,
-        #[command(flatten)]
-        query_args: QueryArgs,
-    },
-    /// Top up a budget for its current window only.
-    Give {
-        #[command(flatten)]
-        entry: AdjustmentArgs,
-        /// Amount to add, written as in manifests: 50k or "25.00 USD".
-        amount: String,
-    },
-    /// Reset a budget: credit back what was spent in its current window.
-    Reset(AdjustmentArgs),
-    /// List top-ups and resets, with their time and reason.
-    Log(QueryArgs),
-}
-
-/// Arguments shared by `tollgate budget give` and `tollgate budget reset`.
-#[derive(Debug, Args)]
-pub(crate) struct AdjustmentArgs {
-    /// Budget name, as shown by `budget list`.
-    pub(crate) name: String,
-    /// The bucket to adjust, for a budget with `per`: alice or user=alice.
-    #[arg(long = "for", value_name = "BUCKET")]
-    pub(crate) whom: Option<String>,
-    /// Reason to record in the log.
-    #[arg(long)]
-    pub(crate) reason: String,
-    /// Operator name to record in the log.
-    #[arg(long, value_name = "NAME", env = "USER", default_value = "somebody")]
-    pub(crate) by: String,
-    /// Idempotency key: repeating the command with the same ID has no further effect [default: random].
-    #[arg(long)]
-    pub(crate) id: Option<String>,
-    #[command(flatten)]
-    pub(crate) query_args: QueryArgs,
 }
 
 #[derive(Debug, Subcommand)]

@@ -221,14 +221,14 @@ impl Node {
             join_secret,
             differences,
             limits: admin::ConcurrencyLimits::default(),
+            caches: admin::Caches::default(),
         };
         // The admin API reports "not ready" until startup finishes.
         serve_admin(admin_listener, admin_state)?;
         let reloader = setup.start()?;
         require_usable_config(settings, &config)?;
-        let (spawner, max_files) = (tasks.spawner(), files::raise_limit());
-        let context =
-            ListenerContext::new(Arc::clone(&gateway), workers.clone(), spawner, draining, max_files);
+        let (spawner, files) = (tasks.spawner(), files::raise_limit());
+        let context = ListenerContext::new(Arc::clone(&gateway), workers.clone(), spawner, draining, files);
         serve_clients(settings, listener, context, &serving)?;
         Ok(Self { tasks, gateway, workers, telemetry, drain, _reloader: reloader, _background: background })
     }

@@ -26,6 +26,16 @@ const CALLS: &[(&str, &str, &str, u16)] = &[
     ("GET /readyz",                  "", "", 200),
     ("GET /metrics",                 "", "", 200),
     ("GET /v1/status",               "", "", 200),
+    ("GET /auth/config",             "", "", 200),
+    ("GET /auth/login",              "", "", 404), // There is no SignIn.
+    ("GET /auth/callback",           "", "", 404),
+    ("POST /auth/logout",            "", "", 404),
+    ("POST /auth/start",             "", r#"{"challenge": "short"}"#, 400),
+    ("POST /auth/token",             "", r#"{"refresh_token": "any"}"#, 404),
+    ("GET /v1/me",                   "", "", 200),
+    ("POST /v1/tokens",              "", r#"{"name": "script", "role": "read-only"}"#, 200),
+    ("GET /v1/tokens",               "", "", 200),
+    ("DELETE /v1/tokens/{name}",     "/v1/tokens/script", "", 200),
     ("GET /v1/ledger",               "", "", 200),
     ("GET /v1/ledger",               "/v1/ledger?freshness=replica&group_by=tag:env,hour&tag:env=prod", "", 200),
     ("GET /v1/ledger",               "/v1/ledger?format=csv", "", 200),
@@ -95,9 +105,13 @@ async fn every_operation_is_routed_needs_the_token_and_matches_its_schemas() {
         let path = if path.is_empty() { template } else { path }.replace("{id}", &node);
         let request = TestRequest { method: method.parse().unwrap(), ..TestRequest::post(&path, *body) };
 
-        let is_probe = ["/healthz", "/readyz"].contains(&template);
-        assert_eq!(operation["security"] == json!([]), is_probe, "{name}");
-        assert_eq!(gateway.admin.send(&request).await.status, if is_probe { 200 } else { 401 }, "{name}");
+        let is_public = ["/healthz", "/readyz"].contains(&template) || template.starts_with("/auth/");
+        assert_eq!(operation["security"] == json!([]), is_public, "{name}");
+        assert_eq!(
+            gateway.admin.send(&request).await.status,
+            if is_public { *status } else { 401 },
+            "{name}"
+        );
 
         assert_eq!(operation["requestBody"].is_null(), body.is_empty(), "{name}");
         if let Ok(body) = serde_json::from_str(body) {
@@ -107,7 +121,8 @@ async fn every_operation_is_routed_needs_the_token_and_matches_its_schemas() {
 
         let response = send(&gateway, request).await;
         assert_eq!(response.status, *status, "{name}: {}", response.text());
-        let key = if *status < 300 { status.to_string() } else { "default".to_owned() };
+        let is_listed = *status < 300 || operation["responses"].get(status.to_string()).is_some();
+        let key = if is_listed { status.to_string() } else { "default".to_owned() };
         let media_type = response.header("content-type").unwrap();
         let body = if media_type == "application/json" {
             response.json()
@@ -129,6 +144,7 @@ async fn documented_query_parameters_are_accepted_and_unknown_operations_are_not
     let (gateway, _simulator) = node_with_traffic().await;
     let document = send(&gateway, TestRequest::get("/openapi.json")).await.json();
     for (path, item) in document["paths"].as_object().unwrap() {
+        let status = if path.starts_with("/auth/") { 404 } else { 200 }; // There is no SignIn.
         let parameters = item["get"]["parameters"].as_array().into_iter().flatten();
         for parameter in parameters.filter(|parameter| parameter["in"] == "query") {
             let (name, schema) = (parameter["name"].as_str().unwrap(), &parameter["schema"]);
@@ -140,7 +156,7 @@ async fn documented_query_parameters_are_accepted_and_unknown_operations_are_not
                 (_, "object") => "env=prod".to_owned(),
                 _ => format!("={}", schema["enum"][0].as_str().unwrap_or("team")),
             };
-            send(&gateway, TestRequest::get(&format!("{path}?{name}{rest}"))).await.expect(200);
+            send(&gateway, TestRequest::get(&format!("{path}?{name}{rest}"))).await.expect(status);
         }
     }
     for (request, status) in

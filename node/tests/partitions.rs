@@ -79,7 +79,7 @@ async fn keys_are_revoked_without_the_leader_and_deleted_when_it_returns() {
     let request = TestRequest::post("/v1/keys", json!({"consumer": "filed", "remove": "k"}).to_string());
     let error = node(&cluster, 2).admin.send(&request).await.expect(503).json()["error"].take();
     assert_eq!(error["revocation"]["committed"], false);
-    assert!(error["message"].as_str().unwrap().contains("cannot delete this key"), "{error}");
+    assert!(error["message"].as_str().unwrap().contains("committed automatically"), "{error}");
     for (key, expected) in [(revoked.as_str(), 401), ("sk-filed", 401), (kept.as_str(), 200)] {
         wait_for_status(&cluster, key, expected).await;
     }
@@ -87,14 +87,15 @@ async fn keys_are_revoked_without_the_leader_and_deleted_when_it_returns() {
 
     cluster.restart(0).await;
     assert_eq!(status(node(&cluster, 0), "sk-filed").await, 401, "a node fetches revocations at startup");
-    until("only the key from the file is left, and both revocations are audited", async || {
+    until("both revocations are committed and audited", async || {
         let audit = node(&cluster, 0).admin_json("/v1/audit?by=partition").await;
-        let is_settled = (0..3).all(|index| stored_revocations(&cluster, index) == 1);
+        let is_settled = (0..3).all(|index| stored_revocations(&cluster, index) == 0);
         (is_settled && audit["changes"].as_array()?.len() == 2).then_some(())
     })
     .await;
     create_key(&cluster, "bob --name key-1").await;
     wait_for_status(&cluster, &revoked, 401).await;
+    wait_for_status(&cluster, "sk-filed", 401).await;
 }
 
 #[tokio::test]

@@ -41,6 +41,18 @@ impl Key {
         if into.len() > MAX_KEY_BYTES { Err(KeyTooLong) } else { Ok(Some(into)) }
     }
 
+    /// The key of the bucket with these values, which are in the order of the budget's `per`.
+    pub fn from_values<'v>(values: impl IntoIterator<Item = &'v str>) -> Result<Self, KeyTooLong> {
+        let mut text = String::new();
+        for (index, value) in values.into_iter().enumerate() {
+            if index > 0 {
+                text.push('/');
+            }
+            escape(value, &mut text)?;
+        }
+        if text.len() > MAX_KEY_BYTES { Err(KeyTooLong) } else { Ok(Self(text.into())) }
+    }
+
     /// Whether the key matches `filter`, which is the whole key, one of its values, or named values such as
     /// `user=alice,model=gpt-5`.
     pub fn matches_filter(&self, per: &[Dimension], filter: &str) -> bool {
@@ -119,6 +131,7 @@ mod tests {
         let per = [Dimension::Team, Dimension::User];
         for (team, user, key, described, why) in rows {
             let got = Key::of(&per, &pair(team, user)).unwrap().unwrap();
+            assert_eq!(Key::from_values([team, user]).as_ref(), Ok(&got), "{why}");
             assert_eq!((&*got.0, got.describe(&per).as_str()), (key, described), "{why}");
         }
         assert_eq!(Key::of(&[], &pair("a", "b")), Ok(Some(Key::default())), "one bucket for all");

@@ -50,7 +50,8 @@ pub fn runtime() -> Result<Runtime, String> {
         .map_err(|error| format!("cannot start the async runtime: {error}"))
 }
 
-pub(crate) async fn call(request: Request<Bytes>, timeout: Duration) -> Result<Response<Bytes>, String> {
+/// Sends a request and reads the whole response. Does not follow redirects.
+pub async fn call(request: Request<Bytes>, timeout: Duration) -> Result<Response<Bytes>, String> {
     let host = request.uri().host().unwrap_or_default().to_owned();
     let connector = Connector::new(&TransportConfig::for_uri(request.uri(), Egress::Environment))?;
     let client = Client::builder(TokioExecutor::new()).pool_max_idle_per_host(0).build(connector);

@@ -4,7 +4,7 @@ use std::cmp::Reverse;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use tollgate_cluster::state::warnings::BucketWindow;
+use tollgate_cluster::state::warnings::{BucketWindow, MAX_SAMPLED_BUCKETS};
 use tollgate_cluster::wallet::clock;
 use tollgate_ratelimit::budget::{Budget, BudgetId};
 use tollgate_ratelimit::ledger::BucketView;
@@ -17,10 +17,10 @@ use crate::cluster::Cluster;
 
 /// The number of buckets read each time the state lock is taken.
 const CHUNK_BUCKETS: u32 = 2_000;
-/// The maximum number of buckets per budget that `most_used` returns.
-const MAX_PER_BUDGET: usize = 10;
-/// The maximum total number of buckets that `most_used` returns.
-const MAX_BUCKETS: usize = 200;
+/// The maximum number of rate limit buckets per budget that `most_used` returns.
+const MAX_RATE_LIMITS_PER_BUDGET: usize = 10;
+/// The maximum total number of rate limit buckets that `most_used` returns.
+const MAX_RATE_LIMITS: usize = 200;
 
 /// The status of one bucket.
 #[derive(Clone, Debug)]
@@ -72,21 +72,40 @@ impl BucketUsage {
             .unwrap_or_default()
     }
 
-    /// Forecasts spending from the history that `burn` returned. Returns `None` for a rate limit.
-    pub fn forecast(&self, burn: &SpendHistory) -> Option<Forecast> {
-        burn.forecast(self.window, (clock::stamp(), self.spent), self.allowed)
-            .filter(|_| !self.is_rate_limit())
+    /// Forecasts spending from the history that `burn` returned. Returns `None` for a rate limit, and if the history
+    /// does not show whether the bucket will last.
+    pub fn forecast(&self, cluster: &Cluster, burn: &SpendHistory) -> Option<Forecast> {
+        let samples_all =
+            cluster.with_state(|state| state.history().warnings.spending.len() < MAX_SAMPLED_BUCKETS);
+        self.forecast_at(clock::stamp(), burn, samples_all)
+    }
+
+    /// A bucket gets its first sample soon after its first request, so a history of less than an hour means that
+    /// everything was spent in that hour. This holds only while all buckets are sampled.
+    fn forecast_at(&self, now: Timestamp, burn: &SpendHistory, samples_all: bool) -> Option<Forecast> {
+        let project = |history: &SpendHistory| history.forecast(self.window, (now, self.spent), self.allowed);
+        let sampled = project(burn).filter(|_| !self.is_rate_limit())?;
+        let hour_ago = Timestamp(now.0.saturating_sub(HOUR_MS)).max(self.window.start);
+        if burn.points().first().is_some_and(|(at, _)| *at <= hour_ago) {
+            return Some(sampled);
+        }
+        let mut last_hour = SpendHistory::default();
+        last_hour.add(hour_ago, 0);
+        let recent = project(&last_hour)?;
+        if samples_all {
+            return Some(recent);
+        }
+        (recent.runs_out.is_some() == sampled.runs_out.is_some()).then_some(sampled)
     }
 }
 
-/// Visits every bucket and returns those closest to their limit: first the fullest of each budget, then the second
-/// fullest, and so on.
-pub fn most_used(cluster: &Cluster, mut visit: impl FnMut(&BucketUsage)) -> Vec<BucketUsage> {
-    let (now, mut budgets): (Timestamp, BTreeMap<BudgetId, _>) = cluster.with_state(|state| {
+/// Visits the buckets of all current windows.
+pub fn for_each(cluster: &Cluster, mut visit: impl FnMut(BucketUsage)) {
+    let (now, budgets): (Timestamp, BTreeMap<BudgetId, _>) = cluster.with_state(|state| {
         let active = state.quota().budgets().filter(|(_, budget)| !budget.is_retired());
         (
             clock::stamp().max(state.quota().now()),
-            active.map(|(id, budget)| (id, (Arc::new(budget.clone()), Vec::<BucketUsage>::new()))).collect(),
+            active.map(|(id, budget)| (id, Arc::new(budget.clone()))).collect(),
         )
     });
     let mut next = Some(0);
@@ -95,17 +114,75 @@ pub fn most_used(cluster: &Cluster, mut visit: impl FnMut(&BucketUsage)) -> Vec<
             .with_state(|state| state.quota().buckets_at(now, offset..offset.saturating_add(CHUNK_BUCKETS)));
         next = next_offset;
         for view in views.iter().filter(|view| view.window.start <= now && now < view.window.end) {
-            let Some((budget, kept)) = budgets.get_mut(&view.name.budget) else { continue };
-            let usage = BucketUsage::from_view(budget, view);
-            visit(&usage);
-            kept.insert(
-                kept.partition_point(|bucket| bucket.spent_millionths() >= usage.spent_millionths()),
-                usage,
-            );
-            kept.truncate(MAX_PER_BUDGET);
+            if let Some(budget) = budgets.get(&view.name.budget) {
+                visit(BucketUsage::from_view(budget, view));
+            }
         }
     }
-    let mut all: Vec<_> = budgets.into_values().flat_map(|(_, kept)| kept.into_iter().enumerate()).collect();
+}
+
+/// Visits every bucket and returns those closest to their limit: first the fullest of each budget, then the second
+/// fullest, and so on. Rate limits come last, and do not take the place of other buckets.
+pub fn most_used(cluster: &Cluster, mut visit: impl FnMut(&BucketUsage)) -> Vec<BucketUsage> {
+    let mut budgets: BTreeMap<BudgetId, Vec<BucketUsage>> = BTreeMap::new();
+    for_each(cluster, |usage| {
+        visit(&usage);
+        let max = if usage.is_rate_limit() { MAX_RATE_LIMITS_PER_BUDGET } else { MAX_SAMPLED_BUCKETS };
+        let kept = budgets.entry(usage.bucket.1.budget).or_default();
+        kept.insert(
+            kept.partition_point(|bucket| bucket.spent_millionths() >= usage.spent_millionths()),
+            usage,
+        );
+        kept.truncate(max);
+    });
+    let mut all: Vec<_> = budgets.into_values().flat_map(|kept| kept.into_iter().enumerate()).collect();
     all.sort_by_key(|(rank, bucket)| (*rank, Reverse(bucket.spent_millionths())));
-    all.into_iter().take(MAX_BUCKETS).map(|(_, bucket)| bucket).collect()
+    let (rates, quotas): (Vec<_>, Vec<_>) =
+        all.into_iter().map(|(_, bucket)| bucket).partition(BucketUsage::is_rate_limit);
+    quotas.into_iter().take(MAX_SAMPLED_BUCKETS).chain(rates.into_iter().take(MAX_RATE_LIMITS)).collect()
+}
+
+#[cfg(test)]
+mod tests {
+    use tollgate_ratelimit::budget::{BucketName, Enforcement, Key, OnExhausted};
+    use tollgate_ratelimit::selector::BudgetSelector;
+    use tollgate_ratelimit::time::DAY_MS;
+    use tollgate_ratelimit::unit::Unit;
+
+    use super::*;
+
+    #[test]
+    fn a_new_bucket_is_forecast_from_its_first_hour() {
+        let budget = Arc::new(Budget {
+            name: "a/monthly".to_owned(),
+            covers: BudgetSelector::default(),
+            per: Vec::new(),
+            unit: Unit::Requests,
+            limit: 1_000,
+            window: Window::Lifetime,
+            enforcement: Enforcement::Strict,
+            on_exhausted: OnExhausted::Refuse,
+        });
+        let (window, now) = (Span { start: Timestamp(0), end: Timestamp(30 * DAY_MS) }, 26 * DAY_MS);
+        #[rustfmt::skip]
+        let rows = [
+            // first sample's age, spent, all buckets are sampled, runs out
+            (None,             590, true,  Some(true),  "59 % before the first sample"),
+            (Some(30_000),     590, true,  Some(true),  "59 % in 30 s"),
+            (Some(30_000),     5,   true,  Some(false), "0.5 % an hour lasts four days"),
+            (Some(2 * DAY_MS), 590, true,  Some(false), "nothing since a burst long ago"),
+            (None,             590, false, None,        "it may have taken a minute or 26 days"),
+            (None,             5,   false, Some(false), "it lasts either way"),
+        ];
+        for (age_ms, spent, samples_all, want, why) in rows {
+            let bucket = (window.end, BucketName { budget: BudgetId(1), key: Key::default() });
+            let usage = BucketUsage { budget: Arc::clone(&budget), bucket, window, spent, allowed: 1_000 };
+            let mut burn = SpendHistory::default();
+            if let Some(age_ms) = age_ms {
+                burn.add(Timestamp(now - age_ms), spent);
+            }
+            let forecast = usage.forecast_at(Timestamp(now), &burn, samples_all);
+            assert_eq!(forecast.map(|forecast| forecast.runs_out.is_some()), want, "{why}");
+        }
+    }
 }

@@ -2,12 +2,16 @@
 //! operator, recorded separately from spending. A strict budget therefore never spends more than its limit plus its
 //! adjustments. Requests with the same ID are idempotent.
 
+mod delegation;
+mod new_bucket;
+
 use http::StatusCode;
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
 use tollgate_cluster::state::{Applied, Proposal};
 use tollgate_cluster::wallet::clock;
+use tollgate_crds::Snapshot;
 use tollgate_ratelimit::budget::{BucketName, Budget, BudgetId, Key};
 use tollgate_ratelimit::ledger::command::{Adjustment, BucketAdjustment};
 use tollgate_ratelimit::ledger::limits::MAX_ADJUSTMENT_CHANGES;
@@ -17,8 +21,10 @@ use tollgate_ratelimit::time::Timestamp;
 use tollgate_ratelimit::{Command, Ledger};
 
 use super::nodes::{catch_up, write_idempotent};
+use super::principal::Principal;
 use super::reply::{ApiError, JSON, Json, JsonResult};
 use super::route::Call;
+use super::selection::Selection;
 
 pub(super) const GIVE_PATH: &str = "/v1/budgets/give";
 /// The maximum number of bucket keys listed in an error message.
@@ -39,7 +45,7 @@ pub(super) struct AdjustmentRequest {
     #[schemars(extend("type" = ["string", "number", "null"]))]
     amount: Option<Value>,
     reason: String,
-    /// The operator's name, for the log.
+    /// The operator's name, for the log. A verified name replaces it.
     by: Option<String>,
     /// An idempotency key: repeating a request with the same ID has no further effect. The default is random.
     id: Option<String>,
@@ -73,14 +79,16 @@ struct BucketChange {
 }
 
 /// Records the requested adjustment and returns the ledger entry.
-pub(super) async fn adjust(Call { admin, uri, body, .. }: Call) -> JsonResult<AdjustmentRecord> {
+pub(super) async fn adjust(Call { admin, principal, uri, body, .. }: Call) -> JsonResult<AdjustmentRecord> {
     // Prevents CSRF: browsers cannot send this content type cross-origin without a preflight.
     if body.media_type != JSON {
         let reason = format!("expected the content type {JSON}, got `{}`", body.media_type);
         return Err(ApiError::new(StatusCode::UNSUPPORTED_MEDIA_TYPE, reason));
     }
     let (member, is_top_up) = (&admin.gateway.member, uri.path() == GIVE_PATH);
-    let request: AdjustmentRequest = body.json().await?;
+    let mut request: AdjustmentRequest = body.json().await?;
+    let by = principal.audit_name(request.by.as_deref().unwrap_or(DEFAULT_OPERATOR));
+    request.by = Some(by);
     if is_top_up != request.amount.is_some() {
         return Err(ApiError::bad_request("amount: required for give, not allowed for reset"));
     }
@@ -91,8 +99,12 @@ pub(super) async fn adjust(Call { admin, uri, body, .. }: Call) -> JsonResult<Ad
         ))
     };
     catch_up(member).await.map_err(outcome_unknown)?;
-    let entries =
-        member.node.replica().with_state(|state| entries(state.quota(), &request, &id, clock::stamp()))?;
+    let (selection, config) = (Selection::new(&admin, &principal, Vec::new()), admin.gateway.config.latest());
+    let operator = Operator { principal: &principal, selection: &selection, snapshot: &config.snapshot };
+    let entries = member
+        .node
+        .replica()
+        .with_state(|state| entries((state.quota(), operator), &request, &id, clock::stamp()))?;
     if !entries.is_empty() {
         let commands = entries.into_iter().map(|entry| Command::Adjust(Box::new(entry))).collect();
         let proposal = Proposal::Quota { at: clock::stamp(), commands };
@@ -108,10 +120,19 @@ pub(super) async fn adjust(Call { admin, uri, body, .. }: Call) -> JsonResult<Ad
     })
 }
 
+/// Who makes an adjustment, and the buckets that they can see.
+#[derive(Clone, Copy)]
+struct Operator<'a> {
+    principal: &'a Principal,
+    selection: &'a Selection,
+    snapshot: &'a Snapshot,
+}
+
 /// A budget in the ledger at a given time.
 #[derive(Clone, Copy)]
 struct BudgetContext<'l> {
     ledger: &'l Ledger,
+    operator: Operator<'l>,
     budget_id: BudgetId,
     budget: &'l Budget,
     now: Timestamp,
@@ -119,12 +140,15 @@ struct BudgetContext<'l> {
 
 /// Builds the ledger entries for a request. Returns none if `id` is already recorded.
 fn entries(
-    ledger: &Ledger,
+    (ledger, operator): (&Ledger, Operator<'_>),
     request: &AdjustmentRequest,
     id: &str,
     now: Timestamp,
 ) -> Result<Vec<Adjustment>, ApiError> {
-    if ledger.adjustments().any(|recorded| recorded.entry.id == id) {
+    if let Some(recorded) = ledger.adjustments().find(|recorded| recorded.entry.id == id) {
+        if operator.principal.scope().is_some() && Some(&recorded.entry.by) != request.by.as_ref() {
+            return Err(ApiError::conflict("id: somebody else has used this ID"));
+        }
         return Ok(Vec::new());
     }
     let texts = [("reason", Some(&request.reason)), ("by", request.by.as_ref()), ("id", request.id.as_ref())];
@@ -135,8 +159,8 @@ fn entries(
             )));
         }
     }
-    let (budget_id, budget) = find(ledger, &request.budget)?;
-    let context = BudgetContext { ledger, budget_id, budget, now: now.max(ledger.now()) };
+    let (budget_id, budget) = find((ledger, operator), &request.budget)?;
+    let context = BudgetContext { ledger, operator, budget_id, budget, now: now.max(ledger.now()) };
     let changes = match &request.amount {
         Some(amount) => vec![top_up(context, request.whom.as_deref(), amount)?],
         None => reset(context, request.whom.as_deref())?,
@@ -151,8 +175,13 @@ fn entries(
     Ok(adjustments.collect())
 }
 
-fn find<'l>(ledger: &'l Ledger, name: &str) -> Result<(BudgetId, &'l Budget), ApiError> {
-    let all = || ledger.budgets().filter(|(_, budget)| !budget.is_retired());
+fn find<'l>(
+    (ledger, operator): (&'l Ledger, Operator<'_>),
+    name: &str,
+) -> Result<(BudgetId, &'l Budget), ApiError> {
+    let sees_all = operator.principal.scope().is_none();
+    let is_visible = |budget: &Budget| sees_all || delegation::may_apply(budget, operator);
+    let all = || ledger.budgets().filter(|(_, budget)| !budget.is_retired() && is_visible(budget));
     if let Some(found) = all().find(|(_, budget)| budget.name == name) {
         return Ok(found);
     }
@@ -184,11 +213,15 @@ fn top_up(
     let window = budget.window.span_at(now).map(|span| span.start);
     let key = match (budget.per.is_empty(), selector) {
         (true, None) => Key::default(),
-        (_, selector) => match select_buckets(context, selector)?.as_slice() {
-            [one] => one.name.key.clone(),
-            several => return Err(selector_error(budget, selector, several)),
+        (_, selector) => match select_buckets(context, selector).as_deref() {
+            Ok([one]) => one.name.key.clone(),
+            Ok(several) => return Err(selector_error(budget, selector, several)),
+            Err(unknown) => selector
+                .and_then(|selector| new_bucket::key(context, selector))
+                .ok_or_else(|| ApiError::bad_request(unknown.message.clone()))?,
         },
     };
+    delegation::check(context, &key, amount)?;
     let amount = i64::try_from(amount).map_err(|_| ApiError::bad_request("amount: value is too large"))?;
     Ok(BucketAdjustment { bucket: BucketName { budget: budget_id, key }, window, amount })
 }
@@ -212,14 +245,20 @@ fn reset(context: BudgetContext<'_>, selector: Option<&str>) -> Result<Vec<Bucke
 
 /// Returns the current window's open buckets that match `selector`, or all of them if it is `None`.
 fn select_buckets(context: BudgetContext<'_>, selector: Option<&str>) -> Result<Vec<BucketView>, ApiError> {
-    let BudgetContext { ledger, budget_id, budget, now } = context;
+    let BudgetContext { ledger, operator, budget_id, budget, now } = context;
     let current = |bucket: &BucketView| {
-        bucket.name.budget == budget_id && bucket.window.start <= now && now < bucket.window.end
+        bucket.name.budget == budget_id
+            && bucket.window.start <= now
+            && now < bucket.window.end
+            && operator.selection.has_bucket(budget, &bucket.name.key)
     };
     let all: Vec<BucketView> = ledger.buckets_at(now, 0..u32::MAX).0.into_iter().filter(current).collect();
     let Some(selector) = selector else { return Ok(all) };
-    let (found, others): (Vec<_>, Vec<_>) =
-        all.into_iter().partition(|bucket| bucket.name.key.matches_filter(&budget.per, selector));
+    let (found, others): (Vec<_>, Vec<_>) = all.into_iter().partition(|bucket| {
+        let key = &bucket.name.key;
+        key.matches_filter(&budget.per, selector)
+            || !budget.per.is_empty() && key.describe(&budget.per) == selector
+    });
     if found.is_empty() { Err(selector_error(budget, Some(selector), &others)) } else { Ok(found) }
 }
 
@@ -231,7 +270,7 @@ fn selector_error(budget: &Budget, selector: Option<&str>, buckets: &[BucketView
     let expected = if per.is_empty() {
         format!("no value, because {name} has no `per`{got}")
     } else if buckets.is_empty() {
-        format!("a {} with recorded usage, but {name} has none in this window yet", per.join(", "))
+        format!("a known {}, but {name} has no usage in this window yet{got}", per.join(", "))
     } else {
         let keys = buckets.iter().take(MAX_LISTED_KEYS).map(|bucket| bucket.name.key.describe(&budget.per));
         let keys: Vec<String> = keys.collect();
@@ -262,14 +301,25 @@ fn check_applied(applied: &Applied) -> Result<(), ApiError> {
 }
 
 /// Lists the manual adjustments, oldest first.
-pub(super) async fn log(Call { admin, .. }: Call) -> JsonResult<AdjustmentLog> {
+pub(super) async fn log(Call { admin, principal, .. }: Call) -> JsonResult<AdjustmentLog> {
     let member = &admin.gateway.member;
     catch_up(member)
         .await
         .map_err(|reason| ApiError::unavailable(format!("cannot read the latest state: {reason}")))?;
+    let selection = principal.scope().map(|_| Selection::new(&admin, &principal, Vec::new()));
     let entries = member.node.replica().with_state(|state| {
         let ledger = state.quota();
-        ledger.adjustments().map(|recorded| adjustment_record(ledger, recorded)).collect()
+        let records = ledger.adjustments().filter_map(|recorded| {
+            let mut recorded = recorded.clone();
+            let Some(selection) = &selection else { return Some(recorded) };
+            recorded.entry.buckets.retain(|BucketAdjustment { bucket, .. }| {
+                ledger
+                    .budget_by_id(bucket.budget)
+                    .is_some_and(|budget| selection.has_bucket(budget, &bucket.key))
+            });
+            Some(recorded).filter(|recorded| !recorded.entry.buckets.is_empty())
+        });
+        records.map(|recorded| adjustment_record(ledger, &recorded)).collect()
     });
     Ok(Json(AdjustmentLog { entries }))
 }

@@ -56,12 +56,23 @@ fn ledger() -> Ledger {
     ledger
 }
 
+fn admin_entries(
+    ledger: &Ledger,
+    request: &AdjustmentRequest,
+    id: &str,
+) -> Result<Vec<Adjustment>, ApiError> {
+    let principal = Principal::admin(crate::admin::principal::Credential::SharedToken);
+    let operator =
+        Operator { principal: &principal, selection: &Selection::default(), snapshot: &Snapshot::default() };
+    entries((ledger, operator), request, id, NOW)
+}
+
 /// Returns the bucket key and amount of each resulting change, or the error message.
 fn planned_changes(ledger: &Ledger, request: Value) -> Result<Vec<(String, i64)>, String> {
     let mut request = request;
     request["reason"] = json!("why");
     let request: AdjustmentRequest = serde_json::from_value(request).expect("a valid request");
-    let entries = entries(ledger, &request, "id", NOW).map_err(|denied| denied.message)?;
+    let entries = admin_entries(ledger, &request, "id").map_err(|denied| denied.message)?;
     let changes = entries.into_iter().flat_map(|entry| entry.buckets);
     Ok(changes.map(|change| (change.bucket.key.0.into(), change.amount)).collect())
 }
@@ -105,10 +116,10 @@ fn adjustments_are_idempotent_by_id() {
     let mut ledger = ledger();
     let request: AdjustmentRequest =
         serde_json::from_value(json!({"budget": "a/all", "reason": "why"})).expect("a valid request");
-    let first = entries(&ledger, &request, "id", NOW).expect("something was spent").remove(0);
+    let first = admin_entries(&ledger, &request, "id").expect("something was spent").remove(0);
     ledger.apply(&Command::Adjust(Box::new(first)), NOW);
-    assert!(entries(&ledger, &request, "id", NOW).is_ok_and(|again| again.is_empty()), "it is known");
-    let again = entries(&ledger, &request, "other", NOW).expect_err("nothing was spent since").message;
+    assert!(admin_entries(&ledger, &request, "id").is_ok_and(|again| again.is_empty()), "it is known");
+    let again = admin_entries(&ledger, &request, "other").expect_err("nothing was spent since").message;
     assert!(again.contains("needs no reset"), "{again}");
     let recorded: Vec<Value> =
         ledger.adjustments().map(|recorded| json!(adjustment_record(&ledger, recorded))).collect();

@@ -1,5 +1,7 @@
-//! The audit log endpoint. All operators share one admin token, so the node cannot verify an operator's name. It
-//! records the name that the client sends, together with the client's IP address.
+//! The audit log endpoint, and the names in it.
+//!
+//! Verified names start with `user:` or `token:`. Operators who share the admin token send a name that the node cannot
+//! verify.
 
 use std::net::SocketAddr;
 use std::sync::Arc;
@@ -17,6 +19,7 @@ use tollgate_ratelimit::unit::Unit;
 
 use super::Admin;
 use super::params::{self, decoded, pairs, parse_time_ms};
+use super::principal::Principal;
 use super::reply::{ApiError, Json, JsonResult};
 use super::route::{Call, Parameter, Values};
 
@@ -50,10 +53,11 @@ struct AuditRecord {
     detail: String,
 }
 
-pub(super) fn operator(headers: &HeaderMap, peer: SocketAddr) -> String {
-    let name =
+/// The caller's name and address.
+pub(super) fn operator(principal: &Principal, headers: &HeaderMap, peer: SocketAddr) -> String {
+    let sent =
         decoded(headers.get(OPERATOR_HEADER).and_then(|name| name.to_str().ok()).unwrap_or("somebody"));
-    format!("{} from {}", &name[..name.floor_char_boundary(MAX_NAME_BYTES)], peer.ip())
+    format!("{} from {}", principal.audit_name(&sent[..sent.floor_char_boundary(MAX_NAME_BYTES)]), peer.ip())
 }
 
 /// Records an operation in the audit log. Skips `/v1/snapshot`, which changes nothing.

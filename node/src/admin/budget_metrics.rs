@@ -33,7 +33,7 @@ pub(crate) fn render(History { cluster, archiver, incidents, exported, .. }: &Hi
             Label::new("kind", if status.is_rate_limit() { "rate" } else { "quota" }),
         ];
         let forecast =
-            status.forecast(&status.burn(cluster)).map(|forecast| (BUDGET_FORECAST, forecast.spent));
+            status.forecast(cluster, &status.burn(cluster)).map(|forecast| (BUDGET_FORECAST, forecast.spent));
         let amounts =
             [(BUDGET_LIMIT, *allowed), (BUDGET_SPENT, *spent), (BUDGET_LEFT, allowed.saturating_sub(*spent))];
         for (metric, amount) in amounts.into_iter().chain(forecast) {

@@ -15,6 +15,7 @@ use super::missing_regions::{self, MissingRegion};
 use super::reply::Json;
 use super::route::Call;
 use super::schemas;
+use super::selection::Selection;
 
 /// The maximum number of buckets listed per budget.
 const MAX_BUCKETS: usize = 1_000;
@@ -49,8 +50,10 @@ struct BudgetStatus {
     spent: u64,
     /// Leased to nodes and not yet spent.
     held: u64,
-    /// The lowest balance of any bucket.
+    /// The lowest amount that any bucket can still lease.
     left: i64,
+    /// The lowest amount that any bucket can still spend, including what is leased to nodes.
+    remaining: i64,
     /// The sum of manual adjustments.
     adjusted: i64,
     /// The bucket with the lowest balance, if the budget has `per`.
@@ -79,13 +82,15 @@ struct BucketStatus {
     leased: u64,
     /// The amount that can still be leased. Negative if the bucket is in debt.
     left: i64,
+    /// The amount that can still be spent: `left` plus `leased`.
+    remaining: i64,
     /// The part of `spent` that was leased to lost nodes and is assumed to be spent.
     forfeited: u64,
     adjusted: i64,
 }
 
 /// Handles `/v1/budgets`.
-pub(super) async fn list(Call { admin, .. }: Call) -> Json<BudgetList> {
+pub(super) async fn list(Call { admin, principal, .. }: Call) -> Json<BudgetList> {
     let replica = admin.gateway.member.node.replica();
     // The ledger retains deleted budgets. Do not list them.
     let (now, budgets) = replica.with_state(|state| {
@@ -104,9 +109,17 @@ pub(super) async fn list(Call { admin, .. }: Call) -> Json<BudgetList> {
         }
         next = next_index;
     }
-    let all = budgets.iter().map(|(id, budget)| {
+    let selection = principal.scope().map(|_| Selection::new(&admin, &principal, Vec::new()));
+    let all = budgets.iter().filter_map(|(id, budget)| {
+        let mut buckets = buckets.remove(id).unwrap_or_default();
+        if let Some(selection) = &selection {
+            buckets.retain(|bucket| selection.has_bucket(budget, &bucket.name.key));
+            if buckets.is_empty() && selection.expected_keys(budget).is_empty() {
+                return None;
+            }
+        }
         let reserved = replica.with_state(|state| state.quota().reserved(*id).cloned().unwrap_or_default());
-        budget_status(budget, &buckets.remove(id).unwrap_or_default(), reserved, now)
+        Some(budget_status(budget, &buckets, reserved, now))
     });
     Json(BudgetList {
         budgets: all.collect(),
@@ -114,7 +127,7 @@ pub(super) async fn list(Call { admin, .. }: Call) -> Json<BudgetList> {
     })
 }
 
-/// Summarizes a budget. `left` and `left_for` describe the bucket with the lowest balance.
+/// Summarizes a budget. `remaining` and `left_for` describe the bucket with the lowest balance.
 fn budget_status(
     budget: &Budget,
     buckets: &[BucketView],
@@ -122,7 +135,8 @@ fn budget_status(
     now: Timestamp,
 ) -> BudgetStatus {
     let current = || buckets.iter().filter(|bucket| bucket.window.start <= now && now < bucket.window.end);
-    let lowest = current().min_by_key(|bucket| bucket.free);
+    let lowest = current().min_by_key(|bucket| remaining(bucket));
+    let least_free = current().map(|bucket| bucket.free).min();
     let (capacity, is_rolling) = match &budget.window {
         Window::Rolling(rolling) => (rolling.burst, true),
         Window::Fixed(_) | Window::Lifetime => (budget.limit, false),
@@ -144,7 +158,8 @@ fn budget_status(
         counts: budget.unit.name().to_owned(),
         spent: spent.fold(0, u64::saturating_add),
         held: current().map(|bucket| bucket.outstanding).fold(0, u64::saturating_add),
-        left: i64::try_from(lowest.map_or(i128::from(capacity), |bucket| bucket.free)).unwrap_or(i64::MAX),
+        left: i64::try_from(least_free.unwrap_or(capacity.into())).unwrap_or(i64::MAX),
+        remaining: lowest.map_or(i64::try_from(capacity).unwrap_or(i64::MAX), remaining),
         adjusted: current().map(|bucket| bucket.adjusted).fold(0, i64::saturating_add),
         left_for: lowest.filter(|_| !per.is_empty()).map(|bucket| bucket.name.key.describe(&budget.per)),
         divided_by: per,
@@ -164,9 +179,14 @@ fn bucket_status(budget: &Budget, bucket: &BucketView) -> BucketStatus {
         spent: bucket.spent,
         leased: bucket.outstanding,
         left: i64::try_from(bucket.free).unwrap_or(i64::MAX),
+        remaining: remaining(bucket),
         forfeited: bucket.forfeited,
         adjusted: bucket.adjusted,
     }
+}
+
+fn remaining(bucket: &BucketView) -> i64 {
+    i64::try_from(bucket.free + i128::from(bucket.outstanding)).unwrap_or(i64::MAX)
 }
 
 /// Returns `None` for `Timestamp::NEVER`.

@@ -11,6 +11,11 @@ const DASHBOARD: &str = concat!(
     include_str!("dashboard/style.css"),
     "</style><script>",
     include_str!("dashboard/draw.js"),
+    include_str!("dashboard/api.js"),
+    include_str!("dashboard/spend.js"),
+    include_str!("dashboard/budgets.js"),
+    include_str!("dashboard/keys.js"),
+    include_str!("dashboard/status.js"),
     include_str!("dashboard/show.js"),
     "</script>"
 );
@@ -18,7 +23,7 @@ const DASHBOARD: &str = concat!(
 const CONTENT_SECURITY_POLICY: &str = "default-src 'none'; script-src 'unsafe-inline'; style-src 'unsafe-inline'; connect-src 'self'; \
                              frame-ancestors 'none'; base-uri 'none'; form-action 'none'";
 
-/// Returns the static page. The page contains no data: its script fetches the data with the token that the user enters.
+/// Returns the static page. The page contains no data: its script fetches the data with the user's session or token.
 pub(super) fn page() -> Response {
     let mut page = response(StatusCode::OK, "text/html; charset=utf-8", DASHBOARD);
     let headers = page.headers_mut();

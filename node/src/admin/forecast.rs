@@ -1,23 +1,32 @@
-//! Budget forecasts: spending history and projection for the most used buckets.
+//! Budget forecasts: spending history and projection for each bucket.
 
 use std::cmp::Reverse;
+use std::collections::BTreeSet;
+use std::sync::Arc;
 
 use schemars::JsonSchema;
 use serde::Serialize;
 use tollgate_cluster::wallet::clock;
 use tollgate_ledger::cluster::Cluster;
 use tollgate_ledger::survey::{self, BucketUsage};
-use tollgate_ratelimit::budget::Enforcement;
+use tollgate_ratelimit::budget::{BucketName, Enforcement};
 use tollgate_ratelimit::time::Span;
 use tollgate_ratelimit::window::Window;
 
-use super::reply::Json;
-use super::route::Call;
+use super::listing::{self, Listing};
+use super::params::pairs;
+use super::reply::{Json, JsonResult};
+use super::route::{Call, Parameter, Values};
 use super::schemas;
+use super::selection::Selection;
+
+const DEFAULT_LIMIT: usize = 200;
 
 #[derive(Serialize, JsonSchema)]
 pub(super) struct Forecast {
     now_ms: u64,
+    /// The number of buckets on all pages.
+    total: usize,
     buckets: Vec<BucketForecast>,
 }
 
@@ -53,19 +62,71 @@ struct Refill {
     every_ms: u64,
 }
 
+pub(super) fn parameters() -> Vec<Parameter> {
+    let unused =
+        Parameter::new("unused", Values::Boolean, "Also list the buckets of known callers without usage.");
+    listing::parameters().into_iter().chain([unused]).collect()
+}
+
 /// Handles `/v1/budgets/forecast`.
-pub(super) async fn list(Call { admin, .. }: Call) -> Json<Forecast> {
-    let cluster = &admin.gateway.history.cluster;
-    let mut most_used = survey::most_used(cluster, |_| {});
-    most_used.sort_by_key(|one| Reverse(one.spent_millionths()));
-    let buckets = most_used.iter().map(|one| bucket_forecast(cluster, one)).collect();
-    Json(Forecast { now_ms: clock::stamp().0, buckets })
+pub(super) async fn list(Call { admin, principal, uri, .. }: Call) -> JsonResult<Forecast> {
+    let (cluster, listing) = (&admin.gateway.history.cluster, Listing::parse(uri.query(), DEFAULT_LIMIT)?);
+    let lists_unused = pairs(uri.query()).iter().any(|(name, value)| name == "unused" && value == "true");
+    let selection = if lists_unused || principal.scope().is_some() || !listing.filters.is_empty() {
+        Selection::new(&admin, &principal, listing.filters.clone())
+    } else {
+        Selection::default()
+    };
+    let mut all = Vec::new();
+    survey::for_each(cluster, |usage| {
+        if selection.has_bucket(&usage.budget, &usage.bucket.1.key) {
+            all.push(usage);
+        }
+    });
+    if lists_unused {
+        all.extend(unused(cluster, &selection, &all));
+    }
+    all.retain(|BucketUsage { budget, bucket: (_, name), .. }| {
+        listing.matches_search(|| format!("{} {}", budget.name, name.key.describe(&budget.per)))
+    });
+    all.sort_by(|one, other| {
+        (Reverse(one.spent_millionths()), &one.bucket.1)
+            .cmp(&(Reverse(other.spent_millionths()), &other.bucket.1))
+    });
+    let buckets = listing.page(&all).map(|one| bucket_forecast(cluster, one)).collect();
+    Ok(Json(Forecast { now_ms: clock::stamp().0, total: all.len(), buckets }))
+}
+
+/// The selected buckets that the ledger has not opened yet.
+fn unused(cluster: &Cluster, selection: &Selection, used: &[BucketUsage]) -> Vec<BucketUsage> {
+    let used: BTreeSet<&BucketName> = used.iter().map(|usage| &usage.bucket.1).collect();
+    let budgets: Vec<_> = cluster.with_state(|state| {
+        let active = state.quota().budgets().filter(|(_, budget)| !budget.is_retired());
+        active.map(|(id, budget)| (id, Arc::new(budget.clone()))).collect()
+    });
+    let mut unused = Vec::new();
+    for (id, budget) in budgets {
+        let Some(window) = budget.window.span_at(clock::stamp()) else { continue };
+        let names = selection.expected_keys(&budget).into_iter().map(|key| BucketName { budget: id, key });
+        for name in names.filter(|name| !used.contains(name)) {
+            let allowed =
+                if let Window::Rolling(rolling) = &budget.window { rolling.burst } else { budget.limit };
+            unused.push(BucketUsage {
+                budget: Arc::clone(&budget),
+                bucket: (window.end, name),
+                window,
+                spent: 0,
+                allowed,
+            });
+        }
+    }
+    unused
 }
 
 pub(super) fn bucket_forecast(cluster: &Cluster, status: &BucketUsage) -> BucketForecast {
     let BucketUsage { budget, bucket: (_, bucket), window, spent, allowed } = status;
     let burn = status.burn(cluster);
-    let forecast = status.forecast(&burn);
+    let forecast = status.forecast(cluster, &burn);
     let refill = match &budget.window {
         Window::Rolling(rolling) => Some(Refill { amount: budget.limit, every_ms: rolling.period_ms }),
         Window::Fixed(_) | Window::Lifetime => None,

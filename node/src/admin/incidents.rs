@@ -1,6 +1,7 @@
 //! Searches all nodes for requests that were refused, truncated or failed over.
 
 use std::cmp::Reverse;
+use std::collections::BTreeSet;
 
 use schemars::JsonSchema;
 use serde::Serialize;
@@ -10,12 +11,17 @@ use tollgate_ledger::query::{Field, Filter};
 use tollgate_ratelimit::time::{DAY_MS, HOUR_MS};
 
 use super::params::{self, pairs, parse_time_ms};
+use super::principal::Principal;
 use super::reply::{ApiError, Json, JsonResult};
 use super::route::{Call, Parameter, Values};
-use super::spending;
+use super::selection::Selection;
+use super::{Admin, spending};
 use crate::history::History;
 
 const KINDS: &[&str] = &["refused", "cut", "failed_over"];
+/// Incidents do not record the user, so this filter becomes one search for each of the user's consumers.
+const USER: &str = "user";
+const MAX_CONSUMERS: usize = 16;
 
 /// An incident and the node that recorded it.
 #[derive(Serialize, JsonSchema)]
@@ -57,17 +63,18 @@ pub(super) struct IncidentList {
 }
 
 pub(super) fn parameters() -> Vec<Parameter> {
-    let filters = Search::FIELDS.into_iter().filter(|name| *name != "kind").map(params::filter);
+    let filters = Search::FIELDS.into_iter().filter(|name| *name != "kind").chain([USER]).map(params::filter);
     let kind = Parameter::new("kind", Values::OneOf(KINDS), "Only incidents of this kind.");
     let at = Parameter::new("at", Values::Text, "A day, or a time with one hour before and after it.");
     filters.chain([kind, at, params::SINCE, params::UNTIL, params::TIME_ZONE]).collect()
 }
 
 /// Handles `/v1/incidents`.
-pub(super) async fn list(Call { admin, uri, .. }: Call) -> JsonResult<IncidentList> {
+pub(super) async fn list(Call { admin, principal, uri, .. }: Call) -> JsonResult<IncidentList> {
     let search = parse_query(uri.query()).map_err(ApiError::bad_request)?;
-    let result = search_cluster(&admin.gateway.history, &search)?;
-    let suspects = search.filters.iter().filter(|_| result.incidents.is_empty());
+    let result = search_scope(&admin, &principal, &search)?;
+    let suspects =
+        search.filters.iter().filter(|_| result.incidents.is_empty() && principal.scope().is_none());
     let unmatched = suspects.filter_map(|(name, pattern)| {
         spending::unmatched(&admin, &Filter { field: Field::parse(name)?, pattern: pattern.clone() })
     });
@@ -80,8 +87,44 @@ pub(super) async fn list(Call { admin, uri, .. }: Call) -> JsonResult<IncidentLi
     }))
 }
 
+/// Searches the incidents in the caller's scope. Blocks.
+pub(super) fn search_scope(
+    admin: &Admin,
+    principal: &Principal,
+    search: &Search,
+) -> Result<SearchResult, ApiError> {
+    let (history, mut search) = (&admin.gateway.history, search.clone());
+    search.filters.extend(principal.scope().map(|Filter { field, pattern }| (field.to_string(), pattern)));
+    if search.filters.iter().all(|(field, _)| field != USER) {
+        return search_cluster(history, &search);
+    }
+    let filters = search.filters.iter().filter_map(|(field, pattern)| {
+        Some(Filter { field: Field::parse(field)?, pattern: pattern.clone() })
+    });
+    let selection = Selection::new(admin, principal, filters.collect());
+    let consumers: BTreeSet<&String> =
+        selection.callers.iter().map(|caller| &caller.consumer).filter(|name| !name.is_empty()).collect();
+    if consumers.len() > MAX_CONSUMERS {
+        return Err(ApiError::bad_request(format!(
+            "the user has more than {MAX_CONSUMERS} consumers; filter by consumer"
+        )));
+    }
+    search.filters.retain(|(field, _)| field != USER);
+    let mut all = SearchResult::default();
+    for consumer in consumers {
+        let mut search = search.clone();
+        search.filters.push(("consumer".to_owned(), consumer.clone()));
+        let SearchResult { incidents, unanswered } = search_cluster(history, &search)?;
+        all.incidents.extend(incidents.into_iter().filter(|one| one.incident.consumer == *consumer));
+        all.unanswered.extend(unanswered);
+    }
+    all.unanswered.sort_by_key(|one| one.node);
+    all.unanswered.dedup_by_key(|one| one.node);
+    Ok(all.best_for(&search))
+}
+
 /// Searches the incidents of every node. Blocks.
-pub(super) fn search_cluster(history: &History, search: &Search) -> Result<SearchResult, ApiError> {
+fn search_cluster(history: &History, search: &Search) -> Result<SearchResult, ApiError> {
     let others = history
         .cluster
         .broadcast(&LedgerRequest::Incidents(search.clone()))
@@ -100,10 +143,17 @@ pub(super) fn search_cluster(history: &History, search: &Search) -> Result<Searc
         let with_node = |incident| NodeIncident { incident, node, node_name: name.clone() };
         result.incidents.extend(incidents.into_iter().map(with_node));
     }
-    result.incidents.sort_by_key(|one| search.rank(one.incident.time_ms));
-    result.incidents.truncate(MAX_RESULTS);
-    result.incidents.sort_by_key(|one| Reverse(one.incident.time_ms));
-    Ok(result)
+    Ok(result.best_for(search))
+}
+
+impl SearchResult {
+    /// Keeps the best matches, newest first.
+    fn best_for(mut self, search: &Search) -> Self {
+        self.incidents.sort_by_key(|one| search.rank(one.incident.time_ms));
+        self.incidents.truncate(MAX_RESULTS);
+        self.incidents.sort_by_key(|one| Reverse(one.incident.time_ms));
+        self
+    }
 }
 
 fn parse_query(query: Option<&str>) -> Result<Search, String> {
@@ -126,13 +176,13 @@ fn parse_query(query: Option<&str>) -> Result<Search, String> {
             "kind" if !KINDS.contains(&value.as_str()) => {
                 return Err(format!("kind: expected refused, cut or failed_over, got `{value}`"));
             }
-            field if Search::FIELDS.contains(&field) => {
+            field if field == USER || Search::FIELDS.contains(&field) => {
                 search.filters.retain(|(known, _)| known != field);
                 search.filters.push((name.clone(), params::pattern(name, value)?));
             }
             _ => {
                 let fields = Search::FIELDS.join(", ");
-                return Err(format!("expected {fields}, at, since, until or time_zone, got `{name}`"));
+                return Err(format!("expected {fields}, user, at, since, until or time_zone, got `{name}`"));
             }
         }
     }

@@ -14,10 +14,12 @@ mod forecast;
 mod incidents;
 mod keys;
 mod kubernetes;
+mod listing;
 mod missing_regions;
 mod nodes;
 mod openapi;
 mod params;
+mod principal;
 pub(crate) mod refusals;
 mod regions;
 mod reply;
@@ -29,9 +31,12 @@ mod router;
 mod routes;
 mod schemas;
 mod secrets;
+mod selection;
+pub(crate) mod sign_in;
 mod spending;
 pub(crate) mod starting;
 mod status;
+mod tokens;
 mod volumes;
 
 use std::net::SocketAddr;
@@ -66,10 +71,14 @@ const MAX_CONCURRENT_REQUESTS: usize = 16;
 /// Ledger queries have a separate limit, because they can take minutes and use a lot of memory.
 const MAX_CONCURRENT_QUERIES: usize = 4;
 
+/// Sign-ins need no credentials, so further ones are refused instead of queued.
+const MAX_CONCURRENT_SIGN_INS: usize = 128;
+
 /// Concurrency limits of the admin API.
 pub(crate) struct ConcurrencyLimits {
     requests: Arc<Semaphore>,
     queries: Arc<Semaphore>,
+    sign_ins: Semaphore,
 }
 
 impl Default for ConcurrencyLimits {
@@ -77,6 +86,7 @@ impl Default for ConcurrencyLimits {
         Self {
             requests: Semaphore::new(MAX_CONCURRENT_REQUESTS).into(),
             queries: Semaphore::new(MAX_CONCURRENT_QUERIES).into(),
+            sign_ins: Semaphore::new(MAX_CONCURRENT_SIGN_INS),
         }
     }
 }
@@ -96,6 +106,14 @@ pub(crate) struct Admin {
     pub(crate) join_secret: Option<JoinSecret>,
     pub(crate) differences: crate::kubernetes::DifferenceRequests,
     pub(crate) limits: ConcurrencyLimits,
+    pub(crate) caches: Caches,
+}
+
+/// Results that are expensive to compute for each request.
+#[derive(Default)]
+pub(crate) struct Caches {
+    discovery: sign_in::DiscoveryCache,
+    callers: selection::CallerCache,
 }
 
 /// Rejects a non-loopback address if no token is set.

@@ -6,7 +6,7 @@ use serde::Serialize;
 use serde_json::{Value, json};
 
 use super::reply::{Content, ErrorResponse, JSON, Json};
-use super::route::{Call, Kind, Parameter, Route, Values};
+use super::route::{Access, Call, Parameter, Route, Values};
 use super::routes::ROUTES;
 
 /// An OpenAPI 3.1 document.
@@ -45,7 +45,7 @@ pub(super) async fn document(_: Call) -> Json<OpenApi> {
     for route in ROUTES.iter() {
         paths[route.path][route.method.as_str().to_lowercase()] = operation(route, &mut generators);
     }
-    let token = json!({"type": "http", "scheme": "bearer", "description": "The value of TOLLGATE_ADMIN_TOKEN, if the node has one."});
+    let token = json!({"type": "http", "scheme": "bearer", "description": "The value of TOLLGATE_ADMIN_TOKEN, or a token with one of the operation's `x-roles`."});
     Json(OpenApi {
         openapi: "3.1.0",
         info: json!({"title": "Tollgate admin API", "version": env!("CARGO_PKG_VERSION")}),
@@ -69,8 +69,10 @@ fn operation(route: &Route, generators: &mut Generators) -> Value {
     let error = &mut operation["responses"]["default"];
     error["description"] = json!("Error");
     add_content(error, &Content::of::<ErrorResponse>(JSON), &mut generators.response);
-    if route.kind == Kind::Probe {
+    if route.access == Access::Public {
         operation["security"] = json!([]);
+    } else {
+        operation["x-roles"] = json!(route.access.roles());
     }
     operation
 }

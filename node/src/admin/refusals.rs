@@ -6,7 +6,7 @@ use schemars::JsonSchema;
 use serde::Serialize;
 use tollgate_ledger::incidents::{Incident, Incidents, MAX_RESULTS, Search};
 
-use super::incidents::{NodeIncident, UnansweredNode, search_cluster};
+use super::incidents::{NodeIncident, UnansweredNode, search_scope};
 use super::params::{filter, only, pattern};
 use super::reply::{ApiError, Json, JsonResult};
 use super::route::{Call, Parameter};
@@ -47,13 +47,12 @@ struct Refusal {
 }
 
 /// Handles `/v1/refusals`.
-pub(super) async fn list(Call { admin, uri, .. }: Call) -> JsonResult<RefusalList> {
+pub(super) async fn list(Call { admin, principal, uri, .. }: Call) -> JsonResult<RefusalList> {
     let [refused, truncated] = searches(consumer(uri.query()).map_err(ApiError::bad_request)?.as_deref());
-    let history = &admin.gateway.history;
     // In parallel, so that an unreachable node costs one timeout.
     let (refused, truncated) = std::thread::scope(|scope| {
-        let truncated = scope.spawn(|| search_cluster(history, &truncated));
-        (search_cluster(history, &refused), truncated.join().expect("a search does not panic"))
+        let truncated = scope.spawn(|| search_scope(&admin, &principal, &truncated));
+        (search_scope(&admin, &principal, &refused), truncated.join().expect("a search does not panic"))
     });
     let (mut all, truncated) = (refused?, truncated?);
     all.incidents.extend(truncated.incidents);

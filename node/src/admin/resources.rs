@@ -9,18 +9,18 @@ use serde::Serialize;
 use serde_json::{Map, Value};
 use tokio::time::{Instant, sleep};
 use tollgate_cluster::state::resources::ResourceKey;
-use tollgate_crds::{Problem, ResourceSource, Severity};
+use tollgate_crds::{Problem, ResourceSource, Role, Severity, Snapshot};
 use tollgate_runtime::clock;
 
 use super::Admin;
-use super::keys::KeyChange;
 use super::params::{only, pairs};
+use super::principal::{Credential, Principal};
 use super::reply::{ApiError, ConfigProblem, Content, JSON, Json, JsonResult, Location};
 use super::route::{Call, Parameter, RequestBody, Values};
-use crate::config::ActiveConfig;
 use crate::config::edit::{ApplyRequest, EditScope, Edits, apply, delete};
-use crate::config::entry::{StoredResource, key_of, name_of};
+use crate::config::entry::{ResourceMap, StoredResource, key_of, name_of};
 use crate::config::store::StoreWriteError;
+use crate::config::{ActiveConfig, created_keys};
 
 /// The base path of the resource endpoints.
 pub(crate) const PATH: &str = "/v1/resources";
@@ -86,10 +86,20 @@ pub(super) fn manifests() -> [Content; 4] {
     [yaml, x_yaml, json, Content::of::<Vec<Map<String, Value>>>(WRITTEN_MEDIA_TYPE)]
 }
 
-pub(super) async fn put(Call { admin, operator, uri, body, .. }: Call) -> JsonResult<ChangeResult> {
+pub(super) async fn put(
+    Call { admin, principal, operator, uri, body, .. }: Call,
+) -> JsonResult<ChangeResult> {
     let options = options(uri.query())?;
-    let request = ChangeRequest::Apply(read(body, uri.query()).await?);
-    change(&admin, &request, options, &operator).await
+    let manifests = read(body, uri.query()).await?;
+    if principal.credential == Credential::None
+        && manifests.load()?.loaded.iter().any(|one| one.kind == "SignIn")
+    {
+        return Err(ApiError::unprocessable(
+            "nothing was changed: a SignIn closes the admin API to requests without credentials, so a mistake would \
+             lock you out. Start the nodes with TOLLGATE_ADMIN_TOKEN, or use a token from `tollgate token create`",
+        ));
+    }
+    change(&admin, &ChangeRequest::Apply(manifests), options, &operator).await
 }
 
 pub(super) async fn delete_listed(Call { admin, operator, uri, body, .. }: Call) -> JsonResult<ChangeResult> {
@@ -105,11 +115,15 @@ pub(super) async fn delete_one(Call { admin, operator, uri, path, .. }: Call) ->
 }
 
 /// A requested change to the stored resources.
-pub(super) enum ChangeRequest {
+pub(super) enum ChangeRequest<'a> {
     Apply(Manifests),
-    Keys(KeyChange),
+    /// Applies resources that depend on the current ones. The function is called again after a conflict.
+    Edit(&'a Edit<'a>),
     Delete(Vec<ResourceKey>),
 }
+
+pub(super) type Edit<'a> =
+    dyn Fn(&ResourceMap, &Snapshot) -> Result<Vec<ResourceSource>, ApiError> + Sync + 'a;
 
 /// The resources in a request body.
 pub(super) enum Manifests {
@@ -193,7 +207,7 @@ impl Manifests {
 /// Validates and stores a change, retrying if a concurrent write conflicts.
 pub(super) async fn change(
     admin: &Admin,
-    request: &ChangeRequest,
+    request: &ChangeRequest<'_>,
     options: ChangeOptions,
     by: &str,
 ) -> JsonResult<ChangeResult> {
@@ -209,27 +223,36 @@ pub(super) async fn change(
                 "nothing was changed because the configuration has a newer revision",
             ));
         }
-        let applied = |body: &Manifests| {
-            store.with_context(&current, |context| {
-                body.load()
-                    .map(|request| apply(&current.resources, ApplyRequest { scope, ..request }, context))
-            })
+        let applied = |request| {
+            let request = ApplyRequest { scope, ..request };
+            store.with_context(&current, |context| apply(&current.resources, request, context))
         };
+        let mut notes = Vec::new();
         let edits = match request {
-            ChangeRequest::Apply(body) => applied(body)?,
-            ChangeRequest::Keys(request) => {
-                applied(&Manifests::Written(vec![request.updated_consumer(&current.resources)?]))?
+            ChangeRequest::Apply(body) => {
+                let mut request = body.load()?;
+                notes = created_keys::keep(&mut request, &current.resources);
+                applied(request)
+            }
+            ChangeRequest::Edit(edit) => {
+                if !wait_until_active(admin, current.revision).await {
+                    return Err(ApiError::unavailable(
+                        "nothing was changed: this node is loading its configuration",
+                    ));
+                }
+                let sources = edit(&current.resources, &admin.gateway.config.latest().snapshot)?;
+                applied(Manifests::Written(sources).load()?)
             }
             ChangeRequest::Delete(keys) => delete(&current.resources, keys, scope),
         };
         let edits = edits.map_err(|problems| rejected(&problems))?;
         if is_dry_run || edits.changes.is_empty() {
-            return Ok(change_result(current.revision, &edits, options));
+            return Ok(change_result(current.revision, (&edits, notes), options));
         }
         match store.write(&edits.changes, by, CHANGE_TIMEOUT).await {
             Ok(revision) => {
                 wait_until_active(admin, revision).await;
-                return Ok(change_result(revision, &edits, options));
+                return Ok(change_result(revision, (&edits, notes), options));
             }
             Err(StoreWriteError::Conflict(reason)) => conflict = reason,
             Err(StoreWriteError::Refused(reason)) => return Err(ApiError::unprocessable(reason)),
@@ -242,20 +265,26 @@ pub(super) async fn change(
     Err(ApiError::conflict(format!("nothing was changed because of concurrent writes: {conflict}")))
 }
 
-/// Waits until `revision` is active on this node, so that the client's next request sees the change.
-async fn wait_until_active(admin: &Admin, revision: u64) {
+/// Waits until `revision` is active on this node, so that the client's next request sees the change. Returns
+/// false after a timeout.
+async fn wait_until_active(admin: &Admin, revision: u64) -> bool {
     let deadline = Instant::now() + CHANGE_TIMEOUT;
     while admin.gateway.config.latest().view.revision < revision && Instant::now() < deadline {
         sleep(POLL_INTERVAL).await;
     }
+    admin.gateway.config.latest().view.revision >= revision
 }
 
-fn change_result(revision: u64, edits: &Edits, options: ChangeOptions) -> Json<ChangeResult> {
+fn change_result(
+    revision: u64,
+    (edits, notes): (&Edits, Vec<String>),
+    options: ChangeOptions,
+) -> Json<ChangeResult> {
     let resources = edits
         .actions
         .iter()
         .map(|(name, done)| ResourceChange { resource: name.clone(), action: done.as_str() });
-    let warnings = edits.warnings.iter().map(ToString::to_string).collect();
+    let warnings = edits.warnings.iter().map(ToString::to_string).chain(notes).collect();
     Json(ChangeResult { revision, dry_run: options.is_dry_run, resources: resources.collect(), warnings })
 }
 
@@ -265,19 +294,19 @@ fn rejected(problems: &[Problem]) -> ApiError {
         .with_problems(problems)
 }
 
-pub(super) async fn list(Call { admin, uri, .. }: Call) -> JsonResult<ResourceList> {
+pub(super) async fn list(Call { admin, principal, uri, .. }: Call) -> JsonResult<ResourceList> {
     let kind = only(uri.query(), "kind", |_, kind| Ok(kind.to_owned())).map_err(ApiError::bad_request)?;
     let active = admin.gateway.config.latest();
     let is_match = |key: &ResourceKey| kind.as_ref().is_none_or(|kind| is_kind(kind, &key.kind));
     let all = active.view.resources.iter().filter(|(key, _)| is_match(key));
-    let resources = all.map(|(key, stored)| resource_status(&active, key, stored)).collect();
+    let resources = all.map(|(key, stored)| resource_status((&active, &principal), key, stored)).collect();
     Ok(Json(ResourceList { revision: active.view.revision, resources }))
 }
 
-pub(super) async fn get(Call { admin, path, .. }: Call) -> JsonResult<ResourceStatus> {
+pub(super) async fn get(Call { admin, principal, path, .. }: Call) -> JsonResult<ResourceStatus> {
     let active = admin.gateway.config.latest();
     let (key, stored) = find(&active, &path)?;
-    Ok(Json(resource_status(&active, &key, &stored)))
+    Ok(Json(resource_status((&active, &principal), &key, &stored)))
 }
 
 /// Finds a resource by `kind/namespace/name`, or by `kind/name` if it has no namespace.
@@ -305,7 +334,11 @@ pub(crate) fn is_kind(requested: &str, kind: &str) -> bool {
 }
 
 /// Returns a resource's status, without secrets.
-fn resource_status(active: &ActiveConfig, key: &ResourceKey, stored: &StoredResource) -> ResourceStatus {
+fn resource_status(
+    (active, principal): (&ActiveConfig, &Principal),
+    key: &ResourceKey,
+    stored: &StoredResource,
+) -> ResourceStatus {
     let name = name_of(key);
     let problems: Vec<&Problem> = active.problems.iter().filter(|one| one.resource == name).collect();
     let is_rejected = problems.iter().any(|one| one.severity == Severity::Rejected);
@@ -315,6 +348,10 @@ fn resource_status(active: &ActiveConfig, key: &ResourceKey, stored: &StoredReso
         (true, false) => "rejected",
     };
     let written = &stored.entry.written;
+    let mut object = written.redacted();
+    if principal.grant.role != Role::Admin {
+        hide_credentials("", &mut object);
+    }
     let ResourceKey { group, kind, namespace, name } = key.clone();
     ResourceStatus {
         group,
@@ -326,7 +363,23 @@ fn resource_status(active: &ActiveConfig, key: &ResourceKey, stored: &StoredReso
         revision: stored.revision,
         status,
         problems: problems.into_iter().map(ConfigProblem::from).collect(),
-        object: written.redacted(),
+        object,
+    }
+}
+
+/// Hides what may contain or reveal a credential: key hashes, inline values, and the values of headers that are added.
+fn hide_credentials(field: &str, value: &mut Value) {
+    match value {
+        _ if field == "matches" => {}
+        Value::Object(fields) => fields.iter_mut().for_each(|(name, value)| hide_credentials(name, value)),
+        Value::Array(items) => items.iter_mut().for_each(|item| hide_credentials(field, item)),
+        Value::String(_) | Value::Number(_)
+            if ["hash", "inline", "value"].contains(&field)
+                || field.ends_with("last-applied-configuration") =>
+        {
+            *value = "REDACTED".into();
+        }
+        Value::Null | Value::Bool(_) | Value::Number(_) | Value::String(_) => {}
     }
 }
 

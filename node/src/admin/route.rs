@@ -7,10 +7,12 @@ use axum::response::Response;
 use bytes::Bytes;
 use futures_util::FutureExt as _;
 use futures_util::future::BoxFuture;
-use http::{Method, StatusCode, Uri};
+use http::{HeaderMap, Method, StatusCode, Uri};
 use serde::de::DeserializeOwned;
+use tollgate_crds::Role;
 
 use super::Admin;
+use super::principal::Principal;
 use super::reply::{ApiError, Content, Reply};
 
 const MAX_JSON_BYTES: usize = 64 << 10;
@@ -21,6 +23,7 @@ pub(super) struct Route {
     /// With parameters in braces, as in `/v1/nodes/{id}/forget`.
     pub(super) path: &'static str,
     pub(super) summary: &'static str,
+    pub(super) access: Access,
     pub(super) kind: Kind,
     /// Whether the router writes an audit record on success. Other routes that change state write their own record as
     /// part of the change.
@@ -31,12 +34,29 @@ pub(super) struct Route {
     pub(super) handler: Box<dyn Fn(Call) -> BoxFuture<'static, Response> + Send + Sync>,
 }
 
-/// A route's authentication requirement, and where its handler runs.
+/// Who may call a route. Where team admins or members may, the handler limits them to their scope.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(super) enum Access {
+    /// Needs no credentials.
+    Public,
+    AllRoles,
+    /// Every role that may change something.
+    Writers,
+    /// The roles that see everything.
+    Readers,
+    /// Admins and team admins.
+    Managers,
+    Admins,
+}
+
+/// Where a route's handler runs.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(super) enum Kind {
-    /// Needs no token. Runs at once on the admin thread, so it must not block.
+    /// Runs at once on the admin thread, so it must not block.
     Probe,
-    /// Needs the token. Runs on a blocking thread.
+    /// Like `Probe`, with a timeout and a concurrency limit, because it waits for the OpenID provider.
+    SignIn,
+    /// Runs on a blocking thread.
     Standard,
     /// Like `Standard`, with a separate concurrency limit.
     LedgerQuery,
@@ -62,9 +82,11 @@ pub(super) enum Values {
     Prefixed,
 }
 
-/// An authenticated request.
+/// A request that its route's `Access` allows.
 pub(super) struct Call {
     pub(super) admin: Arc<Admin>,
+    pub(super) principal: Principal,
+    pub(super) headers: HeaderMap,
     /// The caller's name and address, for the audit log.
     pub(super) operator: String,
     pub(super) uri: Uri,
@@ -83,8 +105,8 @@ pub(super) struct RequestBody {
 impl Route {
     /// The response schemas come from the handler's return type.
     pub(super) fn new<R: Reply + 'static, F: Future<Output = R> + Send + 'static>(
-        method: Method,
-        path: &'static str,
+        (method, path): (Method, &'static str),
+        access: Access,
         handler: fn(Call) -> F,
         summary: &'static str,
     ) -> Self {
@@ -92,6 +114,7 @@ impl Route {
             method,
             path,
             summary,
+            access,
             kind: Kind::Standard,
             is_audited: false,
             query: Vec::new(),
@@ -115,6 +138,18 @@ impl Route {
 
     pub(super) fn body(self, contents: impl Into<Vec<Content>>) -> Self {
         Self { body: contents.into(), ..self }
+    }
+}
+
+impl Access {
+    pub(super) const fn roles(self) -> &'static [Role] {
+        match self {
+            Self::Public | Self::AllRoles => &[Role::Admin, Role::ReadOnly, Role::TeamAdmin, Role::Member],
+            Self::Writers => &[Role::Admin, Role::TeamAdmin, Role::Member],
+            Self::Readers => &[Role::Admin, Role::ReadOnly],
+            Self::Managers => &[Role::Admin, Role::TeamAdmin],
+            Self::Admins => &[Role::Admin],
+        }
     }
 }
 

@@ -1,8 +1,9 @@
-//! Turns the route table into an axum router, and applies what all routes share: authentication, concurrency limits and
-//! the audit log.
+//! Turns the route table into an axum router, and applies what all routes share: authentication, roles, concurrency
+//! limits and the audit log.
 
 use std::net::SocketAddr;
 use std::sync::Arc;
+use std::time::Duration;
 
 use axum::Router;
 use axum::extract::rejection::RawPathParamsRejection;
@@ -14,10 +15,14 @@ use hyper::body::Incoming;
 use tokio::runtime::Handle;
 use tower_service::Service as _;
 
+use super::principal::{self, Principal};
 use super::reply::ApiError;
-use super::route::{Call, Kind, RequestBody, Route};
+use super::route::{Access, Call, Kind, RequestBody, Route};
 use super::routes::ROUTES;
-use super::{Admin, audit, authenticate, dashboard, resources};
+use super::{Admin, audit, dashboard, resources};
+
+/// Covers reading the request and up to four requests to the OpenID provider.
+const SIGN_IN_TIMEOUT: Duration = Duration::from_secs(30);
 
 type PathParameters = Result<RawPathParams, RawPathParamsRejection>;
 
@@ -68,14 +73,23 @@ async fn dispatch(
     path: PathParameters,
     request: Request,
 ) -> Result<Response, ApiError> {
+    let principal = authorize(&admin, route, &request)?;
+    let call = call((Arc::clone(&admin), principal), path, request)?;
     let limit = match route.kind {
-        Kind::Probe => return Ok((route.handler)(call(admin, path, request)?).await),
+        Kind::Probe => return Ok((route.handler)(call).await),
+        Kind::SignIn => {
+            let _permit = admin
+                .limits
+                .sign_ins
+                .try_acquire()
+                .map_err(|_| ApiError::unavailable("too many concurrent sign-ins"))?;
+            let response = tokio::time::timeout(SIGN_IN_TIMEOUT, (route.handler)(call)).await;
+            return response.map_err(|_| ApiError::unavailable("the sign-in timed out"));
+        }
         Kind::Standard => &admin.limits.requests,
         Kind::LedgerQuery => &admin.limits.queries,
     };
-    authenticate(admin.token.as_deref(), &request)?;
-    let permit = Arc::clone(limit).acquire_owned().await;
-    let (call, runtime) = (call(Arc::clone(&admin), path, request)?, Handle::current());
+    let (permit, runtime) = (Arc::clone(limit).acquire_owned().await, Handle::current());
     // Handlers may block for seconds. This task keeps the permit and runs to its end even if the client disconnects.
     let task = tokio::task::spawn_blocking(move || {
         let _permit = permit;
@@ -90,7 +104,27 @@ async fn dispatch(
         .map_err(|_| ApiError::new(StatusCode::INTERNAL_SERVER_ERROR, "internal error; see the node's log"))
 }
 
-fn call(admin: Arc<Admin>, path: PathParameters, request: Request) -> Result<Call, ApiError> {
+fn authorize(admin: &Admin, route: &Route, request: &Request) -> Result<Principal, ApiError> {
+    if route.access == Access::Public {
+        return Ok(Principal::unauthenticated());
+    }
+    let principal = principal::authenticate(admin, request)?;
+    let (role, allowed) = (principal.grant.role, route.access.roles());
+    if !allowed.contains(&role) {
+        let allowed: Vec<String> = allowed.iter().map(ToString::to_string).collect();
+        let (method, path, allowed) = (&route.method, route.path, allowed.join(" or "));
+        return Err(ApiError::forbidden(format!(
+            "{method} {path} needs the role {allowed}, and yours is {role}"
+        )));
+    }
+    Ok(principal)
+}
+
+fn call(
+    (admin, principal): (Arc<Admin>, Principal),
+    path: PathParameters,
+    request: Request,
+) -> Result<Call, ApiError> {
     let path = path.map_err(|rejection| ApiError::bad_request(rejection.body_text()))?;
     let (parts, stream) = request.into_parts();
     let content_type = parts.headers.get(header::CONTENT_TYPE).and_then(|value| value.to_str().ok());
@@ -99,7 +133,9 @@ fn call(admin: Arc<Admin>, path: PathParameters, request: Request) -> Result<Cal
     let peer = parts.extensions.get().expect("`respond` adds the client's address");
     Ok(Call {
         admin,
-        operator: audit::operator(&parts.headers, *peer),
+        operator: audit::operator(&principal, &parts.headers, *peer),
+        principal,
+        headers: parts.headers,
         path: path.iter().map(|(_, value)| value.to_owned()).collect(),
         uri: parts.uri,
         body: RequestBody { media_type, stream },
@@ -114,5 +150,5 @@ async fn unmatched(State(admin): State<Arc<Admin>>, request: Request) -> Respons
     let status = if is_lookup { StatusCode::NOT_FOUND } else { StatusCode::METHOD_NOT_ALLOWED };
     let error =
         ApiError::new(status, format!("unknown operation {method} {path}; GET / lists all operations"));
-    authenticate(admin.token.as_deref(), &request).err().unwrap_or(error).into_response()
+    principal::authenticate(&admin, &request).err().unwrap_or(error).into_response()
 }

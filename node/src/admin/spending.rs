@@ -78,8 +78,9 @@ impl Reply for LedgerReply {
 }
 
 /// Handles `/v1/ledger`.
-pub(super) async fn ledger(Call { admin, uri, .. }: Call) -> Result<LedgerReply, ApiError> {
-    let request = request::parse(uri.query()).map_err(ApiError::bad_request)?;
+pub(super) async fn ledger(Call { admin, principal, uri, .. }: Call) -> Result<LedgerReply, ApiError> {
+    let mut request = request::parse(uri.query()).map_err(ApiError::bad_request)?;
+    request.query.filters.extend(principal.scope());
     let (history, query) = (&admin.gateway.history, &request.query);
     let member = &admin.gateway.member;
     let (freshness, missing_regions) = if request.reads_replica {
@@ -107,7 +108,9 @@ pub(super) async fn ledger(Call { admin, uri, .. }: Call) -> Result<LedgerReply,
             join_rows(lines::csv_header(&columns), rows.map(|row| lines::csv_line(&columns, &row)), "")?;
         return Ok(LedgerReply { media_type: CSV, text, expired_before });
     }
-    let suspects = query.filters.iter().filter(|_| found.lines.is_empty() && found.missing == 0);
+    // Telling a typo from an idle team would reveal which teams exist.
+    let is_suspect = found.lines.is_empty() && found.missing == 0 && principal.scope().is_none();
+    let suspects = query.filters.iter().filter(|_| is_suspect);
     let report = LedgerReport {
         freshness,
         fields: query.group_by.iter().map(ToString::to_string).collect(),

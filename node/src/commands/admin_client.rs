@@ -6,9 +6,11 @@ use bytes::Bytes;
 use http::{Method, Request, StatusCode, Uri, header};
 use http_body_util::{BodyExt, Full, Limited};
 use hyper_util::client::legacy::Client;
-use hyper_util::client::legacy::connect::HttpConnector;
 use hyper_util::rt::TokioExecutor;
+use tollgate_crds::Egress;
+use tollgate_upstream::connect::{Connector, TransportConfig};
 
+use super::sessions;
 use crate::admin::backup;
 use crate::settings::AdminArgs;
 
@@ -23,6 +25,12 @@ const MAX_STATE_BYTES: usize = 2 << 30;
 pub(super) struct RequestBody {
     pub(super) content_type: &'static str,
     pub(super) body: Bytes,
+}
+
+impl RequestBody {
+    pub(super) fn json(body: &serde_json::Value) -> Self {
+        Self { content_type: "application/json", body: body.to_string().into() }
+    }
 }
 
 /// Sends a request without a body. Returns the response body or an error message.
@@ -73,33 +81,51 @@ pub(super) fn send_request(
     path: &str,
     payload: Option<RequestBody>,
 ) -> Result<AdminResponse, String> {
+    let AdminArgs { admin: _, admin_token, admin_token_file } = target;
+    let token = match (admin_token, admin_token_file) {
+        (Some(token), _) => Some(token.clone()),
+        (None, Some(path)) => {
+            let text = std::fs::read_to_string(path);
+            Some(
+                text.map_err(|error| format!("--admin-token-file {}: {error}", path.display()))?
+                    .trim()
+                    .to_owned(),
+            )
+        }
+        (None, None) => sessions::current(target)?.map(|tokens| tokens.session_token),
+    };
+    send_with_token((target, token.as_deref()), method, path, payload)
+}
+
+/// Like `send_request`, with this bearer token or none.
+pub(super) fn send_with_token(
+    (target, token): (&AdminArgs, Option<&str>),
+    method: Method,
+    path: &str,
+    payload: Option<RequestBody>,
+) -> Result<AdminResponse, String> {
     let runtime = tollgate_ledger::outbound::runtime()?;
     let timeout = if path.starts_with("/v1/ledger") || path.starts_with(backup::PATH) {
         TIMEOUT + tollgate_ledger::query::MAX_QUERY_DURATION
     } else {
         TIMEOUT
     };
-    let response = async { tokio::time::timeout(timeout, exchange(target, method, path, payload)).await };
+    let response = async {
+        tokio::time::timeout(timeout, exchange((&target.admin, token), method, path, payload)).await
+    };
     runtime
         .block_on(response)
         .map_err(|_elapsed| format!("{}: no response within {timeout:?}", target.admin))?
 }
 
 async fn exchange(
-    target: &AdminArgs,
+    (admin, token): (&str, Option<&str>),
     method: Method,
     path: &str,
     payload: Option<RequestBody>,
 ) -> Result<AdminResponse, String> {
-    let AdminArgs { admin, admin_token, admin_token_file } = target;
-    let read = |path: &std::path::PathBuf| {
-        let text = std::fs::read_to_string(path).map(|text| text.trim().to_owned());
-        text.map_err(|error| format!("--admin-token-file {}: {error}", path.display()))
-    };
-    let admin_token =
-        admin_token.clone().map(Ok).or_else(|| admin_token_file.as_ref().map(read)).transpose()?;
     let mut request = Request::builder().method(method).uri(admin_url(admin, path)?);
-    if let Some(token) = admin_token {
+    if let Some(token) = token {
         request = request.header(header::AUTHORIZATION, format!("Bearer {token}"));
     }
     if let Some(name) = operator_name() {
@@ -110,8 +136,15 @@ async fn exchange(
     }
     let body = payload.map(|payload| payload.body).unwrap_or_default();
     let request = request.body(Full::new(body)).map_err(|error| error.to_string())?;
-    let client: Client<HttpConnector, Full<Bytes>> = Client::builder(TokioExecutor::new()).build_http();
-    let response = client.request(request).await.map_err(|error| {
+    let builder = Client::builder(TokioExecutor::new());
+    let response = if request.uri().scheme_str() == Some("https") {
+        builder
+            .build(Connector::new(&TransportConfig::for_uri(request.uri(), Egress::Environment))?)
+            .request(request)
+    } else {
+        builder.build_http().request(request)
+    };
+    let response = response.await.map_err(|error| {
         let cause = std::error::Error::source(&error).map_or(String::new(), |cause| format!(": {cause}"));
         format!("cannot reach {admin}{cause}; is a node running there?")
     })?;
@@ -129,10 +162,11 @@ pub(super) fn operator_name() -> Option<String> {
 
 /// Builds the URL of an admin API path. The scheme is optional, so the address given to `tollgate run --admin` also
 /// works.
-fn admin_url(admin: &str, path: &str) -> Result<Uri, String> {
+pub(super) fn admin_url(admin: &str, path: &str) -> Result<Uri, String> {
     let scheme = if admin.contains("://") { "" } else { "http://" };
     let uri = format!("{scheme}{}{path}", admin.trim_end_matches('/')).parse().ok();
-    let uri = uri.filter(|uri: &Uri| uri.scheme_str() == Some("http") && uri.authority().is_some());
+    let uri = uri
+        .filter(|uri: &Uri| matches!(uri.scheme_str(), Some("http" | "https")) && uri.authority().is_some());
     uri.ok_or_else(|| format!("--admin: expected an address such as 127.0.0.1:1064, got `{admin}`"))
 }
 
@@ -151,11 +185,12 @@ mod tests {
         for (admin, url) in [
             ("http://[::1]:7/", "http://[::1]:7/v1/status"),
             ("127.0.0.1:1064", "http://127.0.0.1:1064/v1/status"),
+            ("https://a", "https://a/v1/status"),
             ("node-2:80", "http://node-2:80/v1/status"),
         ] {
             assert_eq!(admin_url(admin, "/v1/status").unwrap(), url);
         }
-        for admin in ["https://a", "http://", "", "a b"] {
+        for admin in ["ftp://a", "http://", "", "a b"] {
             let refused = admin_url(admin, "/v1/status").unwrap_err();
             assert!(refused.contains("expected an address") && refused.contains(admin), "{admin}: {refused}");
         }

@@ -10,7 +10,8 @@ use tollgate_ratelimit::money::format_usd;
 
 use super::admin_client::{RequestBody, call_admin, send_request};
 use super::inspect::{
-    align, format_fields, format_value, items, parse_response, print_result, print_warnings, render, show,
+    align, escape_query, format_fields, format_value, items, parse_response, print_result, print_warnings,
+    render, show,
 };
 use crate::settings::{AdjustmentArgs, AdminArgs, BudgetCommand};
 
@@ -19,8 +20,14 @@ pub(crate) fn run(command: &BudgetCommand) -> ExitCode {
         BudgetCommand::List(query_args) => print_result(
             fetch_budgets(&query_args.target).and_then(|text| render(query_args, text, format_budgets)),
         ),
-        BudgetCommand::Forecast(query_args) => {
-            show(query_args, "/v1/budgets/forecast", |response| format_forecasts(&response["buckets"]))
+        BudgetCommand::Forecast { search, limit, query_args } => {
+            let path =
+                format!("/v1/budgets/forecast?limit={limit}&search={}", escape_query(&search.join(" ")));
+            show(query_args, &path, |response| {
+                let more = response["total"].as_u64().unwrap_or(0).saturating_sub((*limit).into());
+                let hint = format!("{more} more buckets: raise --limit, or add words to search for.\n");
+                format_forecasts(&response["buckets"]) + if more > 0 { &hint } else { "" }
+            })
         }
         BudgetCommand::Show { name, query_args } => {
             let response = fetch_budgets(&query_args.target);
@@ -71,21 +78,26 @@ fn format_budgets(response: &Value) -> String {
             Some(_) => format!("{} {}", shown("limit"), shown("adjusted")),
         };
         let left = match budget["left_for"].as_str() {
-            Some(whom) => format!("{} ({whom})", shown("left")),
-            None => shown("left"),
+            Some(whom) => format!("{} ({whom})", shown(left_field(budget))),
+            None => shown(left_field(budget)),
         };
         let (spent, held, full_at) = (shown("spent"), shown("held"), format_time(&budget["whole_ms"]));
         json!([budget["name"], budget["counts"], limit, spent, held, left, full_at, enforcement(budget)])
     });
-    // HELD is the amount leased to nodes and not yet spent. WHOLE AGAIN is when the budget is full again.
+    // HELD is the part of LEFT that is leased to nodes. WHOLE AGAIN is when the budget is full again.
     align(&["NAME", "UNIT", "LIMIT", "SPENT", "HELD", "LEFT", "WHOLE AGAIN", "ENFORCEMENT"], rows)
+}
+
+/// The field with the amount that can still be spent. Older nodes send only the amount that can still be leased.
+pub(super) fn left_field(status: &Value) -> &'static str {
+    if status["remaining"].is_null() { "left" } else { "remaining" }
 }
 
 fn format_budget(budget: &Value) -> String {
     let counts = &budget["counts"];
     let rows = items(&budget["buckets"]).map(|bucket| {
-        let [allowed, spent, held, left] =
-            ["allowed", "spent", "leased", "left"].map(|field| format_amount(counts, &bucket[field]));
+        let [allowed, spent, held, left] = ["allowed", "spent", "leased", left_field(bucket)]
+            .map(|field| format_amount(counts, &bucket[field]));
         json!([bucket["for"], allowed, spent, held, left, format_time(&bucket["whole_ms"])])
     });
     let [name, unit] = format_fields(budget, ["name", "counts"]);

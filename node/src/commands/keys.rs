@@ -5,21 +5,16 @@ use std::process::ExitCode;
 
 use http::Method;
 use jiff::Timestamp;
-use ring::digest::{SHA256, digest};
-use ring::rand::{SecureRandom, SystemRandom};
 use serde_json::{Value, json};
 
-use super::admin_client::{RequestBody, call_admin, call_admin_with_body, send_request};
+use super::admin_client::{RequestBody, call_admin_with_body, send_request};
 use super::budget::format_time;
 use super::fail;
-use super::inspect::{align, items, print_result, print_warnings, show};
+use super::inspect::{align, format_fields, items, parse_response, print_result, print_warnings, show};
+use crate::identity::secret;
 use crate::settings::{AdminArgs, CreateKeyArgs, KeyCommand};
 
 const PATH: &str = "/v1/keys";
-/// Lets SDKs and people recognize a Tollgate key.
-const PREFIX: &str = "sk-tollgate-";
-/// Random bytes in a key: 256 bits cannot be guessed.
-const KEY_BYTES: usize = 32;
 /// The exit code if a key is revoked on some nodes, but its deletion is not committed. 2 is a usage error.
 const PARTLY_REVOKED: u8 = 3;
 
@@ -35,11 +30,17 @@ pub(crate) fn run(command: &KeyCommand) -> ExitCode {
 }
 
 fn create(
-    CreateKeyArgs { consumer, name, until, models, at_once, target }: &CreateKeyArgs,
+    CreateKeyArgs { consumer, team, name, until, models, at_once, target }: &CreateKeyArgs,
 ) -> Result<String, String> {
-    let name = name.clone().map_or_else(|| unused_name(target, consumer, "key"), Ok)?;
-    let (key, hash) = generate_key()?;
-    let mut spec = json!({"name": name, "hash": hash});
+    let (key, hash) = secret::generate(secret::KEY_PREFIX);
+    let mut request = json!({"consumer": consumer.as_deref().unwrap_or_default(), "add": {"hash": hash}});
+    if let Some(team) = team {
+        request["team"] = json!(team);
+    }
+    let spec = &mut request["add"];
+    if let Some(name) = name {
+        spec["name"] = json!(name);
+    }
     if let Some(until) = until {
         spec["notAfter"] = json!(until.to_string());
     }
@@ -49,28 +50,36 @@ fn create(
     if let Some(max) = at_once {
         spec["limitedTo"]["requestsAtOnce"] = json!(max);
     }
-    update_keys(target, &json!({"consumer": consumer, "add": spec}))?;
+    let added = add_key(target, &request)?;
     eprintln!(
-        "{consumer}/{name} is created, and is valid on each node that has received the change. The key is not shown again:"
+        "{added} is created, and is valid on each node that has received the change. The key is not shown again:"
     );
     Ok(key)
 }
 
 fn replace(target: &AdminArgs, old: &str, until: Timestamp) -> Result<String, String> {
     let (consumer, name) = split_key_name(old)?;
-    let stem = name.trim_end_matches(|c: char| c.is_ascii_digit()).trim_end_matches('-');
-    let next = unused_name(target, consumer, if stem.is_empty() { name } else { stem })?;
-    let (key, hash) = generate_key()?;
+    let (key, hash) = secret::generate(secret::KEY_PREFIX);
     let end = json!({"name": name, "notAfter": until.to_string()});
-    let add = json!({"name": next, "hash": hash, "like": name});
-    update_keys(target, &json!({"consumer": consumer, "add": add, "end": end}))?;
-    eprintln!("{old} is valid until {until}; {consumer}/{next} replaces it. The key is not shown again:");
+    let added =
+        add_key(target, &json!({"consumer": consumer, "add": {"hash": hash, "like": name}, "end": end}))?;
+    eprintln!("{old} is valid until {until} at the latest; {added} replaces it. The key is not shown again:");
     Ok(key)
+}
+
+/// Sends a change that adds a key. Returns the key's name and expiry, for a message.
+fn add_key(target: &AdminArgs, request: &Value) -> Result<String, String> {
+    let response =
+        parse_response(&call_admin_with_body(target, Method::POST, PATH, Some(RequestBody::json(request)))?)?;
+    let Some(added) = response.get("added") else { return Ok("the key".to_owned()) }; // An older node.
+    let [consumer, name] = format_fields(added, ["consumer", "name"]);
+    let expiry = added["not_after"].as_str().map(|at| format!(" (valid until {at})")).unwrap_or_default();
+    Ok(format!("{}/{name}{expiry}", consumer.strip_prefix("default/").unwrap_or(&consumer)))
 }
 
 fn delete(target: &AdminArgs, key: &str) -> Result<ExitCode, String> {
     let (consumer, name) = split_key_name(key)?;
-    let request = json_body(&json!({"consumer": consumer, "remove": name}));
+    let request = RequestBody::json(&json!({"consumer": consumer, "remove": name}));
     let response = send_request(target, Method::POST, PATH, Some(request))?;
     let body = response.json();
     if let Err(message) = response.into_text(target) {
@@ -87,54 +96,10 @@ fn delete(target: &AdminArgs, key: &str) -> Result<ExitCode, String> {
     Ok(ExitCode::SUCCESS)
 }
 
-/// Generates a key and returns it with its hash.
-fn generate_key() -> Result<(String, String), String> {
-    let mut bytes = [0; KEY_BYTES];
-    SystemRandom::new()
-        .fill(&mut bytes)
-        .map_err(|_| "the system's random number generator failed".to_owned())?;
-    let key = format!("{PREFIX}{}", hex::encode(bytes));
-    let hash = format!("sha256:{}", hex::encode(digest(&SHA256, key.as_bytes())));
-    Ok((key, hash))
-}
-
 /// Splits `CONSUMER/KEY`. The consumer may include its namespace.
 fn split_key_name(key: &str) -> Result<(&str, &str), String> {
     let named = key.rsplit_once('/').filter(|(consumer, name)| !consumer.is_empty() && !name.is_empty());
     named.ok_or_else(|| format!("expected CONSUMER/KEY, as shown by `tollgate key list`, got `{key}`"))
-}
-
-/// Returns the first `{stem}-N` that the consumer has never used as a key name, because the ledger identifies keys by
-/// name.
-fn unused_name(target: &AdminArgs, consumer: &str, stem: &str) -> Result<String, String> {
-    let rows = |path: &str, field: &str| {
-        let response = call_admin(target, Method::GET, path)?;
-        let mut response: Value =
-            serde_json::from_str(&response).map_err(|error| format!("{}: {error}", target.admin))?;
-        Ok::<_, String>(response[field].as_array_mut().map(std::mem::take).unwrap_or_default())
-    };
-    let full = if consumer.contains('/') { consumer.to_owned() } else { format!("default/{consumer}") };
-    let recorded =
-        format!("/v1/ledger?group_by=key&freshness=replica&consumer={}", super::inspect::escape_query(&full));
-    let recorded = rows(&recorded, "rows").or_else(|_| rows(&format!("{recorded}&partial=true"), "rows"));
-    let all = [rows(PATH, "keys")?, recorded?].concat();
-    let is_taken = |name: &str| {
-        let of_consumer = |one: &Value| {
-            let full = one["consumer"].as_str().unwrap_or_default();
-            full == consumer || full.strip_prefix("default/") == Some(consumer)
-        };
-        all.iter().any(|one| one["key"] == name && of_consumer(one))
-    };
-    let unused = (1..=u32::MAX).map(|number| format!("{stem}-{number}")).find(|name| !is_taken(name));
-    unused.ok_or_else(|| format!("all names {stem}-N are taken; use --name"))
-}
-
-fn update_keys(target: &AdminArgs, body: &Value) -> Result<(), String> {
-    call_admin_with_body(target, Method::POST, PATH, Some(json_body(body))).map(|_| ())
-}
-
-fn json_body(body: &Value) -> RequestBody {
-    RequestBody { content_type: "application/json", body: body.to_string().into() }
 }
 
 fn format_keys(response: &Value) -> String {
@@ -142,7 +107,7 @@ fn format_keys(response: &Value) -> String {
         let end = &key["not_after_ms"];
         let until = if end.is_null() { "for ever".to_owned() } else { format_time(end) };
         let until = if key["revoked"] == true { "revoked" } else { until.as_str() };
-        json!([key["consumer"], key["key"], until, key["last_used"]])
+        json!([key["consumer"], key["key"], until, key["last_used"], key["team"]])
     });
-    align(&["CONSUMER", "KEY", "VALID UNTIL", "LAST USED"], rows)
+    align(&["CONSUMER", "KEY", "VALID UNTIL", "LAST USED", "TEAM"], rows)
 }

@@ -12,13 +12,16 @@ pub(crate) mod inspect;
 pub(crate) mod keys;
 pub(crate) mod kubernetes;
 pub(crate) mod ledger;
+pub(crate) mod login;
 pub(crate) mod prices;
 pub(crate) mod refusals;
 pub(crate) mod regions;
 pub(crate) mod resources;
 pub(crate) mod run;
+mod sessions;
 pub(crate) mod simulate_provider;
 mod times;
+pub(crate) mod token;
 pub(crate) mod top;
 pub(crate) mod validate;
 

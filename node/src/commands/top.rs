@@ -128,7 +128,15 @@ fn budgets(budgets: &[Value]) -> String {
             let cells = usize::try_from(thousandths).unwrap_or(0) * BAR_WIDTH / 1_000;
             let bar = format!("{:<BAR_WIDTH$} {}%", "#".repeat(cells), thousandths / 10);
             let (name, unit) = (&budget["name"], &budget["unit"]);
-            let line = json!([name, bucket["key"], unit, limit, bucket["leased"], bucket["left"], bar]);
+            let line = json!([
+                name,
+                bucket["key"],
+                unit,
+                limit,
+                bucket["leased"],
+                bucket[super::budget::left_field(bucket)],
+                bar
+            ]);
             lines.push((thousandths, line));
         }
     }

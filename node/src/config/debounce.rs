@@ -5,7 +5,7 @@
 //! Removing the last Consumer would disable authentication, and may only mean that a file is half written. Such
 //! contents must stay unchanged for longer.
 
-use super::fail_closed::CONSUMER;
+use super::fail_closed::AUTH_KINDS;
 use super::plan::FileText;
 
 /// Contents that keep changing are loaded anyway after this many polls.
@@ -55,7 +55,10 @@ impl Debouncer {
 }
 
 fn mentions_consumer(texts: &[FileText]) -> bool {
-    texts.iter().filter_map(|text| text.text.as_ref().ok()).any(|text| text.contains(CONSUMER))
+    texts
+        .iter()
+        .filter_map(|text| text.text.as_ref().ok())
+        .any(|text| AUTH_KINDS.iter().any(|kind| text.contains(kind)))
 }
 
 #[cfg(test)]

@@ -104,7 +104,7 @@ impl Entry {
     fn may_be_secret(&self, key: &ResourceKey) -> bool {
         let versions = [Some(&self.written), self.good.as_ref()];
         // A Consumer may contain a plaintext key instead of its hash.
-        let is_secret = key.kind == "Secret" || key.kind == CONSUMER;
+        let is_secret = ["Secret", CONSUMER, "AdminToken"].contains(&&*key.kind);
         is_secret || versions.into_iter().flatten().any(ResourceSource::has_variables)
     }
 }

@@ -10,6 +10,8 @@
 //! | A file that has never loaded is unreadable | Clients with a key, until the file is readable |
 //! | A file that had Consumers is empty | The same as before. Delete the file to remove its Consumers |
 //!
+//! A `SignIn` counts as a Consumer in all of this.
+//!
 //! A file that loses its last Consumer must also stay unchanged for longer before it is loaded: see `debounce`.
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -22,6 +24,8 @@ use super::plan::Change;
 
 /// The kind that enables authentication.
 pub(super) const CONSUMER: &str = "Consumer";
+/// All kinds that enable authentication.
+pub(super) const AUTH_KINDS: [&str; 2] = [CONSUMER, "SignIn"];
 /// Name of the keyless Consumer that is added when the last Consumer is deleted.
 pub(crate) const PLACEHOLDER_NAME: &str = "nobody";
 
@@ -44,11 +48,11 @@ pub(super) fn placeholder_changes(
     };
     let written: BTreeMap<_, _> = changes
         .iter()
-        .filter(|change| change.key.kind == CONSUMER)
+        .filter(|change| AUTH_KINDS.contains(&&*change.key.kind))
         .map(|change| (&change.key, &change.entry))
         .collect();
     let (mut emptied, mut unaffected) = (BTreeSet::new(), BTreeSet::new());
-    for (key, stored) in before.iter().filter(|(key, _)| key.kind == CONSUMER) {
+    for (key, stored) in before.iter().filter(|(key, _)| AUTH_KINDS.contains(&&*key.kind)) {
         // Deleting the placeholder is how an operator disables authentication.
         let is_lost = written.get(key).is_some_and(|entry| entry.is_none()) && key.name != PLACEHOLDER_NAME;
         if is_lost { &mut emptied } else { &mut unaffected }.insert(tenant(key, &stored.entry));

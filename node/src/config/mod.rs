@@ -12,6 +12,7 @@
 mod audit;
 pub(crate) mod budgets;
 pub(crate) mod clusters;
+pub(crate) mod created_keys;
 mod debounce;
 mod defaults;
 pub(crate) mod edit;
@@ -26,6 +27,7 @@ pub(crate) mod plan;
 mod publisher;
 mod reload;
 pub(crate) mod revision;
+pub(crate) mod revoked_keys;
 pub(crate) mod store;
 mod watch;
 

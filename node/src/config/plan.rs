@@ -11,7 +11,7 @@ use tollgate_crds::{Loaded, Problem, SourceLocation};
 
 use super::defaults::{is_provider_copy, referenced_providers};
 use super::entry::{Entry, MAX_ENTRY_BYTES, ResourceMap, Source, StoredResource, key_of, name_of, rejection};
-use super::fail_closed::{CONSUMER, keyless_consumer};
+use super::fail_closed::{AUTH_KINDS, keyless_consumer};
 use super::revision::{CompileContext, rejected, revise};
 
 /// Name of the keyless Consumer that stands in for any Consumers in an unreadable file.
@@ -163,7 +163,9 @@ impl DesiredState {
             loaded.retain(|resource| resource.kind != "Budget" || !resource.name.name.is_empty());
         }
         let is_empty = file.text.as_ref().is_ok_and(|text| text.trim().is_empty());
-        if is_empty && resources.iter().any(|(key, stored)| key.kind == CONSUMER && is_from_file(stored)) {
+        if is_empty
+            && resources.iter().any(|(key, stored)| AUTH_KINDS.contains(&&*key.kind) && is_from_file(stored))
+        {
             found.push(unreadable(file, "an empty file"));
         }
         let known: BTreeSet<String> = resources

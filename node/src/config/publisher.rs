@@ -10,16 +10,26 @@ use tollgate_upstream::Upstreams;
 
 use super::defaults::{ENVIRONMENT_FILE, with_defaults};
 use super::entry::{Entry, ResourceMap, Source, StoredResource, key_of};
-use super::fail_closed::CONSUMER;
+use super::fail_closed::AUTH_KINDS;
 use super::revision::{Revision, revise};
 use super::store::{Store, StoreView};
-use super::{ActiveConfig, Config, environment, read_files};
+use super::{ActiveConfig, Config, environment, read_files, revoked_keys};
 use crate::revocation::Revocation;
 use crate::telemetry::metrics::Gauges;
 
 /// Kinds that do not define model routing, and so do not replace the routes generated from the environment.
-const NON_ROUTING_KINDS: [&str; 8] =
-    ["Consumer", "Budget", "PriceList", "Secret", "ConfigMap", "MCPRoute", "Backend", "BackendTLSPolicy"];
+const NON_ROUTING_KINDS: [&str; 10] = [
+    "Consumer",
+    "Budget",
+    "PriceList",
+    "SignIn",
+    "AdminToken",
+    "Secret",
+    "ConfigMap",
+    "MCPRoute",
+    "Backend",
+    "BackendTLSPolicy",
+];
 
 /// The state of this node's files that is not recorded in the store.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -74,8 +84,9 @@ impl Publisher {
         let serving =
             resources.map_or_else(|| Arc::clone(&view), |resources| Arc::new(view.with_resources(resources)));
         let mut revision = self.store.with_context(&view, |context| revise(&serving.resources, context));
-        for revocation in &revocations {
-            revision.snapshot.quota.consumers.revoke(&revocation.hash);
+        let local = revocations.iter().map(|revocation| revocation.hash.as_str());
+        for hash in local.chain(revoked_keys::hashes(&view.resources)) {
+            revision.snapshot.quota.consumers.revoke(hash);
         }
         let has_deferred_budget = revision.has_deferred_budget;
         if !(is_published && has_deferred_budget) {
@@ -88,7 +99,8 @@ impl Publisher {
 
     fn publish(&self, revision: Revision, view: &Arc<StoreView>, file_status: &FileStatus) {
         let Revision { mut snapshot, problems: found, fallbacks, .. } = revision;
-        let is_consumer = |problem: &Problem| problem.resource.starts_with(CONSUMER);
+        let is_consumer =
+            |problem: &Problem| AUTH_KINDS.iter().any(|kind| problem.resource.starts_with(kind));
         if view.unreadable.iter().any(is_consumer) {
             snapshot.quota.consumers.require_auth();
         }

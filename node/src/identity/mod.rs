@@ -5,4 +5,7 @@ pub(crate) mod consumer;
 pub(crate) mod extract;
 mod key_set;
 pub(crate) mod key_sets;
+pub(crate) mod person;
+pub(crate) mod secret;
+pub(crate) mod session;
 pub(crate) mod token;

@@ -100,6 +100,10 @@ impl<'a> Token<'a> {
         }
     }
 
+    pub(crate) const fn claims(&self) -> &Value {
+        &self.claims
+    }
+
     /// Returns all claims.
     pub(crate) fn into_claims(self) -> Value {
         self.claims

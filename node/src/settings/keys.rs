@@ -36,13 +36,17 @@ pub(crate) enum KeyCommand {
 /// Arguments of `tollgate key create`.
 #[derive(Debug, Args)]
 pub(crate) struct CreateKeyArgs {
-    /// The consumer that owns the key, as NAME or NAMESPACE/NAME.
-    pub(crate) consumer: String,
+    /// The consumer that owns the key, as NAME, NAMESPACE/NAME or a user's e-mail address [default: yourself, after
+    /// `tollgate login`].
+    pub(crate) consumer: Option<String>,
+    /// The consumer's team. A new consumer gets it, and an existing one must have it.
+    #[arg(long)]
+    pub(crate) team: Option<String>,
     /// Name of the key in budgets, the ledger and the access log [default: key-1, or the next free number].
     #[arg(long)]
     pub(crate) name: Option<String>,
     /// When the key expires: a duration from now (12h, 90d), a UTC date (2027-01-31) or an RFC 3339 timestamp [default:
-    /// never].
+    /// never, or the latest time that your role allows].
     #[arg(long, value_name = "TIME", value_parser = parse_expiry)]
     pub(crate) until: Option<Timestamp>,
     /// Restrict the key to this model. `*` is a wildcard. Can be repeated.
@@ -56,7 +60,7 @@ pub(crate) struct CreateKeyArgs {
 }
 
 /// Parses a future time: a duration from now, a date (midnight UTC) or a timestamp.
-fn parse_expiry(text: &str) -> Result<Timestamp, String> {
+pub(super) fn parse_expiry(text: &str) -> Result<Timestamp, String> {
     parse_expiry_at(text, &Timestamp::now().to_zoned(TimeZone::UTC))
 }
 

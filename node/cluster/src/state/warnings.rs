@@ -12,7 +12,7 @@ use tollgate_ratelimit::unit::Amount;
 /// The percentages of a bucket that trigger a warning.
 pub const THRESHOLDS: [u8; 3] = [50, 80, 100];
 /// The maximum number of buckets with a spending history. The least recently sampled one is evicted.
-const MAX_SAMPLED_BUCKETS: usize = 500;
+pub const MAX_SAMPLED_BUCKETS: usize = 500;
 /// The maximum number of buckets that are above a threshold in their current window.
 const MAX_CROSSED: usize = 200_000;
 /// The maximum number of undelivered warnings. Further crossings are recorded once there is capacity again.

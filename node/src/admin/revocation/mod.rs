@@ -32,8 +32,6 @@ pub(super) struct LocalRevocation {
     /// The key, as `namespace/consumer/key`.
     pub(super) key: String,
     pub(super) revocation: Revocation,
-    /// Whether the admin API can delete the key. It cannot if the Consumer comes from a file or Kubernetes.
-    pub(super) is_deletable: bool,
 }
 
 /// Whether this node sees a partition, and a short attempt to reach the leader fails too.

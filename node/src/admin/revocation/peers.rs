@@ -96,7 +96,9 @@ pub(super) fn revoke(config: &Config, revocations: &[Revocation]) -> Result<(), 
 /// Whether the key has been deleted from the configuration, so that its revocation is no longer needed.
 pub(super) fn is_obsolete(active: &ActiveConfig, revocation: &Revocation) -> bool {
     active.view.revision >= revocation.revision
-        && active.snapshot.quota.consumers.by_hash(&revocation.hash).is_none()
+        && (active.snapshot.quota.consumers.by_hash(&revocation.hash).is_none()
+            || crate::config::revoked_keys::hashes(&active.view.resources)
+                .any(|hash| hash == revocation.hash))
 }
 
 /// Blocks until this node serves `revision` of the resource store, or a later one.

@@ -8,20 +8,15 @@ use std::time::{Duration, Instant};
 
 use http::StatusCode;
 use tokio::runtime::Handle;
-use tollgate_cluster::state::history::{AuditEntry, Record};
-use tollgate_crds::KeyRecord;
-use tollgate_ratelimit::time::Timestamp;
 use tollgate_runtime::clock;
 
 use super::peers;
-use crate::admin::Admin;
-use crate::admin::keys::KeyChange;
-use crate::admin::resources::{ChangeOptions, ChangeRequest, change};
+use crate::admin::{Admin, keys};
 use crate::request::gateway::Gateway;
 use crate::revocation::Revocation;
 
 const INTERVAL: Duration = Duration::from_secs(1);
-/// The delay before the next attempt to delete a key that the admin API may not delete.
+/// The delay before the next attempt to delete a key whose deletion was rejected.
 const REJECTED_RETRY_DELAY: Duration = Duration::from_mins(1);
 
 /// Never returns. Blocks, so it needs its own thread.
@@ -57,7 +52,7 @@ pub(in crate::admin) fn run(admin: &Admin, runtime: &Handle) {
 
 enum Outcome {
     Deleted,
-    /// The admin API may not delete the key, for example because it is defined in a file.
+    /// The resources that would delete the key are invalid.
     Rejected,
     /// The leader is unreachable, or the configuration has changed.
     Failed,
@@ -70,9 +65,7 @@ fn commit(admin: &Admin, runtime: &Handle, revocation: &Revocation) -> Outcome {
         return Outcome::Deleted; // Or this node lags and does not know the key yet.
     };
     // The deletion names the key. In any later revision, that name may belong to a new key.
-    let options = ChangeOptions::at_revision(active.view.revision);
-    let (request, by) = (ChangeRequest::Keys(KeyChange::removal(record)), author(revocation));
-    match runtime.block_on(change(admin, &request, options, &by)) {
+    match runtime.block_on(keys::delete(admin, (record, active.view.revision), &author(revocation))) {
         Ok(_) => {
             tracing::info!(key = %record.key, "deleted a key that was revoked during a partition");
             Outcome::Deleted
@@ -80,31 +73,9 @@ fn commit(admin: &Admin, runtime: &Handle, revocation: &Revocation) -> Outcome {
         Err(error) if error.has_status(StatusCode::UNPROCESSABLE_ENTITY) => {
             let reason = error.message.replace('\n', " ");
             tracing::warn!(key = %record.key, %reason, "a revoked key stays disabled: remove it from its Consumer");
-            audit(admin, record, revocation);
             Outcome::Rejected
         }
         Err(_) => Outcome::Failed,
-    }
-}
-
-/// Records a revocation whose key stays in the configuration. Only the leader does, so that there is one entry.
-fn audit(admin: &Admin, record: &KeyRecord, revocation: &Revocation) {
-    let history = &admin.gateway.history;
-    if !history.is_detailed() || !admin.gateway.member.node.is_leader() {
-        return;
-    }
-    let entry = AuditEntry {
-        at: Timestamp(revocation.at_ms),
-        by: author(revocation),
-        action: "revoked".to_owned(),
-        resource: format!("Consumer {}", record.consumer.full_name),
-        detail: format!("key {} is disabled until it is removed from the Consumer", record.key),
-    }
-    .truncated();
-    let is_recorded =
-        history.cluster.with_state(|state| state.history().audit.iter().any(|known| **known == entry));
-    if !is_recorded && let Err(error) = history.cluster.record(Record::Audit(entry)) {
-        tracing::warn!(key = %record.key, "cannot write a key revocation to the audit log: {error}");
     }
 }
 

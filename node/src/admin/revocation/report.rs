@@ -82,19 +82,11 @@ impl RevocationReport {
     }
 
     /// Says what a local revocation has and has not done, one statement per line.
-    pub(super) fn describe_local(
-        &self,
-        LocalRevocation { key, is_deletable, .. }: &LocalRevocation,
-    ) -> String {
+    pub(super) fn describe_local(&self, LocalRevocation { key, .. }: &LocalRevocation) -> String {
         let cause = "the cluster leader is unreachable, so the deletion is not committed";
         let unconfirmed = self.unconfirmed.iter().map(|region| region.message.clone());
         let lines: Vec<String> = if self.has_effect() {
-            let next = if *is_deletable {
-                "The key is deleted from the cluster automatically when the leader is reachable again."
-            } else {
-                "The revocation spreads to all nodes when the partition ends. The admin API cannot delete this key: \
-                 remove it where its Consumer is defined."
-            };
+            let next = "The deletion is committed automatically when the leader is reachable again.";
             let done = format!("These nodes reject the key: {}.", self.confirmed.join(", "));
             let summary = format!("{key} is only partly revoked: {cause}.");
             [summary, done].into_iter().chain(unconfirmed).chain([next.to_owned()]).collect()

@@ -5,20 +5,20 @@
 
 mod caller;
 pub(super) mod external;
+mod jwt;
 
-use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use http::{HeaderMap, HeaderName, HeaderValue, Uri, header};
 use serde_json::Value;
 use smallvec::SmallVec;
 use tollgate_crds::{
-    Access, Allowlist, ApiKeyAccess, ClaimHeader, ConsumerTable, Issuer, JwtAccess, KeyRecord, KeyRejection,
-    KeySource, RequestScope, ResourceName, TenantTable,
+    Access, ApiKeyAccess, ConsumerTable, KeyRecord, KeyRejection, KeySource, RequestScope, TenantTable,
 };
 use tollgate_runtime::clock;
 use tollgate_upstream::ext_auth::CheckedRequest;
 
+use self::jwt::{authenticate_jwt, consumer_of_token, verify_jwt};
 use super::accept::{Accepted, Ingress, Kind};
 use super::gateway::Gateway;
 use super::refusal::Refusal;
@@ -26,7 +26,8 @@ use super::route::{self, Matched};
 use crate::config::ActiveConfig;
 use crate::identity::consumer::Consumer;
 use crate::identity::extract::{CredentialFinder, default_sources, remove_credential};
-use crate::identity::key_sets::{Freshness, KeySetCache};
+use crate::identity::person;
+use crate::identity::session::{InvalidToken, TokenCipher, TokenKind};
 use crate::identity::token::{Token, TokenError};
 use crate::telemetry::context::RequestContext;
 
@@ -102,11 +103,11 @@ async fn authenticate_for_rule(
     config: &ActiveConfig,
     accepted: &mut Accepted,
 ) -> Result<(Authentication, Option<Matched>), Refusal> {
-    let (key_sets, mut rule) = (&gateway.key_sets, route::find(config, accepted));
+    let mut rule = route::find(config, accepted);
     let access = rule.as_ref().and_then(Matched::access);
     let scope = RequestScope { listener: accepted.listener, route: rule.as_ref().map(Matched::route) };
     let mut auth =
-        authenticate((key_sets, config), (access, scope), (&accepted.headers, &accepted.uri)).await?;
+        authenticate((gateway, config), (access, scope), (&accepted.headers, &accepted.uri)).await?;
     if !auth.headers.is_empty() {
         set_headers(&mut accepted.headers, &auth.headers);
         let rematched = route::find(config, accepted);
@@ -117,7 +118,7 @@ async fn authenticate_for_rule(
         {
             // The added headers select a rule with different authentication requirements.
             let request = (&accepted.headers, &accepted.uri);
-            auth = authenticate((key_sets, config), (new_access, new_scope), request).await?;
+            auth = authenticate((gateway, config), (new_access, new_scope), request).await?;
             set_headers(&mut accepted.headers, &auth.headers);
         }
         rule = rematched;
@@ -146,10 +147,15 @@ fn with_end_user(config: &ActiveConfig, accepted: &Accepted, consumer: Consumer)
 fn remove_other_keys(consumers: &ConsumerTable, headers: &mut HeaderMap, uri: &mut Uri) {
     for source in default_sources() {
         let finder = CredentialFinder { headers, query: uri.query().unwrap_or_default() };
-        if finder.find(source).is_some_and(|key| consumers.find(key.as_bytes(), 0).is_ok()) {
+        if finder.find(source).is_some_and(|key| is_own_credential(consumers, &key)) {
             remove_credential(source, (headers, uri));
         }
     }
+}
+
+/// Whether the text is a Consumer's API key or a token from `tollgate token`, even an expired one.
+fn is_own_credential(consumers: &ConsumerTable, text: &str) -> bool {
+    text.starts_with(TokenKind::Model.prefix()) || consumers.find(text.as_bytes(), 0).is_ok()
 }
 
 /// Accepts a client that meets the authentication requirements of any model rule on the listener. This is for requests
@@ -160,12 +166,12 @@ pub(crate) async fn authenticate_for_listener(
     request: (&HeaderMap, &Uri),
     checked: Option<CheckedRequest<'_>>,
 ) -> Result<Option<KeyRecord>, Refusal> {
-    let (key_sets, config) = (&gateway.key_sets, &**config);
+    let config = &**config;
     let requirements =
         listener.map_or(&[][..], |listener| config.snapshot.routes.auth_requirements(listener));
     let (mut refusal, scope) = (None, RequestScope { listener, route: None });
     for access in requirements {
-        let mut result = authenticate((key_sets, config), (access.as_ref(), scope), request).await;
+        let mut result = authenticate((gateway, config), (access.as_ref(), scope), request).await;
         let external = access.as_ref().and_then(|access| access.external.as_ref()).zip(checked);
         if let Some((settings, checked)) = external.filter(|_| result.is_ok()) {
             result = external::check((gateway, config), settings, checked).await.and(result);
@@ -177,7 +183,7 @@ pub(crate) async fn authenticate_for_listener(
     }
     match refusal {
         Some(refusal) => Err(refusal),
-        None => authenticate((key_sets, config), (None, scope), request).await.map(|auth| auth.identity),
+        None => authenticate((gateway, config), (None, scope), request).await.map(|auth| auth.identity),
     }
 }
 
@@ -193,7 +199,7 @@ fn set_headers(headers: &mut HeaderMap, updates: &[(HeaderName, Option<HeaderVal
 /// Applies the rule's SecurityPolicy. If the policy identifies no client, requires a Consumer's credentials, unless
 /// anonymous access is allowed.
 async fn authenticate(
-    (key_sets, config): (&KeySetCache, &ActiveConfig),
+    (gateway, config): (&Gateway, &ActiveConfig),
     (access, scope): (Option<&Arc<Access>>, RequestScope<'_>),
     (headers, uri): (&HeaderMap, &Uri),
 ) -> Result<Authentication, Refusal> {
@@ -205,11 +211,12 @@ async fn authenticate(
             authenticate_policy_key((config, scope), keys, &finder, &mut auth)?;
         }
         if let Some(tokens) = jwt {
-            Box::pin(authenticate_jwt(key_sets, (config, scope), tokens, &finder, &mut auth)).await?;
+            Box::pin(authenticate_jwt(&gateway.key_sets, (config, scope), tokens, &finder, &mut auth))
+                .await?;
         }
     }
     if auth.identity.is_none() && config.snapshot.requires_auth(scope) {
-        let (identity, source) = authenticate_consumer(key_sets, config, &finder).await?;
+        let (identity, source) = authenticate_consumer(gateway, config, &finder).await?;
         config.snapshot.tenants.check(&identity.consumer, scope).map_err(|scope| Refusal::Forbidden {
             caller: identity.consumer.full_name.clone(),
             scope,
@@ -244,106 +251,14 @@ fn authenticate_policy_key(
     Ok(())
 }
 
-/// Authenticates with a JWT from one of the policy's issuers. A subject that matches no Consumer gets its own identity.
-async fn authenticate_jwt(
-    key_sets: &KeySetCache,
-    (config, scope): (&ActiveConfig, RequestScope<'_>),
-    JwtAccess { issuers, optional }: &JwtAccess,
-    finder: &CredentialFinder<'_>,
-    auth: &mut Authentication,
-) -> Result<(), Refusal> {
-    // Clear all claim headers first, so that a client cannot forge them.
-    let claims = issuers.iter().flat_map(|issuer| &issuer.claims);
-    auth.headers.extend(claims.map(|claim| (claim.header.clone(), None)));
-    let mut refusal = None;
-    for issuer in issuers {
-        for source in &issuer.sources {
-            let Some(text) = finder.find(source) else { continue };
-            match verify_jwt(key_sets, issuer, &text).await {
-                Ok(token) => {
-                    let value = |claim: &ClaimHeader| HeaderValue::try_from(token.claim(&claim.claim)?).ok();
-                    let claims = issuer.claims.iter();
-                    auth.headers.extend(claims.map(|claim| (claim.header.clone(), value(claim))));
-                    auth.sources.push(source.clone());
-                    let subject = token.subject().map_err(token_refusal)?;
-                    let consumer = consumer_of_token(config, issuer, (token.issuer(), subject));
-                    let consumer =
-                        consumer.filter(|consumer| TenantTable::may_replace_identity(consumer, scope));
-                    let known_identity = consumer.map(|consumer| keyless_identity(Arc::clone(consumer)));
-                    let fallback =
-                        || auth.identity.take().unwrap_or_else(|| subject_identity(config, issuer, subject));
-                    auth.identity = Some(known_identity.unwrap_or_else(fallback));
-                    auth.claims = token.into_claims();
-                    auth.token = text.into_owned();
-                    return Ok(());
-                }
-                Err(error) => refusal = Some(error),
-            }
-        }
-    }
-    match refusal {
-        Some(refusal) => Err(refusal),
-        None if *optional => Ok(()),
-        None => Err(Refusal::NoToken),
-    }
-}
-
-/// Parses and verifies a JWT. If its signing key is unknown, retries with a newer JWKS.
-async fn verify_jwt<'t>(
-    key_sets: &KeySetCache,
-    issuer: &Issuer,
-    text: &'t str,
-) -> Result<Token<'t>, Refusal> {
-    let token = Token::parse(text).map_err(token_refusal)?;
-    let keys = async |wanted| {
-        let keys = key_sets.get(&issuer.jwks, wanted).await;
-        keys.map_err(|reason| {
-            tracing::warn!(issuer = %issuer.name, %reason, "cannot verify tokens: the JWKS is unavailable");
-            Refusal::JwksUnavailable { issuer: issuer.name.clone() }
-        })
-    };
-    let mut result = token.verify(issuer, &*keys(Freshness::Cached).await?, now_s());
-    if result == Err(TokenError::UnknownKey) {
-        result = token.verify(issuer, &*keys(Freshness::Refetch).await?, now_s());
-    }
-    result.map(|()| token).map_err(token_refusal)
-}
-
-/// The Consumer for the `iss` and `sub` of a token that `issuer` has verified.
-fn consumer_of_token<'c>(
-    config: &'c ActiveConfig,
-    issuer: &Issuer,
-    (name, subject): (&str, &str),
-) -> Option<&'c Arc<tollgate_crds::Consumer>> {
-    let consumer = config.snapshot.quota.consumers.by_subject(name, subject);
-    consumer.filter(|consumer| config.snapshot.tenants.can_authenticate(issuer, consumer))
-}
-
-/// Creates an identity for a JWT subject that matches no Consumer.
-fn subject_identity(config: &ActiveConfig, issuer: &Issuer, subject: &str) -> KeyRecord {
-    let (namespace, is_tenant) = (issuer.namespace(), config.snapshot.tenants.has_issuer(issuer));
-    keyless_identity(Arc::new(tollgate_crds::Consumer {
-        name: ResourceName::new(namespace, subject),
-        full_name: format!("{}/{subject}", issuer.name),
-        organization: None,
-        team: None,
-        user: Some(if is_tenant { format!("{namespace}/{subject}") } else { subject.to_owned() }),
-        labels: BTreeMap::new(),
-        trusted_for_end_users: false,
-        allowlist: Allowlist::default(),
-        end_user: None,
-        is_tenant,
-    }))
-}
-
 /// The identity of a client that authenticated with a JWT instead of an API key.
 fn keyless_identity(consumer: Arc<tollgate_crds::Consumer>) -> KeyRecord {
     KeyRecord { consumer, key: "".into(), not_after_s: None, allowlist: None }
 }
 
-/// Authenticates a Consumer by API key, or by a JWT from an issuer that any policy defines.
+/// Authenticates a Consumer by API key, by a token from `tollgate token`, or by a JWT from an issuer that any policy defines.
 async fn authenticate_consumer(
-    key_sets: &KeySetCache,
+    gateway: &Gateway,
     config: &ActiveConfig,
     finder: &CredentialFinder<'_>,
 ) -> Result<(KeyRecord, KeySource), Refusal> {
@@ -352,13 +267,19 @@ async fn authenticate_consumer(
         Ok(found) => return Ok(found),
         Err(refusal) => refusal,
     };
+    for source in default_sources() {
+        if let Some(token) = finder.find(source).filter(|text| text.starts_with(TokenKind::Model.prefix())) {
+            let identity = authenticate_person(gateway, config, &token);
+            return Ok((identity.map_err(|reason| Refusal::BadToken { reason })?, source.clone()));
+        }
+    }
     let (name, prefix) = (header::AUTHORIZATION, "Bearer ");
     let text = finder.header(&name, prefix);
     let Some((text, token)) = text.and_then(|text| Some((text, Token::parse(text).ok()?))) else {
         return Err(refusal);
     };
     for issuer in quota.issuers.find(token.issuer()) {
-        match verify_jwt(key_sets, issuer, text).await {
+        match verify_jwt(&gateway.key_sets, issuer, text).await {
             Ok(token) => {
                 let subject = token.subject().map_err(token_refusal)?;
                 if let Some(consumer) = consumer_of_token(config, issuer, (token.issuer(), subject)) {
@@ -371,6 +292,20 @@ async fn authenticate_consumer(
         }
     }
     Err(refusal)
+}
+
+/// Authenticates with a token from `tollgate token`. An error is the reason why it is invalid.
+fn authenticate_person(
+    gateway: &Gateway,
+    config: &ActiveConfig,
+    token: &str,
+) -> Result<KeyRecord, &'static str> {
+    let sign_in = config.snapshot.sign_in.as_ref().ok_or("sign-in is not configured")?;
+    match TokenCipher::new(&gateway.member, sign_in).decrypt(TokenKind::Model, token) {
+        Ok((_, person)) => person::consumer(&config.snapshot, sign_in, &person).map(keyless_identity),
+        Err(InvalidToken::Expired) => Err("the token has expired; `tollgate token` prints a new one"),
+        Err(InvalidToken::Unknown) => Err("this cluster has not issued the token"),
+    }
 }
 
 /// Looks for a Consumer's API key in every location that SDKs use. Unknown keys are ignored if a valid one is present.

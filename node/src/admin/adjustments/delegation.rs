@@ -1,0 +1,90 @@
+//! What a team admin may give: a part of the team's remaining budget, to somebody else in the team.
+
+use tollgate_ratelimit::budget::{BucketName, Budget, Enforcement, Key};
+use tollgate_ratelimit::money::format_usd;
+use tollgate_ratelimit::selector::{Dimension, matches};
+use tollgate_ratelimit::unit::{Amount, Unit};
+use tollgate_ratelimit::window::Window;
+
+use super::{BudgetContext, Operator};
+use crate::admin::reply::ApiError;
+use crate::admin::selection::Owner;
+use crate::identity::person;
+
+/// Whether a budget can have a bucket in the operator's scope.
+pub(super) fn may_apply(budget: &Budget, Operator { principal, selection, .. }: Operator<'_>) -> bool {
+    if budget.per.is_empty() {
+        return selection.has_bucket(budget, &Key::default());
+    }
+    let team = principal.grant.team.as_deref().unwrap_or_default();
+    let mut matchers = budget.covers.matchers.iter().filter(|matcher| matcher.dimension == Dimension::Team);
+    matchers.all(|matcher| matcher.patterns.iter().any(|pattern| matches(pattern, team)))
+}
+
+/// Checks a top-up of a bucket in the operator's scope. Admins may give anything.
+pub(super) fn check(context: BudgetContext<'_>, key: &Key, amount: Amount) -> Result<(), ApiError> {
+    let BudgetContext { operator: Operator { principal, snapshot, .. }, budget, .. } = context;
+    if principal.scope().is_none() {
+        return Ok(());
+    }
+    let Owner { user, consumer, .. } = Owner::of(budget, key);
+    if user.is_none() && consumer.is_none() {
+        return Err(ApiError::forbidden("you cannot raise your own team's limit; ask an admin"));
+    }
+    let own_name = principal
+        .grant
+        .user
+        .as_deref()
+        .map(|user| format!("{}/{}", person::NAMESPACE, person::consumer_name(user)));
+    let consumer_user =
+        consumer.as_deref().and_then(|name| snapshot.quota.consumers.by_name(name)?.user.as_deref());
+    if principal.is_user(user.as_deref())
+        || principal.is_user(consumer_user)
+        || (consumer.is_some() && consumer == own_name)
+    {
+        return Err(ApiError::forbidden("you cannot raise your own limit; ask an admin"));
+    }
+    let Some(remaining) = team_remaining(context) else {
+        let unit = budget.unit.name();
+        return Err(ApiError::forbidden(format!(
+            "your team has no enforced budget of {unit} to give from; ask an admin"
+        )));
+    };
+    if amount > remaining {
+        let remaining = if budget.unit == Unit::Cost { format_usd(remaining) } else { remaining.to_string() };
+        return Err(ApiError::forbidden(format!(
+            "you cannot give more than your team has left: {remaining}"
+        )));
+    }
+    Ok(())
+}
+
+/// The lowest balance of the team's budgets that count every request of `context.budget`.
+fn team_remaining(
+    BudgetContext { ledger, operator, budget: target, now, .. }: BudgetContext<'_>,
+) -> Option<Amount> {
+    let is_rolling = |budget: &Budget| matches!(budget.window, Window::Rolling(_));
+    let budgets = ledger.budgets().filter(|(_, budget)| {
+        let covers_target = budget.covers.matchers.iter().all(|matcher| {
+            matches!(matcher.dimension, Dimension::Team | Dimension::Organization)
+                || target.covers.matchers.contains(matcher)
+        });
+        let is_enforced = !budget.is_retired() && budget.enforcement != Enforcement::Shadow;
+        let is_of_team =
+            budget.per.iter().all(|one| matches!(one, Dimension::Team | Dimension::Organization));
+        is_enforced
+            && is_of_team
+            && covers_target
+            && budget.unit == target.unit
+            && is_rolling(budget) == is_rolling(target)
+    });
+    let balances = budgets.flat_map(|(id, budget)| {
+        let keys = operator.selection.expected_keys(budget).into_iter();
+        keys.filter(|key| Owner::of(budget, key).team.is_some()).filter_map(move |key| {
+            let bucket =
+                ledger.bucket_at(&BucketName { budget: id, key }, budget.window.span_at(now)?.start, now);
+            Some(bucket.map_or(budget.limit.into(), |bucket| bucket.free + i128::from(bucket.outstanding)))
+        })
+    });
+    balances.min().map(|balance| Amount::try_from(balance.max(0)).unwrap_or(Amount::MAX))
+}

@@ -1,0 +1,52 @@
+//! Names a bucket that has no usage yet, so that it can get a top-up before its first request.
+
+use std::collections::BTreeSet;
+
+use tollgate_ledger::query::matches_name;
+use tollgate_ratelimit::budget::Key;
+use tollgate_ratelimit::selector::Dimension;
+
+use super::{BudgetContext, Operator};
+
+/// The key that `selector` names. Returns `None` if a value may be a typo.
+pub(super) fn key(BudgetContext { operator, budget, .. }: BudgetContext<'_>, selector: &str) -> Option<Key> {
+    let named = |dimension: &Dimension| {
+        let parts = selector.splitn(budget.per.len(), ',').filter_map(|part| part.trim().split_once('='));
+        parts.into_iter().find(|(name, _)| *name == dimension.to_string()).map(|(_, value)| value)
+    };
+    let value = |dimension: &Dimension| match named(dimension) {
+        Some(value) => known(operator, dimension, value)
+            .or_else(|| is_open(operator, dimension).then(|| value.to_owned())),
+        None => known(operator, dimension, selector).filter(|_| budget.per.len() == 1),
+    };
+    let values: Vec<String> = budget.per.iter().map(value).collect::<Option<_>>()?;
+    let key = Key::from_values(values.iter().map(String::as_str)).ok()?;
+    (!budget.per.is_empty() && operator.selection.has_bucket(budget, &key)).then_some(key)
+}
+
+/// The full name of the only known value that `text` names.
+fn known(operator: Operator<'_>, dimension: &Dimension, text: &str) -> Option<String> {
+    let of_callers = operator.selection.callers.iter().filter_map(|caller| caller.value(dimension));
+    let keys = operator.snapshot.quota.consumers.keys().filter(|_| *dimension == Dimension::ApiKey);
+    let has_namespace = matches!(dimension, Dimension::Consumer | Dimension::ApiKey) && !text.contains('*');
+    let is_match =
+        |name: &&str| !name.is_empty() && (*name == text || has_namespace && matches_name(text, name));
+    let found: BTreeSet<&str> = of_callers.chain(keys.map(|record| &*record.key)).filter(is_match).collect();
+    found.first().filter(|_| found.len() == 1).map(|name| (*name).to_owned())
+}
+
+/// Whether requests can have values that the configuration does not list.
+fn is_open(operator: Operator<'_>, dimension: &Dimension) -> bool {
+    let has_tokens = operator.snapshot.sign_in.is_some() || !operator.snapshot.quota.issuers.all().is_empty();
+    match dimension {
+        Dimension::Organization | Dimension::Team | Dimension::User => has_tokens,
+        Dimension::Consumer | Dimension::ApiKey => false,
+        Dimension::Model
+        | Dimension::Route
+        | Dimension::Backend
+        | Dimension::Label(_)
+        | Dimension::Header(_)
+        | Dimension::Source
+        | Dimension::EndUser => true,
+    }
+}

@@ -1,0 +1,71 @@
+//! The query parameters that filter, search and page a list.
+
+use tollgate_ledger::query::{Field, Filter};
+use tollgate_ratelimit::ledger::rows::Column;
+
+use super::params::{self, pairs};
+use super::reply::ApiError;
+use super::route::{Parameter, Values};
+
+const FILTERS: [Column; 4] = [Column::Team, Column::User, Column::Consumer, Column::Model];
+
+pub(super) struct Listing {
+    pub(super) filters: Vec<Filter>,
+    /// In lower case.
+    words: Vec<String>,
+    limit: usize,
+    /// Starts at 1.
+    page: usize,
+}
+
+pub(super) fn parameters() -> Vec<Parameter> {
+    let others = [
+        Parameter::new("search", Values::Text, "Only entries that contain all of these words."),
+        Parameter::new("limit", Values::PositiveInteger, "The size of a page."),
+        Parameter::new("page", Values::PositiveInteger, "The page to return. The first is 1."),
+    ];
+    FILTERS.into_iter().map(|column| params::filter(column.name())).chain(others).collect()
+}
+
+impl Listing {
+    /// Ignores other parameters, because these lists have always accepted any query.
+    pub(super) fn parse(query: Option<&str>, default_limit: usize) -> Result<Self, ApiError> {
+        let mut listing = Self { filters: Vec::new(), words: Vec::new(), limit: default_limit, page: 1 };
+        for (name, value) in pairs(query) {
+            listing.set(&name, &value).map_err(ApiError::bad_request)?;
+        }
+        Ok(listing)
+    }
+
+    fn set(&mut self, name: &str, value: &str) -> Result<(), String> {
+        match name {
+            "search" => {
+                self.words = params::pattern(name, value)?.split_whitespace().map(str::to_lowercase).collect()
+            }
+            "limit" => self.limit = params::count(name, value)?,
+            "page" => self.page = params::count(name, value)?,
+            _ => {
+                if let Some(column) = FILTERS.into_iter().find(|column| column.name() == name) {
+                    self.filters.retain(|filter| filter.field.column() != column);
+                    self.filters.push(Filter {
+                        field: Field::Column(column),
+                        pattern: params::pattern(name, value)?,
+                    });
+                }
+            }
+        }
+        Ok(())
+    }
+
+    pub(super) fn matches_search(&self, text: impl FnOnce() -> String) -> bool {
+        if self.words.is_empty() {
+            return true;
+        }
+        let text = text().to_lowercase();
+        self.words.iter().all(|word| text.contains(word))
+    }
+
+    pub(super) fn page<'a, T>(&self, all: &'a [T]) -> impl Iterator<Item = &'a T> + use<'a, T> {
+        all.iter().skip((self.page - 1).saturating_mul(self.limit)).take(self.limit)
+    }
+}

@@ -1,0 +1,124 @@
+//! Authenticates a client with a JSON Web Token, and finds the consumer that the token stands for.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
+use http::HeaderValue;
+use tollgate_crds::{
+    Allowlist, ClaimHeader, Issuer, JwtAccess, KeyRecord, RequestScope, ResourceName, TenantTable,
+};
+
+use super::{Authentication, is_own_credential, keyless_identity, now_s, token_refusal};
+use crate::config::ActiveConfig;
+use crate::identity::extract::CredentialFinder;
+use crate::identity::key_sets::{Freshness, KeySetCache};
+use crate::identity::person;
+use crate::identity::token::{Token, TokenError};
+use crate::request::refusal::Refusal;
+
+/// Authenticates with a JWT from one of the policy's issuers. A subject that matches no Consumer gets its own identity.
+pub(super) async fn authenticate_jwt(
+    key_sets: &KeySetCache,
+    (config, scope): (&ActiveConfig, RequestScope<'_>),
+    JwtAccess { issuers, optional }: &JwtAccess,
+    finder: &CredentialFinder<'_>,
+    auth: &mut Authentication,
+) -> Result<(), Refusal> {
+    // Clear all claim headers first, so that a client cannot forge them.
+    let claims = issuers.iter().flat_map(|issuer| &issuer.claims);
+    auth.headers.extend(claims.map(|claim| (claim.header.clone(), None)));
+    let mut refusal = None;
+    for issuer in issuers {
+        for source in &issuer.sources {
+            let Some(text) = finder.find(source) else { continue };
+            if *optional && is_own_credential(&config.snapshot.quota.consumers, &text) {
+                continue; // SDKs send API keys in the same header as tokens.
+            }
+            match verify_jwt(key_sets, issuer, &text).await {
+                Ok(token) => {
+                    let value = |claim: &ClaimHeader| HeaderValue::try_from(token.claim(&claim.claim)?).ok();
+                    let claims = issuer.claims.iter();
+                    auth.headers.extend(claims.map(|claim| (claim.header.clone(), value(claim))));
+                    auth.sources.push(source.clone());
+                    let subject = token.subject().map_err(token_refusal)?;
+                    let consumer = consumer_of_token(config, issuer, (token.issuer(), subject));
+                    let consumer =
+                        consumer.filter(|consumer| TenantTable::may_replace_identity(consumer, scope));
+                    let known_identity = consumer.map(|consumer| keyless_identity(Arc::clone(consumer)));
+                    let fallback = || {
+                        let known = auth.identity.take().or_else(|| person_identity(config, issuer, &token));
+                        known.unwrap_or_else(|| subject_identity(config, issuer, subject))
+                    };
+                    auth.identity = Some(known_identity.unwrap_or_else(fallback));
+                    auth.claims = token.into_claims();
+                    auth.token = text.into_owned();
+                    return Ok(());
+                }
+                Err(error) => refusal = Some(error),
+            }
+        }
+    }
+    match refusal {
+        Some(refusal) => Err(refusal),
+        None if *optional => Ok(()),
+        None => Err(Refusal::NoToken),
+    }
+}
+
+/// Parses and verifies a JWT. If its signing key is unknown, retries with a newer JWKS.
+pub(super) async fn verify_jwt<'t>(
+    key_sets: &KeySetCache,
+    issuer: &Issuer,
+    text: &'t str,
+) -> Result<Token<'t>, Refusal> {
+    let token = Token::parse(text).map_err(token_refusal)?;
+    let keys = async |wanted| {
+        let keys = key_sets.get(&issuer.jwks, wanted).await;
+        keys.map_err(|reason| {
+            tracing::warn!(issuer = %issuer.name, %reason, "cannot verify tokens: the JWKS is unavailable");
+            Refusal::JwksUnavailable { issuer: issuer.name.clone() }
+        })
+    };
+    let mut result = token.verify(issuer, &*keys(Freshness::Cached).await?, now_s());
+    if result == Err(TokenError::UnknownKey) {
+        result = token.verify(issuer, &*keys(Freshness::Refetch).await?, now_s());
+    }
+    result.map(|()| token).map_err(token_refusal)
+}
+
+/// The Consumer for the `iss` and `sub` of a token that `issuer` has verified.
+pub(super) fn consumer_of_token<'c>(
+    config: &'c ActiveConfig,
+    issuer: &Issuer,
+    (name, subject): (&str, &str),
+) -> Option<&'c Arc<tollgate_crds::Consumer>> {
+    let consumer = config.snapshot.quota.consumers.by_subject(name, subject);
+    consumer.filter(|consumer| config.snapshot.tenants.can_authenticate(issuer, consumer))
+}
+
+/// Maps the claims of a token from the SignIn's provider to a user, a team and an organization.
+fn person_identity(config: &ActiveConfig, issuer: &Issuer, token: &Token<'_>) -> Option<KeyRecord> {
+    let sign_in = config.snapshot.sign_in.as_ref()?;
+    if issuer.issuer.as_ref() != Some(&sign_in.issuer) || config.snapshot.tenants.has_issuer(issuer) {
+        return None;
+    }
+    let person = sign_in.person(token.claims(), None).ok()?;
+    person::consumer(&config.snapshot, sign_in, &person).ok().map(keyless_identity)
+}
+
+/// Creates an identity for a JWT subject that matches no Consumer.
+fn subject_identity(config: &ActiveConfig, issuer: &Issuer, subject: &str) -> KeyRecord {
+    let (namespace, is_tenant) = (issuer.namespace(), config.snapshot.tenants.has_issuer(issuer));
+    keyless_identity(Arc::new(tollgate_crds::Consumer {
+        name: ResourceName::new(namespace, subject),
+        full_name: format!("{}/{subject}", issuer.name),
+        organization: None,
+        team: None,
+        user: Some(if is_tenant { format!("{namespace}/{subject}") } else { subject.to_owned() }),
+        labels: BTreeMap::new(),
+        trusted_for_end_users: false,
+        allowlist: Allowlist::default(),
+        end_user: None,
+        is_tenant,
+    }))
+}

@@ -1,0 +1,60 @@
+//! Arguments of `tollgate budget`.
+
+use clap::{Args, Subcommand};
+
+use super::QueryArgs;
+
+#[derive(Debug, Subcommand)]
+pub(crate) enum BudgetCommand {
+    /// List all budgets and their balances.
+    List(QueryArgs),
+    /// Forecast whether buckets will last until their windows end, most used first.
+    Forecast {
+        /// Show only the buckets whose budget name or `per` values contain these words.
+        search: Vec<String>,
+        /// Maximum number of buckets to show.
+        #[arg(long, value_name = "N", default_value_t = 200, value_parser = clap::value_parser!(u32).range(1..))]
+        limit: u32,
+        #[command(flatten)]
+        query_args: QueryArgs,
+    },
+    /// Show a budget and its buckets.
+    Show {
+        /// Budget name, as shown by `budget list`.
+        name: String,
+        #[command(flatten)]
+        query_args: QueryArgs,
+    },
+    /// Top up a budget for its current window only.
+    Give {
+        #[command(flatten)]
+        entry: AdjustmentArgs,
+        /// Amount to add, written as in manifests: 50k or "25.00 USD".
+        amount: String,
+    },
+    /// Reset a budget: credit back what was spent in its current window.
+    Reset(AdjustmentArgs),
+    /// List top-ups and resets, with their time and reason.
+    Log(QueryArgs),
+}
+
+/// Arguments shared by `tollgate budget give` and `tollgate budget reset`.
+#[derive(Debug, Args)]
+pub(crate) struct AdjustmentArgs {
+    /// Budget name, as shown by `budget list`.
+    pub(crate) name: String,
+    /// The bucket to adjust, for a budget with `per`: alice or user=alice.
+    #[arg(long = "for", value_name = "BUCKET")]
+    pub(crate) whom: Option<String>,
+    /// Reason to record in the log.
+    #[arg(long)]
+    pub(crate) reason: String,
+    /// Operator name to record in the log, unless you have signed in.
+    #[arg(long, value_name = "NAME", env = "USER", default_value = "somebody")]
+    pub(crate) by: String,
+    /// Idempotency key: repeating the command with the same ID has no further effect [default: random].
+    #[arg(long)]
+    pub(crate) id: Option<String>,
+    #[command(flatten)]
+    pub(crate) query_args: QueryArgs,
+}
