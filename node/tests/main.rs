@@ -63,6 +63,7 @@ mod searches;
 mod shutdown;
 mod simulator;
 mod strict_providers;
+mod teams;
 mod three_nodes;
 mod tls;
 mod tools;
