@@ -86,8 +86,9 @@ pub(super) fn authenticate<B>(admin: &Admin, request: &Request<B>) -> Result<Pri
         }
         return authenticate_session(admin, &config.snapshot, &cookie);
     }
-    // The store is read too, because a SignIn counts even if it is invalid or not compiled yet.
-    if admin.store.view().resources.keys().any(|key| key.kind == "SignIn") {
+    // A SignIn counts even if it is invalid or not compiled yet.
+    let replica = admin.gateway.member.node.replica();
+    if replica.with_state(|state| state.resources().all().any(|(key, _)| key.kind == "SignIn")) {
         return Err(ApiError::unauthorized(
             "sign in with `tollgate login`, or send an admin token as a bearer token",
         ));
