@@ -30,6 +30,7 @@ mod first_output;
 mod gateway;
 mod google;
 mod http_routes;
+mod inline_backends;
 mod journal;
 mod keys;
 mod kubernetes;

@@ -119,6 +119,15 @@ fn prepare_one<'a>(
     if let Err(expected) = &upstream {
         problems.push(loaded.problem("spec.backendRef", excerpt(&backend_ref.name), expected.clone()));
     }
+    let auth = match (&loaded.inline.api_key, auth) {
+        (Some(_), Some(_)) => {
+            let expected = "either apiKey or a BackendSecurityPolicy, not both (the backend is disabled)";
+            problems.push(loaded.problem("spec.apiKey", "", expected));
+            return None;
+        }
+        (Some(key), None) => Some(credentials::inline_key(schema, key)),
+        (None, auth) => auth,
+    };
     if !has_valid_policy(loaded, auth.as_ref(), problems) {
         return None;
     }

@@ -6,6 +6,7 @@ use std::collections::BTreeMap;
 use std::collections::btree_map::Entry;
 
 use http::HeaderName;
+use tollgate_api::endpoint::Schema;
 
 use super::certificates::secret;
 use super::index::{self, Index, pool_name};
@@ -17,7 +18,8 @@ use crate::resources::{
     SecretContent, SecretKey, SecretReference,
 };
 use crate::snapshot::{
-    Aws, AzureApp, Credential, CredentialKind, CredentialOverride, Google, OpenAiFederation, ResourceName,
+    ApiKey, Aws, AzureApp, Credential, CredentialKind, CredentialOverride, Google, OpenAiFederation,
+    ResourceName, Sensitive,
 };
 
 /// A compiled BackendSecurityPolicy.
@@ -68,6 +70,23 @@ pub(super) fn compile(index: &Index<'_>, problems: &mut Vec<Problem>) -> BTreeMa
         }
     }
     by_backend
+}
+
+/// The credential for the `apiKey` of a backend's short form, in the header that its API expects.
+pub(super) fn inline_key(schema: Schema, key: &Sensitive) -> BackendAuth {
+    let own_headers = [
+        (Schema::Anthropic, CredentialKind::AnthropicApiKey),
+        (Schema::AzureOpenAi, CredentialKind::AzureApiKey),
+    ];
+    let kind = own_headers
+        .into_iter()
+        .find(|(own, _)| *own == schema)
+        .map_or(CredentialKind::ApiKey, |(_, kind)| kind);
+    let credential = Credential { kind, keys: vec![ApiKey { number: 1, secret: key.clone() }] };
+    BackendAuth::Usable {
+        configured: Box::new(ConfiguredCredential::Key(credential)),
+        credential_override: None,
+    }
 }
 
 fn compile_policy(

@@ -107,7 +107,7 @@ impl<'a, 'i> UpstreamResolver<'a, 'i> {
                 self.resolve_backend(&target)
             }
             ("", "Service") => self.resolve_service(&target, (*port, loaded)),
-            (TOLLGATE_GROUP, "Host") => parse_host(name),
+            (TOLLGATE_GROUP, "Host") => parse_host(name, loaded.inline.is_https),
             _ => Err(format!(
                 "a Backend of group {ENVOY_GROUP}, a Service of the core group, or a Host of group {TOLLGATE_GROUP}"
             )),
@@ -218,8 +218,9 @@ fn has_port(endpoint: &Endpoint, section: &str) -> bool {
     matches!(endpoint, Endpoint::Host { port, .. } if port.to_string() == section)
 }
 
-/// Parses `host:port`. Port 443 implies TLS, so that credentials are not sent to it in plaintext.
-fn parse_host(address: &str) -> Result<Upstream, String> {
+/// Parses `host:port`. Unless a URL's scheme says otherwise, port 443 implies TLS, so that credentials are not sent to
+/// it in plaintext.
+fn parse_host(address: &str, is_https: Option<bool>) -> Result<Upstream, String> {
     let expected = || "host:port with a port from 1 to 65535".to_owned();
     let (host, port) = address.rsplit_once(':').ok_or_else(expected)?;
     let port = port.parse().ok().filter(|port| *port > 0).ok_or_else(expected)?;
@@ -228,7 +229,7 @@ fn parse_host(address: &str) -> Result<Upstream, String> {
     if bare.is_empty() || !(is_name || bare.parse::<IpAddr>().is_ok()) {
         return Err(expected());
     }
-    let tls = (port == TLS_PORT).then(|| UpstreamTls {
+    let tls = is_https.unwrap_or(port == TLS_PORT).then(|| UpstreamTls {
         server_name: None,
         roots: Roots::System,
         alt_names: Vec::new(),

@@ -6,6 +6,7 @@
 //!
 //! A document that fails at any step becomes a problem. The other documents still load.
 
+mod inline_backend;
 mod intended;
 mod lines;
 mod object;
@@ -27,6 +28,7 @@ use crate::resources::{HttpHeaderMatch, Metadata, Resource, kinds};
 use crate::schema::parse_unix_seconds;
 use crate::snapshot::{MatchSyntax, ResourceName};
 
+use inline_backend::InlineBackend;
 use lines::Lines;
 
 pub use source::ResourceSource;
@@ -45,6 +47,8 @@ pub struct Loaded {
     pub(crate) metadata: Metadata,
     /// For each rule of a route, the names in its `models` shorthand.
     models: Vec<Vec<String>>,
+    /// The short form of an AIServiceBackend.
+    pub(crate) inline: InlineBackend,
     lines: Lines,
     source: ResourceSource,
 }

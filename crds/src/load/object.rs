@@ -5,6 +5,7 @@ use std::sync::{Arc, LazyLock, OnceLock};
 
 use serde_json::{Map, Value};
 
+use super::inline_backend::{self, InlineBackend};
 use super::intended;
 use super::lines::Lines;
 use super::placeholder;
@@ -122,12 +123,12 @@ fn load_one(
             return problems.extend(errors.into_iter().filter(|_| origin.is_complete));
         }
     };
-    let resource = match content(&named, &lines, known, fields) {
-        Ok(resource) if origin.is_complete => resource,
-        Ok(_) => rejected(known, &json),
+    let (resource, inline) = match content(&named, &lines, known, fields) {
+        Ok(content) if origin.is_complete => content,
+        Ok(_) => (rejected(known, &json), InlineBackend::default()),
         Err(errors) => {
             problems.extend(errors.into_iter().filter(|_| origin.is_complete));
-            rejected(known, &json)
+            (rejected(known, &json), InlineBackend::default())
         }
     };
     let namespace = match &metadata.namespace {
@@ -137,7 +138,7 @@ fn load_one(
     };
     let name = ResourceName { namespace, name: metadata.name.clone() };
     let (kind, source) = (known.definition.kind, origin.source.clone());
-    loaded.push(Loaded { resource, kind, name, json, metadata, models, lines, source });
+    loaded.push(Loaded { resource, kind, name, json, metadata, models, inline, lines, source });
 }
 
 /// An object with a supported kind and valid metadata.
@@ -249,8 +250,12 @@ fn content(
     lines: &Lines,
     known: &KindVersion,
     fields: Map<String, Value>,
-) -> Result<Resource, Vec<Problem>> {
+) -> Result<(Resource, InlineBackend), Vec<Problem>> {
     let mut value = Value::Object(fields);
+    let has_short_form = known.definition.kind == inline_backend::KIND && origin.source.variables.is_some();
+    let spec = value.get_mut("spec").and_then(Value::as_object_mut).filter(|_| has_short_form);
+    let inline = spec.map(|spec| inline_backend::expand(spec, lines)).transpose();
+    let inline = inline.map_err(|error| origin.problems(lines, vec![error]))?.unwrap_or_default();
     let mut errors = check(&mut value, known.shape(), "", &|path| lines.text(path));
     if !errors.is_empty() {
         // Redact Consumer key fields too, because a plaintext key may have been put in place of its hash.
@@ -267,7 +272,7 @@ fn content(
         }
         return Err(origin.problems(lines, errors));
     }
-    known.definition.deserialize(value).map_err(|error| {
+    known.definition.deserialize(value).map(|resource| (resource, inline)).map_err(|error| {
         let expected = format!("a valid {} ({error})", known.definition.kind);
         vec![origin.problem(lines, "", String::new(), &expected)]
     })

@@ -7,6 +7,7 @@
 
 use serde_json::{Value, json};
 
+use super::inline_backend::InlineBackend;
 use super::intended;
 use super::lines::Lines;
 use super::object::{DEFAULT_NAMESPACE, Origin};
@@ -32,7 +33,8 @@ pub(super) fn for_object(origin: &Origin<'_>, json: &Value, lines: Lines) -> Opt
     let namespace = text("namespace").unwrap_or_else(|| DEFAULT_NAMESPACE.to_owned());
     let name = ResourceName { namespace, name: text("name").unwrap_or_default() };
     let source = origin.source.clone();
-    Some(Loaded { resource, kind, name, json: json.clone(), metadata, models: Vec::new(), lines, source })
+    let (models, inline) = (Vec::new(), InlineBackend::default());
+    Some(Loaded { resource, kind, name, json: json.clone(), metadata, models, inline, lines, source })
 }
 
 /// The placeholder for a document that is not valid YAML.

@@ -7,6 +7,8 @@
 //! | `model: gpt-5` of a route's backend | `modelNameOverride` |
 //! | `key: TEXT` of a Consumer, without a `name` | its `hash`, and a name |
 //! | a Budget's `limit: 100 USD`, without a `unit` | `unit: cost` |
+//!
+//! `inline_backend` expands the short form of an AIServiceBackend.
 
 use ring::digest::{SHA256, digest};
 use serde_json::{Map, Value, json};

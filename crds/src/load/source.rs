@@ -9,11 +9,11 @@ use std::collections::BTreeMap;
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
 
-use super::{Loaded, read_document};
+use super::{Loaded, inline_backend, read_document};
 use crate::problem::Problem;
 
 /// Replaces a secret value.
-const REDACTED: &str = "REDACTED";
+pub(super) const REDACTED: &str = "REDACTED";
 /// The fields of a Secret that are safe to display.
 const PUBLIC_FIELDS: [&str; 4] = ["apiVersion", "kind", "type", "immutable"];
 const PUBLIC_METADATA: [&str; 5] = ["name", "namespace", "labels", "creationTimestamp", "uid"];
@@ -87,6 +87,9 @@ impl ResourceSource {
         if value["kind"] == "Secret" || self.item.is_some_and(|item| item.hidden) {
             redact_object(&mut value);
         }
+        if value["kind"] == inline_backend::KIND {
+            redact_backend(&mut value);
+        }
         // Redact API keys for every kind, because the kind may be mistyped.
         let keys = value.pointer_mut("/spec/apiKeys").and_then(Value::as_array_mut).into_iter().flatten();
         for (name, field) in keys.filter_map(Value::as_object_mut).flatten() {
@@ -124,6 +127,21 @@ fn redact_object(value: &mut Value) {
             private.for_each(|(_, value)| redact(value));
         } else if !PUBLIC_FIELDS.contains(&name.as_str()) {
             redact(field);
+        }
+    }
+}
+
+/// Redacts the key of an AIServiceBackend, even if its field is misspelled or indented too little.
+fn redact_backend(value: &mut Value) {
+    for (name, field) in value.as_object_mut().into_iter().flatten() {
+        match (name.as_str(), field) {
+            ("apiVersion" | "kind" | "metadata" | "status", _) => {}
+            ("spec", Value::Object(spec)) => {
+                let private =
+                    spec.iter_mut().filter(|(name, field)| !inline_backend::is_displayable(name, field));
+                private.for_each(|(_, field)| redact(field));
+            }
+            (_, field) => redact(field),
         }
     }
 }

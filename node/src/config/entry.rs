@@ -103,8 +103,8 @@ impl Entry {
 
     fn may_be_secret(&self, key: &ResourceKey) -> bool {
         let versions = [Some(&self.written), self.good.as_ref()];
-        // A Consumer may contain a plaintext key instead of its hash.
-        let is_secret = ["Secret", CONSUMER, "AdminToken"].contains(&&*key.kind);
+        // A Consumer may contain a plaintext key instead of its hash, and an AIServiceBackend its `apiKey`.
+        let is_secret = ["Secret", CONSUMER, "AdminToken", "AIServiceBackend"].contains(&key.kind.as_str());
         is_secret || versions.into_iter().flatten().any(ResourceSource::has_variables)
     }
 }
@@ -222,6 +222,8 @@ mod tests {
     }
 
     const SECRET: &str = "apiVersion: v1\nkind: Secret\nmetadata: {name: a}\nstringData: {k: sk-1}\n";
+    const BACKEND: &str =
+        "kind: AIServiceBackend\nmetadata: {name: a}\nspec: {url: 'http://a', apiKey: sk-1}\n";
     const MAP: &str = "apiVersion: v1\nkind: ConfigMap\nmetadata: {name: a}\ndata: {k: VALUE}\n";
 
     #[test]
@@ -231,6 +233,7 @@ mod tests {
         let rows = [
             (SECRET,         true),   // a Secret always is
             (&from_variable, true),   // the variable may hold a secret
+            (BACKEND,        true),
             (MAP,            false),
         ];
         let vault = codec();
