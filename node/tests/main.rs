@@ -65,6 +65,7 @@ mod shutdown;
 mod simulator;
 mod strict_providers;
 mod teams;
+mod telemetry;
 mod three_nodes;
 mod tls;
 mod tools;

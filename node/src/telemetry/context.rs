@@ -117,7 +117,7 @@ pub(crate) struct RequestContext {
     pub(crate) reply_bytes: u64,
     pub(crate) usage: Option<(Usage, Certainty)>,
     pub(crate) timing: OutputTiming,
-    /// The cost, if the model has a price.
+    /// The cost of all attempts as the ledger records it, if the model has a price.
     pub(crate) cost_nano_usd: Option<Amount>,
     /// The budget that refused the request or truncated its response.
     pub(crate) budget: Option<String>,

@@ -33,6 +33,7 @@ pub(super) fn write(buffer: &mut Vec<u8>, context: &RequestContext) {
     if let Some((usage, certainty)) = context.usage {
         write_usage(&mut line, usage, certainty);
     }
+    line.optional("cost_nano_usd", context.cost_nano_usd.as_ref());
     line.optional("first_token_ms", context.timing.time_to_first(context.started).map(milliseconds).as_ref());
     for (key, cost) in &context.costs {
         match cost {

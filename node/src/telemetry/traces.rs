@@ -1,23 +1,24 @@
-//! Tracing: one span per request, exported with OTLP over HTTP. It is configured by the standard OpenTelemetry
+//! Tracing: one span per request, exported with OTLP. It is configured by the standard OpenTelemetry
 //! environment variables. W3C Trace Context links the span to those of the client and the provider.
 
+mod collector;
 mod span;
 
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::{Arc, Mutex, PoisonError, mpsc};
 use std::time::Duration;
 
 use http::{HeaderMap, HeaderName, HeaderValue};
-use percent_encoding::percent_decode_str;
-use serde_json::{Value, json};
-use tollgate_ledger::outbound::JsonEndpoint;
 use tollgate_ledger::threads;
 
-use self::span::{Span, attribute};
+use self::collector::{Collector, Settings};
+use self::span::Span;
 use super::context::RequestContext;
 use super::metrics::SPANS_DROPPED;
 
 const TRACEPARENT: HeaderName = HeaderName::from_static("traceparent");
 const EXPORT_INTERVAL: Duration = Duration::from_millis(500);
+/// The max wait for the last export at shutdown, in case the collector is down.
+const FLUSH_TIMEOUT: Duration = Duration::from_secs(3);
 const MAX_QUEUED_SPANS: usize = 16_384;
 const BATCH_SIZE: usize = 1_024;
 
@@ -32,8 +33,7 @@ pub(crate) struct SpanIds {
 }
 
 pub(super) struct TraceExporter {
-    collector: JsonEndpoint,
-    resource: Vec<Value>,
+    collector: Collector,
     /// The fraction of traces to sample.
     ratio: f64,
     /// Whether the parent span's sampling decision overrides `ratio`.
@@ -54,30 +54,7 @@ impl TraceExporter {
     }
 
     fn from_env(env: EnvLookup<'_>) -> Result<Option<Self>, String> {
-        let is = |name, value| env(name).is_some_and(|actual| actual.eq_ignore_ascii_case(value));
-        let otlp = |name| {
-            env(&format!("OTEL_EXPORTER_OTLP_TRACES_{name}"))
-                .or_else(|| env(&format!("OTEL_EXPORTER_OTLP_{name}")))
-        };
-        let base = env("OTEL_EXPORTER_OTLP_ENDPOINT")
-            .map(|base| format!("{}/v1/traces", base.trim_end_matches('/')));
-        let url = env("OTEL_EXPORTER_OTLP_TRACES_ENDPOINT").or(base);
-        let Some(url) =
-            url.filter(|_| !is("OTEL_SDK_DISABLED", "true") && !is("OTEL_TRACES_EXPORTER", "none"))
-        else {
-            return Ok(None);
-        };
-        if otlp("PROTOCOL").is_some_and(|protocol| !protocol.starts_with("http/")) {
-            return Err(
-                "OTEL_EXPORTER_OTLP_PROTOCOL: expected http/json (usually on collector port 4318)".to_owned()
-            );
-        }
-        let headers = parse_pairs(otlp("HEADERS"))
-            .into_iter()
-            .map(|(name, value)| Some((name.parse().ok()?, value.parse().ok()?)));
-        let headers = headers
-            .collect::<Option<HeaderMap>>()
-            .ok_or("OTEL_EXPORTER_OTLP_HEADERS: expected name=value")?;
+        let Some(settings) = Settings::from_env(env)? else { return Ok(None) };
         let sampler = env("OTEL_TRACES_SAMPLER").unwrap_or_else(|| "parentbased_always_on".to_owned());
         let ratio = match sampler.trim_start_matches("parentbased_") {
             "always_on" => Some(1.0),
@@ -89,17 +66,13 @@ impl TraceExporter {
                 ));
             }
         };
-        let mut resource =
-            std::collections::BTreeMap::from([("service.name".to_owned(), "tollgate".to_owned())]);
-        resource.extend(parse_pairs(env("OTEL_RESOURCE_ATTRIBUTES")));
-        resource.extend(env("OTEL_SERVICE_NAME").map(|name| ("service.name".to_owned(), name)));
+        let ratio = ratio.filter(|ratio| (0.0..=1.0).contains(ratio));
+        let ratio = ratio.ok_or("OTEL_TRACES_SAMPLER_ARG: expected a number from 0 to 1")?;
+        // The calling thread runs an async runtime.
+        let collector = std::thread::scope(|scope| scope.spawn(|| Collector::new(settings)).join());
         Ok(Some(Self {
-            collector: JsonEndpoint::new(&url, headers)
-                .map_err(|error| format!("OTEL_EXPORTER_OTLP_ENDPOINT: {error}"))?,
-            resource: resource.iter().map(|(name, value)| attribute(name, value)).collect(),
-            ratio: ratio
-                .filter(|ratio| (0.0..=1.0).contains(ratio))
-                .ok_or("OTEL_TRACES_SAMPLER_ARG: expected a number from 0 to 1")?,
+            collector: collector.map_err(|_panic| "cannot create the exporter")??,
+            ratio,
             is_parent_based: sampler.starts_with("parentbased_"),
             queue: Mutex::default(),
             export_lock: Mutex::default(),
@@ -135,39 +108,26 @@ impl TraceExporter {
     }
 
     /// Exports the queued spans on a separate thread, because the calling thread runs an async runtime.
-    pub(super) fn flush(&self) {
-        let _ignored_at_shutdown = std::thread::scope(|scope| scope.spawn(|| self.export()).join());
+    pub(super) fn flush(self: &Arc<Self>) {
+        let (exporter, (done_tx, done_rx)) = (Arc::clone(self), mpsc::sync_channel(1));
+        let thread = std::thread::Builder::new().spawn(move || done_tx.send(exporter.export()));
+        if thread.is_err() || done_rx.recv_timeout(FLUSH_TIMEOUT) != Ok(Ok(())) {
+            tracing::warn!("cannot export the last spans");
+        }
     }
 
     fn export(&self) -> Result<(), String> {
         let _guard = self.export_lock.lock().unwrap_or_else(PoisonError::into_inner);
-        let spans = std::mem::take(&mut *self.queue.lock().unwrap_or_else(PoisonError::into_inner));
-        for (index, batch) in spans.chunks(BATCH_SIZE).enumerate() {
-            let mut body = json!({"resourceSpans": [{
-                "resource": {"attributes": self.resource},
-                "scopeSpans": [{"scope": {"name": "tollgate", "version": env!("CARGO_PKG_VERSION")}}],
-            }]});
-            body["resourceSpans"][0]["scopeSpans"][0]["spans"] = batch.iter().map(Span::to_json).collect();
-            let error = match self.collector.post(body.to_string()) {
-                Ok(status) if status.is_success() => continue,
-                Ok(status) => format!("the collector returned status {status}"),
-                Err(error) => error,
-            };
-            metrics::counter!(SPANS_DROPPED).increment((spans.len() - index * BATCH_SIZE) as u64);
-            return Err(error);
+        let mut spans =
+            std::mem::take(&mut *self.queue.lock().unwrap_or_else(PoisonError::into_inner)).into_iter();
+        while let unsent @ 1.. = spans.len() {
+            let batch = spans.by_ref().take(BATCH_SIZE).map(Span::into_data).collect();
+            self.collector
+                .export(batch)
+                .inspect_err(|_| metrics::counter!(SPANS_DROPPED).increment(unsent as u64))?;
         }
         Ok(())
     }
-}
-
-fn parse_pairs(list: Option<String>) -> Vec<(String, String)> {
-    let list = list.unwrap_or_default();
-    let pairs = list.split(',').filter_map(|pair| pair.split_once('='));
-    pairs
-        .map(|(name, value)| {
-            (name.trim().to_owned(), percent_decode_str(value.trim()).decode_utf8_lossy().into_owned())
-        })
-        .collect()
 }
 
 /// Parses a W3C `traceparent` header into the trace ID, the span ID and the sampled flag.

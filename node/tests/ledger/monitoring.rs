@@ -52,7 +52,9 @@ async fn each_threshold_warns_once_across_leader_changes() {
 #[tokio::test]
 async fn spans_link_client_and_provider_and_rules_name_real_metrics() {
     let (collector, received) = receiver(0).await;
-    let company = Company::start(&[("OTEL_EXPORTER_OTLP_ENDPOINT", &collector.url())]).await;
+    let url = collector.url();
+    let variables = [("OTEL_EXPORTER_OTLP_ENDPOINT", &*url), ("OTEL_EXPORTER_OTLP_PROTOCOL", "http/json")];
+    let company = Company::start(&variables).await;
     let (trace, parent) = ("ab".repeat(16), "cd".repeat(8));
     let request = chat("alice", "shaky").header("traceparent", &format!("00-{trace}-{parent}-01"));
     let tokens = company.call(0, &request, 200).await.json()["usage"]["completion_tokens"].to_string();

@@ -86,6 +86,8 @@ pub(crate) struct Admission {
     terms: BillingTerms,
     member: Arc<Member>,
     request_bytes: usize,
+    /// The cost in the ledger of all attempts so far, if any had a price.
+    cost_nano_usd: Option<Amount>,
 }
 
 /// The known state of the latest upstream attempt, which determines what is charged.
@@ -124,6 +126,7 @@ pub(crate) async fn reserve(routed: Routed<'_>, context: &mut RequestContext) ->
         terms: plan.terms,
         member: Arc::clone(&gateway.member),
         request_bytes: accepted.body.len(),
+        cost_nano_usd: None,
     };
     if plan.is_free {
         return Ok(admission(None, None, 0, Tried::new()));
@@ -338,8 +341,8 @@ impl Admission {
         }
     }
 
-    /// Settles the request, and updates `counted` to what was charged. Returns the cost in nano-dollars, if a price is
-    /// known.
+    /// Settles the request, and updates `counted` to what was charged. Returns the cost of all its attempts in
+    /// nano-dollars, if a price is known.
     pub(crate) fn settle(
         &mut self,
         counted: &mut MeteredUsage,
@@ -360,11 +363,15 @@ impl Admission {
             active.refine_estimate(counted, stats, silence);
         }
         active.record_stats(counted, stats, self.request_bytes);
-        let is_priced = active.account.price.is_some();
         self.terms = stats.terms.unwrap_or(self.terms);
         let row = self.charge(*counted, &stats.details, FinalAttempt::Yes)?;
         counted.usage = row.usage;
-        is_priced.then_some(row.cost_nano_usd)
+        self.take_cost()
+    }
+
+    /// Takes the cost of the attempts that have ended.
+    pub(crate) const fn take_cost(&mut self) -> Option<Amount> {
+        self.cost_nano_usd.take()
     }
 
     /// Settles a request whose usage does not come from a response.
@@ -377,8 +384,13 @@ impl Admission {
         if self.was_received() {
             return self.settle_with(MeteredUsage::no_tokens());
         }
+        self.settle_unanswered()
+    }
+
+    /// Settles a request that got no response. Returns the cost of the attempts that the provider started on.
+    pub(crate) fn settle_unanswered(&mut self) -> Option<Amount> {
         self.end_attempt(FinalAttempt::Yes);
-        None
+        self.take_cost()
     }
 
     /// Charges the usage to all budgets and records it in the ledger.
@@ -410,6 +422,9 @@ impl Admission {
         let actual: Charges = actual.collect();
         if final_attempt == FinalAttempt::No {
             row = Row { requests: 0, estimated_requests: 0, unknown_requests: 0, ..row };
+        }
+        if account.price.is_some() || row.cost_nano_usd > 0 {
+            self.cost_nano_usd = Some(self.cost_nano_usd.unwrap_or(0).saturating_add(row.cost_nano_usd));
         }
         post_charge::settle((&self.member, self.slot.as_ref()), reservation, actual, &account, row);
         Some(row)

@@ -55,6 +55,21 @@ impl Drop for Forwarding {
     }
 }
 
+/// Settles a call that fails or is cancelled before its first output, so that its log line has the cost.
+struct CostGuard<'a> {
+    admission: &'a mut Admission,
+    context: &'a mut RequestContext,
+    has_output: bool,
+}
+
+impl Drop for CostGuard<'_> {
+    fn drop(&mut self) {
+        if !self.has_output {
+            self.context.cost_nano_usd = self.admission.settle_unanswered();
+        }
+    }
+}
+
 /// A model call that has its reservation.
 pub(in crate::request) struct Admitted {
     pub(in crate::request) plan: Plan,
@@ -79,7 +94,10 @@ pub(in crate::request) async fn run(
         async move {
             let routed = Routed { gateway: &gateway, plan: &plan, accepted: &accepted };
             let failover = Failover::new(routed, endpoint, admission.skipped.clone(), &client);
-            let output = first_output(failover, &mut admission, &mut context).await;
+            let mut guard = CostGuard { admission: &mut admission, context: &mut context, has_output: false };
+            let output = first_output(failover, guard.admission, guard.context).await;
+            guard.has_output = output.is_ok();
+            drop(guard);
             context.is_abandoned = client.is_gone.load(Ordering::Relaxed);
             let Some(objects) = plan.objects.take() else {
                 let respond = |output| {

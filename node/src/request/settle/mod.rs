@@ -164,6 +164,7 @@ impl SettlementGuard {
         let Some(mut admission) = self.admission.take() else { return };
         let stats = metered.response.processor.stats();
         if let Some(poller) = self.poller.take().filter(|_| stats.in_background) {
+            self.context.cost_nano_usd = admission.take_cost();
             return poller.spawn(admission, stats.clone(), &self.context);
         }
         let (mut counted, rule) = (admission.count(stats), &metered.plan.rule);

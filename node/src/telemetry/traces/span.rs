@@ -1,9 +1,11 @@
-//! Converts a request into a span with OpenTelemetry's GenAI attributes, and encodes it as OTLP JSON. A span never
+//! Converts a request into a span with OpenTelemetry's GenAI attributes. A span never
 //! contains a prompt, a response, or an error message that could quote either.
 
 use std::time::{Instant, SystemTime};
 
-use serde_json::{Value, json};
+use opentelemetry::trace::{Event, SpanContext, SpanId, SpanKind, Status, TraceFlags, TraceState};
+use opentelemetry::{InstrumentationScope, KeyValue};
+use opentelemetry_sdk::trace::{SpanData, SpanEvents, SpanLinks};
 use tollgate_api::providers::provider;
 
 use super::SpanIds;
@@ -11,26 +13,23 @@ use crate::identity::consumer::Consumer;
 use crate::telemetry::context::{EndReason, RequestContext};
 use crate::telemetry::incidents::truncate;
 
-const KIND_SERVER: u8 = 2;
-const STATUS_ERROR: u8 = 2;
-
 /// A finished span. The request's worker copies it from the request context, and the exporter thread encodes it.
 pub(super) struct Span {
     ids: SpanIds,
     name: String,
-    /// The start and end time, in nanoseconds since the Unix epoch.
-    times: (u128, u128),
+    /// The start and end time.
+    times: (SystemTime, SystemTime),
     string_attributes: Vec<(&'static str, String)>,
     int_attributes: Vec<(&'static str, u64)>,
     /// The time, backend and reason of each failed attempt.
-    failed_attempts: Vec<(u128, String, &'static str)>,
+    failed_attempts: Vec<(SystemTime, String, &'static str)>,
     has_failed: bool,
 }
 
 impl Span {
     pub(super) fn new(ids: SpanIds, context: &RequestContext) -> Self {
-        let now = SystemTime::UNIX_EPOCH.elapsed().unwrap_or_default();
-        let unix_nanos = |instant: Instant| now.saturating_sub(instant.elapsed()).as_nanos();
+        let now = SystemTime::now();
+        let time_of = |instant: Instant| now.checked_sub(instant.elapsed()).unwrap_or(now);
         let (backend, has_failed) = (context.backend(), context.end != EndReason::Complete);
         let backend_name = backend.map(|backend| backend.name.to_string());
         let route = context.rule.as_ref().map(|rule| rule.route.to_string());
@@ -61,7 +60,7 @@ impl Span {
         let strings = strings.into_iter().filter_map(|(name, text)| Some((name, truncate(text?).to_owned())));
         let failed_attempts = context.failed_attempts.iter().filter_map(|attempt| {
             let backend = context.backend_of(attempt.candidate)?;
-            Some((unix_nanos(attempt.at), backend.name.to_string(), attempt.reason))
+            Some((time_of(attempt.at), backend.name.to_string(), attempt.reason))
         });
         Self {
             ids,
@@ -70,7 +69,7 @@ impl Span {
             } else {
                 context.method.to_string()
             },
-            times: (unix_nanos(context.started), now.as_nanos()),
+            times: (time_of(context.started), now),
             string_attributes: strings.filter(|(_, text)| !text.is_empty()).collect(),
             int_attributes: numbers.into_iter().filter_map(|(name, number)| Some((name, number?))).collect(),
             failed_attempts: failed_attempts.collect(),
@@ -78,32 +77,48 @@ impl Span {
         }
     }
 
-    pub(super) fn to_json(&self) -> Value {
-        let numbers = self
-            .int_attributes
-            .iter()
-            .map(|(name, number)| json!({"key": name, "value": {"intValue": number.to_string()}}));
-        let events = self.failed_attempts.iter().map(|(unix_nanos, backend, reason)| {
-            let attributes = [attribute("tollgate.backend", backend), attribute("error.type", reason)];
-            json!({"timeUnixNano": unix_nanos.to_string(), "name": "tollgate.not_served", "attributes": attributes})
-        });
-        let mut span = json!({
-            "traceId": format!("{:032x}", self.ids.trace),
-            "spanId": format!("{:016x}", self.ids.span),
-            "parentSpanId": self.ids.parent.map(|span| format!("{span:016x}")).unwrap_or_default(),
-            "name": self.name,
-            "kind": KIND_SERVER,
-            "startTimeUnixNano": self.times.0.to_string(),
-            "endTimeUnixNano": self.times.1.to_string(),
-            "status": {"code": if self.has_failed { STATUS_ERROR } else { 0 }},
-        });
-        span["attributes"] =
-            self.string_attributes.iter().map(|(name, text)| attribute(name, text)).chain(numbers).collect();
-        span["events"] = events.collect();
-        span
+    pub(super) fn into_data(self) -> SpanData {
+        let Self {
+            ids,
+            name,
+            times: (start_time, end_time),
+            string_attributes,
+            int_attributes,
+            failed_attempts,
+            has_failed,
+        } = self;
+        let strings = string_attributes.into_iter().map(|(name, text)| KeyValue::new(name, text));
+        let numbers = int_attributes
+            .into_iter()
+            .map(|(name, number)| KeyValue::new(name, i64::try_from(number).unwrap_or(i64::MAX)));
+        let mut events = SpanEvents::default();
+        events.events.extend(failed_attempts.into_iter().map(|(time, backend, reason)| {
+            let attributes =
+                vec![KeyValue::new("tollgate.backend", backend), KeyValue::new("error.type", reason)];
+            Event::new("tollgate.not_served", time, attributes, 0)
+        }));
+        SpanData {
+            span_context: SpanContext::new(
+                ids.trace.into(),
+                ids.span.into(),
+                TraceFlags::SAMPLED,
+                false,
+                TraceState::NONE,
+            ),
+            parent_span_id: ids.parent.map_or(SpanId::INVALID, SpanId::from),
+            parent_span_is_remote: ids.parent.is_some(),
+            span_kind: SpanKind::Server,
+            name: name.into(),
+            start_time,
+            end_time,
+            attributes: strings.chain(numbers).collect(),
+            dropped_attributes_count: 0,
+            events,
+            links: SpanLinks::default(),
+            status: if has_failed { Status::error("") } else { Status::Unset },
+            instrumentation_scope: InstrumentationScope::builder("tollgate")
+                .with_version(env!("CARGO_PKG_VERSION"))
+                .build(),
+        }
     }
-}
-
-pub(super) fn attribute(name: &str, text: &str) -> Value {
-    json!({"key": name, "value": {"stringValue": text}})
 }

@@ -1,0 +1,210 @@
+//! Sends spans to an OTLP collector. `opentelemetry-otlp` encodes, compresses and retries. The connections are the
+//! node's own, so they use the same trusted certificates and proxy as calls to providers.
+//!
+//! Source of the variables: OpenTelemetry specification, "OpenTelemetry Protocol Exporter". The crate itself
+//! reads those for compression and gRPC headers.
+
+use std::sync::{Arc, Mutex, PoisonError};
+use std::time::Duration;
+
+use bytes::Bytes;
+use http::{HeaderName, HeaderValue, Request, Response, Uri};
+use opentelemetry::KeyValue;
+use opentelemetry_http::{HttpClient, HttpError};
+use opentelemetry_otlp::{
+    Protocol, RetryPolicy, SpanExporter, WithExportConfig as _, WithHttpConfig as _, WithTonicConfig as _,
+};
+use opentelemetry_sdk::Resource;
+use opentelemetry_sdk::trace::{SpanData, SpanExporter as _};
+use percent_encoding::percent_decode_str;
+use tokio::runtime::Runtime;
+use tollgate_crds::Egress;
+use tollgate_ledger::outbound;
+use tollgate_upstream::connect::{Connector, TransportConfig};
+use tonic::transport::Endpoint;
+
+use super::EnvLookup;
+
+const DEFAULT_TIMEOUT: Duration = Duration::from_secs(10);
+/// With the default backoff, the retries last about as long as the default timeout.
+const MAX_RETRIES: usize = 8;
+
+/// Where and how to send spans.
+#[derive(Debug, PartialEq, Eq)]
+pub(super) struct Settings {
+    protocol: Protocol,
+    uri: Uri,
+    /// The limit for one batch, including its retries.
+    timeout: Duration,
+    headers: Vec<(String, String)>,
+    resource: Vec<(String, String)>,
+}
+
+/// A client for one collector. It must not be created, used or dropped on an async runtime thread.
+pub(super) struct Collector {
+    exporter: SpanExporter,
+    timeout: Duration,
+    http: NodeClient,
+    runtime: Runtime,
+}
+
+impl Settings {
+    /// Returns `None` if no collector is configured.
+    pub(super) fn from_env(env: EnvLookup<'_>) -> Result<Option<Self>, String> {
+        let is = |name, value| env(name).is_some_and(|actual| actual.eq_ignore_ascii_case(value));
+        let otlp = |name: &str| {
+            env(&format!("OTEL_EXPORTER_OTLP_TRACES_{name}"))
+                .or_else(|| env(&format!("OTEL_EXPORTER_OTLP_{name}")))
+        };
+        let is_enabled = !is("OTEL_SDK_DISABLED", "true") && !is("OTEL_TRACES_EXPORTER", "none");
+        let Some(mut url) = otlp("ENDPOINT").filter(|_| is_enabled).map(|url| url.trim().to_owned()) else {
+            return Ok(None);
+        };
+        let protocol = match otlp("PROTOCOL").map(|name| name.to_ascii_lowercase()).as_deref() {
+            None | Some("http/protobuf") => Protocol::HttpBinary,
+            Some("grpc") => Protocol::Grpc,
+            // Releases that had only JSON accepted any name with this prefix.
+            Some(name) if name.starts_with("http/") => Protocol::HttpJson,
+            Some(name) => {
+                return Err(format!(
+                    "OTEL_EXPORTER_OTLP_PROTOCOL: expected http/protobuf, http/json or grpc, got `{name}`"
+                ));
+            }
+        };
+        if protocol == Protocol::Grpc && !url.contains("://") {
+            let is_insecure = otlp("INSECURE").is_some_and(|value| value.eq_ignore_ascii_case("true"));
+            url.insert_str(0, if is_insecure { "http://" } else { "https://" });
+        } else if protocol != Protocol::Grpc && env("OTEL_EXPORTER_OTLP_TRACES_ENDPOINT").is_none() {
+            url = format!("{}/v1/traces", url.trim_end_matches('/'));
+        }
+        let uri = url.parse::<Uri>().ok().filter(|uri| matches!(uri.scheme_str(), Some("http" | "https")));
+        let uri = uri.filter(|uri| uri.authority().is_some_and(|host| !host.as_str().contains('@')));
+        let uri = uri
+            .ok_or("OTEL_EXPORTER_OTLP_ENDPOINT: expected an http:// or https:// URL without a user name")?;
+        let headers = parse_pairs(otlp("HEADERS"));
+        if headers
+            .iter()
+            .any(|(name, value)| name.parse::<HeaderName>().is_err() || value.parse::<HeaderValue>().is_err())
+        {
+            return Err("OTEL_EXPORTER_OTLP_HEADERS: expected name=value".to_owned());
+        }
+        for name in ["CERTIFICATE", "CLIENT_CERTIFICATE"].into_iter().filter(|name| otlp(name).is_some()) {
+            tracing::warn!("OTEL_EXPORTER_OTLP_{name} is ignored: traces use the node's TLS settings");
+        }
+        let timeout_ms = otlp("TIMEOUT").and_then(|text| text.parse::<u32>().ok()).filter(|ms| *ms > 0);
+        let mut resource = vec![("service.name".to_owned(), "tollgate".to_owned())];
+        resource.extend(parse_pairs(env("OTEL_RESOURCE_ATTRIBUTES")));
+        resource.extend(env("OTEL_SERVICE_NAME").map(|name| ("service.name".to_owned(), name)));
+        Ok(Some(Self {
+            protocol,
+            uri,
+            timeout: timeout_ms.map_or(DEFAULT_TIMEOUT, |ms| Duration::from_millis(ms.into())),
+            headers,
+            resource,
+        }))
+    }
+}
+
+impl Collector {
+    pub(super) fn new(settings: Settings) -> Result<Self, String> {
+        let Settings { protocol, uri, timeout, headers, resource } = settings;
+        // A worker keeps the gRPC connection alive between exports.
+        let runtime = tokio::runtime::Builder::new_multi_thread()
+            .worker_threads(1)
+            .thread_name("otlp")
+            .enable_all()
+            .build();
+        let runtime = runtime.map_err(|error| format!("cannot start the async runtime: {error}"))?;
+        let http = NodeClient { timeout, last_error: Arc::default() };
+        let retries = RetryPolicy::default().with_max_retries(MAX_RETRIES);
+        let exporter = if protocol == Protocol::Grpc {
+            let _context = runtime.enter();
+            let mut transport = TransportConfig::for_uri(&uri, Egress::Environment);
+            transport.h2 = true;
+            let channel = Endpoint::from(uri).connect_with_connector_lazy(Connector::new(&transport)?);
+            let builder = SpanExporter::builder().with_tonic().with_channel(channel).with_timeout(timeout);
+            builder.with_retry_policy(retries).build()
+        } else {
+            let builder =
+                SpanExporter::builder().with_http().with_http_client(http.clone()).with_protocol(protocol);
+            let builder = builder.with_endpoint(uri.to_string()).with_headers(headers.into_iter().collect());
+            builder.with_timeout(timeout).with_retry_policy(retries).build()
+        };
+        let mut exporter = exporter.map_err(|error| error.to_string())?;
+        let attributes = resource.into_iter().map(|(name, value)| KeyValue::new(name, value));
+        exporter.set_resource(&Resource::builder_empty().with_attributes(attributes).build());
+        Ok(Self { exporter, timeout, http, runtime })
+    }
+
+    /// Blocks until the collector has accepted the spans, or the retries have ended.
+    pub(super) fn export(&self, spans: Vec<SpanData>) -> Result<(), String> {
+        let result = self
+            .runtime
+            .block_on(async { tokio::time::timeout(self.timeout, self.exporter.export(spans)).await });
+        let cause = self.http.last_error.lock().unwrap_or_else(PoisonError::into_inner).take();
+        let result = result
+            .map_err(|_| format!("the collector did not accept the spans within {:?}", self.timeout))?;
+        result.map_err(|error| cause.unwrap_or_else(|| error.to_string()))
+    }
+}
+
+#[derive(Clone, Debug)]
+struct NodeClient {
+    timeout: Duration,
+    /// Why the latest attempt got no response. The exporter reports only "network error".
+    last_error: Arc<Mutex<Option<String>>>,
+}
+
+#[async_trait::async_trait]
+impl HttpClient for NodeClient {
+    async fn send_bytes(&self, request: Request<Bytes>) -> Result<Response<Bytes>, HttpError> {
+        let result = outbound::call(request, self.timeout).await;
+        *self.last_error.lock().unwrap_or_else(PoisonError::into_inner) = result.as_ref().err().cloned();
+        Ok(result?)
+    }
+}
+
+fn parse_pairs(list: Option<String>) -> Vec<(String, String)> {
+    let list = list.unwrap_or_default();
+    let pairs = list.split(',').filter_map(|pair| pair.split_once('='));
+    pairs
+        .map(|(name, value)| {
+            (name.trim().to_owned(), percent_decode_str(value.trim()).decode_utf8_lossy().into_owned())
+        })
+        .collect()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn variables_select_the_protocol_and_url() {
+        #[rustfmt::skip]
+        let rows = [
+            ("PROTOCOL=grpc",                                         "off"),
+            ("ENDPOINT=http://c:4318/",                               "HttpBinary http://c:4318/v1/traces"),
+            ("ENDPOINT=http://c TRACES_ENDPOINT=http://d/x",          "HttpBinary http://d/x"),
+            ("ENDPOINT=http://c PROTOCOL=grpc TRACES_PROTOCOL=http/json", "HttpJson http://c/v1/traces"),
+            ("ENDPOINT=http://c:4317 PROTOCOL=grpc",                  "Grpc http://c:4317/"),
+            ("ENDPOINT=c:4317 PROTOCOL=grpc",                         "Grpc https://c:4317/"),
+            ("ENDPOINT=c:4317 PROTOCOL=grpc INSECURE=true",           "Grpc http://c:4317/"),
+            ("ENDPOINT=c:4318",                                       "OTEL_EXPORTER_OTLP_ENDPOINT"),
+            ("ENDPOINT=http://c PROTOCOL=thrift",                     "OTEL_EXPORTER_OTLP_PROTOCOL"),
+        ];
+        for (variables, want) in rows {
+            let env = |name: &str| {
+                let name = name.strip_prefix("OTEL_EXPORTER_OTLP_")?;
+                variables
+                    .split(' ')
+                    .find_map(|pair| Some(pair.strip_prefix(name)?.strip_prefix('=')?.to_owned()))
+            };
+            let got = match Settings::from_env(&env) {
+                Ok(Some(Settings { protocol, uri, .. })) => format!("{protocol:?} {uri}"),
+                Ok(None) => "off".to_owned(),
+                Err(error) => error.split(':').next().unwrap().to_owned(),
+            };
+            assert_eq!(got, want, "{variables}");
+        }
+    }
+}

@@ -1,0 +1,144 @@
+//! The export of spans over each OTLP protocol, and the cost in the access log.
+
+use std::sync::atomic::{AtomicUsize, Ordering};
+
+use bytes::Bytes;
+use http::Request;
+use tollgate_harness::gateway::Settings;
+use tollgate_harness::manifest::{GATEWAY, openai, price_list, route, rule};
+use tollgate_harness::mock::{Framing, Mock, Script, Step};
+use tollgate_harness::{Gateway, TestRequest, stub, until};
+
+/// Starts a gateway that sends spans to `collector`, and sends it one request.
+async fn trace_one(collector: &Mock, variables: &[(&str, &str)]) -> Gateway {
+    let url = format!("http://{}", collector.address);
+    let common = [
+        ("OTEL_EXPORTER_OTLP_ENDPOINT", &*url),
+        ("OTEL_EXPORTER_OTLP_HEADERS", "x-key=a%20b"),
+        ("OTEL_SERVICE_NAME", "edge-7"),
+    ];
+    let gateway =
+        Gateway::with(Settings { variables: &[&common, variables].concat(), ..Settings::default() }).await;
+    gateway.send(&TestRequest::chat("tollgate-demo")).await.expect(200);
+    gateway
+}
+
+async fn exports(collector: &Mock, count: usize) -> Vec<Request<Bytes>> {
+    let mut all = Vec::new();
+    until("exports", async || {
+        all.extend(collector.take_requests());
+        (all.len() >= count).then_some(())
+    })
+    .await;
+    all
+}
+
+#[tokio::test]
+async fn spans_are_exported_and_retried_over_each_protocol() {
+    #[rustfmt::skip]
+    let rows = [
+        ("",              "application/x-protobuf", "/v1/traces"),
+        ("http/protobuf", "application/x-protobuf", "/v1/traces"),
+        ("http/json",     "application/json",       "/v1/traces"),
+        ("grpc",          "application/grpc",       "/opentelemetry.proto.collector.trace.v1.TraceService/Export"),
+    ];
+    for (protocol, content_type, path) in rows {
+        let calls = AtomicUsize::new(0);
+        let collector = Mock::start(move |_| match (calls.fetch_add(1, Ordering::Relaxed), protocol) {
+            (0, _) => Script::json(503, ""),
+            (_, "grpc") => {
+                let (headers, steps) =
+                    (vec![("content-type", content_type)], vec![Step::Data(vec![0; 5].into())]);
+                Script { status: 200, headers, framing: Framing::Grpc, steps }
+            }
+            (_, _) => Script::json(200, ""),
+        })
+        .await;
+        let _gateway = trace_one(&collector, &[("OTEL_EXPORTER_OTLP_PROTOCOL", protocol)]).await;
+        let all = exports(&collector, 2).await;
+        let (headers, body) = (all[1].headers(), String::from_utf8_lossy(all[1].body()));
+        assert_eq!((headers["content-type"].to_str().unwrap(), all[1].uri().path()), (content_type, path));
+        assert_eq!(headers["x-key"], "a b", "{protocol}");
+        assert_eq!(all[0].body(), all[1].body(), "{protocol}");
+        for text in ["edge-7", "chat tollgate-demo", "gen_ai.usage.output_tokens"] {
+            assert!(body.contains(text), "{protocol}: {text}");
+        }
+    }
+}
+
+#[tokio::test]
+async fn spans_that_the_collector_refuses_are_counted() {
+    let collector = Mock::start(|_| Script::json(400, "")).await;
+    let gateway = trace_one(&collector, &[("OTEL_EXPORTER_OTLP_COMPRESSION", "gzip")]).await;
+    until("the metric", async || {
+        gateway.metrics().await.contains("tollgate_traces_spans_dropped_total 1").then_some(())
+    })
+    .await;
+    let all = collector.take_requests();
+    assert_eq!((all.len(), all[0].headers()["content-encoding"].to_str().unwrap()), (1, "gzip"));
+}
+
+#[tokio::test]
+async fn the_logged_cost_is_the_ledgers() {
+    let chunk =
+        |rest: &str| format!("data: {{\"id\":\"a\",\"object\":\"chat.completion.chunk\",{rest}}}\n\n");
+    let text = chunk(r#""choices":[{"index":0,"delta":{"content":"Hello there"}}]"#);
+    let end = chunk(
+        r#""choices":[{"index":0,"delta":{},"finish_reason":"stop"}],"usage":{"prompt_tokens":3,"completion_tokens":2,"total_tokens":5}"#,
+    );
+    let provider = Mock::start(move |request| {
+        let body: serde_json::Value = serde_json::from_slice(request.body()).unwrap();
+        let never = Step::Gate(std::sync::Arc::default());
+        match body["model"].as_str().unwrap() {
+            "stream" => Script::stream(vec![text.clone(), end.clone(), "data: [DONE]\n\n".to_owned()]),
+            "cut" => Script::stream(vec![text.clone()]),
+            "left" => Script::stream(vec![text.clone()]).with(1, never),
+            "timeout" | "failover" | "left-early" => Script::json(200, stub::chat()).with(0, never),
+            _ => Script::json(200, stub::chat()),
+        }
+    })
+    .await;
+    let timeout = "timeouts: {backendRequest: 1s}";
+    let mut rules =
+        ["whole", "stream", "cut", "left", "left-early"].map(|model| rule(model, "{name: a}", "")).concat();
+    rules += &(rule("timeout", "{name: a}", timeout)
+        + &rule("failover", "{name: a}, {name: a, modelNameOverride: b, priority: 1}", timeout));
+    let prices = price_list(
+        "all",
+        "{models: ['*'], perMillionTokens: {input: '3', output: '7'}, onDisconnect: Stops}",
+    );
+    let gateway = Gateway::start(
+        &[GATEWAY, &openai("a", &provider.address.to_string()), &route("a", "", &rules), &prices].concat(),
+    )
+    .await;
+
+    let request = TestRequest::chat("left-early");
+    tokio::select! {
+        _ = gateway.client.try_send(&request) => panic!("the provider never responds"),
+        _ = until("the upstream request", async || provider.take_requests().pop()) => {}
+    }
+    gateway.client.open(&TestRequest::chat("left").streamed()).await.next_chunk().await;
+    for (model, status) in [("whole", 200), ("timeout", 504), ("failover", 200)] {
+        gateway.send(&TestRequest::chat(model)).await.expect(status);
+    }
+    for model in ["stream", "cut"] {
+        gateway.send(&TestRequest::chat(model).streamed()).await;
+    }
+    for model in ["whole", "stream", "cut", "left", "left-early", "timeout", "failover"] {
+        let line = gateway.logged_where(|line| line["original_model"] == model).await;
+        let logged =
+            line["cost_nano_usd"].as_u64().filter(|cost| *cost > 0).unwrap_or_else(|| panic!("{line}"));
+        // A failed attempt is booked under its own backend's model.
+        let models = if model == "failover" { vec![model, "b"] } else { vec![model] };
+        until(&format!("the ledger to have the cost of {line}"), async || {
+            let rows = gateway.admin_json("/v1/ledger").await["rows"].take();
+            let rows = rows
+                .as_array()
+                .unwrap()
+                .iter()
+                .filter(|row| models.iter().any(|model| row["model"] == *model));
+            (rows.map(|row| row["cost_nano_usd"].as_u64().unwrap()).sum::<u64>() == logged).then_some(())
+        })
+        .await;
+    }
+}
