@@ -23,7 +23,7 @@ mod schema;
 mod snapshot;
 
 pub use compile::{CompileSettings, aws_keys, compile, compile_with, google_account, read_amount};
-pub use load::{API_SERVER, Loaded, ResourceSource, parse, parse_as_is};
+pub use load::{API_SERVER, ForeignYaml, Loaded, ResourceSource, parse, parse_as_is, parse_foreign};
 pub use problem::{Problem, Severity, SourceLocation};
 pub use resources::{
     AdminTokenSpec, AiGatewayRouteSpec, AiServiceBackendSpec, BackendSecurityPolicySpec, BackendSpec,

@@ -10,6 +10,7 @@ mod history;
 mod identity;
 mod kubernetes;
 mod listen;
+mod litellm;
 mod member;
 mod peer;
 mod quota;
@@ -32,6 +33,7 @@ fn main() -> ExitCode {
     match Cli::parse().command {
         Command::Run(settings) => commands::run::run(settings),
         Command::Init { file } => commands::init::run(&file),
+        Command::Import(command) => commands::import::run(&command),
         Command::Validate(settings) => commands::validate::run(&settings),
         Command::Apply(settings) => commands::resources::apply(&settings),
         Command::Get(settings) => commands::resources::get(&settings),

@@ -2,6 +2,7 @@
 
 mod backup;
 mod budget;
+mod import;
 mod keys;
 mod kubernetes;
 mod ledger;
@@ -21,6 +22,7 @@ use tollgate_runtime::clock;
 
 pub(crate) use backup::{BackupArgs, RestoreArgs};
 pub(crate) use budget::{AdjustmentArgs, BudgetCommand};
+pub(crate) use import::{ImportCommand, LitellmArgs};
 pub(crate) use keys::{CreateKeyArgs, KeyCommand};
 pub(crate) use kubernetes::{KubernetesArgs, KubernetesCommand};
 pub(crate) use ledger::{AuditArgs, Explain, HistoryArgs, LedgerArgs, TimeRange, VolumeCommand};
@@ -67,6 +69,9 @@ pub(crate) enum Command {
         #[arg(default_value = "tollgate.yaml")]
         file: PathBuf,
     },
+    /// Convert the configuration of another gateway into manifests.
+    #[command(subcommand)]
+    Import(ImportCommand),
     /// Check manifests and print errors and warnings. Exits with status 1 on errors.
     Validate(Validate),
     /// Create or update resources from manifests. If any is rejected, nothing changes.

@@ -36,6 +36,7 @@ mod keys;
 mod kubernetes;
 mod ledger;
 mod listeners;
+mod litellm;
 mod llama;
 mod manual;
 mod mcp_conformance;

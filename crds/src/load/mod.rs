@@ -6,6 +6,7 @@
 //!
 //! A document that fails at any step becomes a problem. The other documents still load.
 
+mod foreign;
 mod inline_backend;
 mod intended;
 mod lines;
@@ -31,6 +32,7 @@ use crate::snapshot::{MatchSyntax, ResourceName};
 use inline_backend::InlineBackend;
 use lines::Lines;
 
+pub use foreign::{ForeignYaml, parse_foreign};
 pub use source::ResourceSource;
 
 /// A resource after schema validation, with its source location.

@@ -33,6 +33,19 @@ pub(super) fn read(
     variables: Variables<'_>,
 ) -> Result<(Option<Tree>, Vec<DocumentError>), DocumentError> {
     let mut reader = Reader { first_line, variables, ..Reader::default() };
+    feed(&mut reader, text)?;
+    Ok((reader.root, reader.errors))
+}
+
+/// Parses one document without variables. A repeated key replaces the earlier one, and its path is returned.
+pub(super) fn read_with_repeats(text: &str) -> Result<(Value, Vec<String>), DocumentError> {
+    let mut reader = Reader { first_line: 1, repeated_keys: Some(Vec::new()), ..Reader::default() };
+    feed(&mut reader, text)?;
+    Ok((reader.root.unwrap_or_default().0, reader.repeated_keys.unwrap_or_default()))
+}
+
+fn feed(reader: &mut Reader<'_>, text: &str) -> Result<(), DocumentError> {
+    let first_line = reader.first_line;
     let mut parser = Parser::new_from_str(text);
     while let Some(event) = parser.next_event() {
         let (event, span) = event.map_err(|error| {
@@ -46,7 +59,7 @@ pub(super) fn read(
         })?;
         reader.event(event, span)?;
     }
-    Ok((reader.root, reader.errors))
+    Ok(())
 }
 
 /// The `expected` text for a syntax error. Inside a flow collection, YAML reads the braces of `${NAME}` as a mapping.
@@ -68,6 +81,8 @@ struct Reader<'v> {
     nodes: usize,
     root: Option<Tree>,
     errors: Vec<DocumentError>,
+    /// The paths of repeated keys. If `None`, a repeated key is an error.
+    repeated_keys: Option<Vec<String>>,
 }
 
 /// A collection that is still being parsed.
@@ -167,6 +182,7 @@ impl Reader<'_> {
         if self.open.len() + depth(&tree.0, MAX_DEPTH) > MAX_DEPTH {
             return Err(error_at(line, "", &format!("at most {MAX_DEPTH} levels of nesting")));
         }
+        self.forget_repeated_key();
         let Some(open) = self.open.last_mut() else {
             self.root = Some(tree);
             return Ok(());
@@ -189,6 +205,17 @@ impl Reader<'_> {
             },
         }
         Ok(())
+    }
+
+    /// Removes the earlier value of the key that is waiting for its value, if repeated keys are allowed.
+    fn forget_repeated_key(&mut self) {
+        let open = self.open.last_mut().filter(|_| self.repeated_keys.is_some()).map(|open| &mut open.kind);
+        if let Some(OpenKind::Map { fields, key: Some((name, _)), .. }) = open
+            && fields.remove(name).is_some()
+        {
+            let path = self.path();
+            self.repeated_keys.get_or_insert_default().push(path);
+        }
     }
 
     fn scalar(

@@ -7,6 +7,7 @@ pub(crate) mod budget;
 pub(crate) mod crds;
 pub(crate) mod explain;
 pub(crate) mod help;
+pub(crate) mod import;
 pub(crate) mod init;
 pub(crate) mod inspect;
 pub(crate) mod keys;

@@ -1,0 +1,83 @@
+//! Converts LiteLLM's lists of allowed models (`proxy/auth/auth_checks.py`). The result never allows more than they do.
+
+use std::collections::BTreeMap;
+
+use tollgate_ratelimit::selector::matches;
+
+/// The model names that the configuration defines.
+pub(super) struct Models {
+    /// The name and the access groups of each deployment.
+    pub(super) groups: Vec<(String, Vec<String>)>,
+    /// The target of each alias.
+    pub(super) aliases: BTreeMap<String, String>,
+}
+
+/// The patterns of the allowed models.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(super) struct Allowed(pub(super) Vec<String>);
+
+impl Models {
+    /// Reads the `models` of a key, team, user or organization. An empty list allows all.
+    pub(super) fn allowed(&self, list: &[String]) -> Allowed {
+        let has = |name: &str| list.iter().any(|item| item == name);
+        // `SpecialModelNames` in `proxy/_types.py`. The team's list applies anyway.
+        if has("no-default-models") {
+            return Allowed(Vec::new());
+        } else if list.is_empty() || has("*") || has("all-proxy-models") || has("all-team-models") {
+            return Allowed::all();
+        }
+        let is_group = |name: &&String| self.groups.iter().any(|(_, groups)| groups.contains(name));
+        let mut patterns: Vec<String> =
+            list.iter().filter(|name| !is_group(name) && !name.is_empty()).cloned().collect();
+        let members = self.groups.iter().filter(|(_, groups)| groups.iter().any(|group| has(group)));
+        let members: Vec<&String> = members.map(|(name, _)| name).collect();
+        let is_allowed =
+            |name: &String| members.contains(&name) || patterns.iter().any(|pattern| matches(pattern, name));
+        // A wildcard in an access group does not cover a more specific name outside it. A pattern cannot express that.
+        let names = || self.groups.iter().map(|(name, _)| name).chain(self.aliases.keys());
+        let is_exact = |member: &&&String| names().all(|name| !matches(member, name) || is_allowed(name));
+        let members: Vec<String> = members.iter().filter(is_exact).map(|name| (*name).clone()).collect();
+        patterns.extend(members);
+        Allowed(self.with_aliases(patterns))
+    }
+
+    /// Adds the aliases of these models.
+    pub(super) fn with_aliases(&self, mut patterns: Vec<String>) -> Vec<String> {
+        let aliases =
+            self.aliases.iter().filter(|(_, target)| patterns.iter().any(|pattern| matches(pattern, target)));
+        let aliases: Vec<String> =
+            aliases.map(|(alias, _)| alias.clone()).filter(|alias| !alias.contains('*')).collect();
+        patterns.extend(aliases);
+        patterns.sort();
+        patterns.dedup();
+        patterns
+    }
+
+    /// Whether `allowed` lacks a member of one of the access groups in `list`.
+    pub(super) fn is_narrowed(&self, list: &[String], allowed: &Allowed) -> bool {
+        let mut members =
+            self.groups.iter().filter(|(_, groups)| groups.iter().any(|group| list.contains(group)));
+        members.any(|(name, _)| !allowed.covers(name))
+    }
+}
+
+impl Allowed {
+    pub(super) fn all() -> Self {
+        Self(vec!["*".to_owned()])
+    }
+
+    /// A pattern is covered if another matches its text: the other's wildcards then absorb its own.
+    pub(super) fn covers(&self, pattern: &str) -> bool {
+        self.0.iter().any(|own| matches(own, pattern))
+    }
+
+    /// The patterns that every list covers. Patterns that only overlap are dropped.
+    pub(super) fn intersect(lists: &[&Self]) -> Self {
+        let all = lists.iter().flat_map(|list| &list.0);
+        let mut common: Vec<String> =
+            all.filter(|pattern| lists.iter().all(|list| list.covers(pattern))).cloned().collect();
+        common.sort();
+        common.dedup();
+        Self(common)
+    }
+}

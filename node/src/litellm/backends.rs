@@ -1,0 +1,219 @@
+//! Converts the connection parameters of a deployment into an AIServiceBackend. Deployments with the same address and
+//! credentials share one.
+
+use http::Uri;
+use serde_json::{Value, json};
+use tollgate_ratelimit::selector::matches;
+
+use super::fields::Fields;
+use super::providers::{Api, Provider};
+use super::variables::{UNSET, escape};
+use super::{Import, clouds, prices};
+
+/// The default for an address whose variable is not set. The top-level domain never resolves (RFC 6761).
+const UNSET_URL: &str = "http://unset.invalid";
+/// Endpoint paths that people include in `api_base`.
+const ENDPOINTS: [&str; 6] =
+    ["/chat/completions", "/embeddings", "/messages", "/api/chat", "/api/generate", "/v2/chat"];
+
+/// How to reach a deployment.
+#[derive(Clone, Debug, Default, PartialEq)]
+pub(super) struct Connection {
+    /// The spec of the AIServiceBackend.
+    pub(super) spec: Value,
+    /// The spec of a BackendSecurityPolicy, and the data of its Secret. Both get the name of the backend.
+    pub(super) policy: Option<Value>,
+    pub(super) secret: Option<Value>,
+    /// LiteLLM charges nothing for a model that it has no price for, which is right only on one's own server.
+    pub(super) is_self_hosted: bool,
+}
+
+/// What a deployment needs from its backend.
+pub(super) struct Use<'a> {
+    pub(super) provider: &'static str,
+    pub(super) model: &'a str,
+    pub(super) price: Option<Value>,
+    /// Limits are set per backend, so a deployment that has some cannot share it.
+    pub(super) has_limits: bool,
+}
+
+pub(super) struct Backend {
+    pub(super) name: String,
+    pub(super) provider: &'static str,
+    pub(super) connection: Connection,
+    /// The models and their entries for the PriceList.
+    pub(super) models: Vec<(String, Option<Value>)>,
+    has_limits: bool,
+}
+
+#[derive(Default)]
+pub(super) struct Backends(pub(super) Vec<Backend>);
+
+impl Backends {
+    /// Returns the name of the backend for a deployment.
+    pub(super) fn add(&mut self, import: &mut Import<'_>, connection: Connection, wanted: Use<'_>) -> String {
+        let Use { provider, model, price, has_limits } = wanted;
+        let conflicts = |(other, other_price): &(String, Option<Value>)| {
+            *other_price != price && (matches(other, model) || matches(model, other))
+        };
+        let fits = |backend: &Backend| {
+            (backend.provider, &backend.connection) == (provider, &connection)
+                && !(has_limits || backend.has_limits || backend.models.iter().any(conflicts))
+        };
+        let index = self.0.iter().position(fits).unwrap_or_else(|| {
+            let name = import.manifests.name("AIServiceBackend", provider);
+            self.0.push(Backend { name, provider, connection, models: Vec::new(), has_limits });
+            self.0.len() - 1
+        });
+        let backend = &mut self.0[index];
+        if !backend.models.iter().any(|(other, _)| other == model) {
+            backend.models.push((model.to_owned(), price));
+        }
+        backend.name.clone()
+    }
+
+    /// Call it after all budgets are written, because cost budgets need prices.
+    pub(super) fn write(self, import: &mut Import<'_>) {
+        prices::write(import, &self.0);
+        for Backend { name, connection: Connection { spec, policy, secret, .. }, .. } in self.0 {
+            // LiteLLM's HTTP client uses HTTPS_PROXY.
+            let metadata =
+                json!({"name": name, "annotations": {"tollgate.dev/forward-proxy": "environment"}});
+            import.manifests.push(json!({"kind": "AIServiceBackend", "metadata": metadata, "spec": spec}));
+            if let Some(data) = secret {
+                import.manifests.add("Secret", &name, data);
+            }
+            if let Some(mut policy) = policy {
+                policy["targetRefs"] =
+                    json!([{"group": "aigateway.envoyproxy.io", "kind": "AIServiceBackend", "name": name}]);
+                let credentials = [
+                    "/awsCredentials/credentialsFile/secretRef",
+                    "/gcpCredentials/credentialsFile/secretRef",
+                ];
+                for pointer in credentials.into_iter().chain(["/azureCredentials/clientSecretRef"]) {
+                    policy
+                        .pointer_mut(pointer)
+                        .into_iter()
+                        .for_each(|reference| *reference = json!({"name": name}));
+                }
+                import.manifests.add("BackendSecurityPolicy", &name, policy);
+            }
+        }
+    }
+}
+
+/// Reads the connection parameters. `model` is changed to the name that the backend expects. An error says why the
+/// deployment cannot be imported.
+pub(super) fn connect(
+    import: &mut Import<'_>,
+    provider: &Provider,
+    params: &mut Fields<'_>,
+    model: &mut String,
+) -> Result<Connection, &'static str> {
+    let schema = match provider.api {
+        Api::Azure => return clouds::azure(import, provider, params, model),
+        Api::AzureAi => return clouds::azure_ai(import, provider, params, model),
+        Api::Bedrock => return clouds::bedrock(import, provider, params, model),
+        Api::Vertex => return clouds::vertex(import, params, model),
+        Api::OpenAi | Api::Local => "OpenAI",
+        Api::Anthropic => "Anthropic",
+        Api::Gemini => "GCPVertexAI",
+        Api::Cohere => "Cohere",
+    };
+    let is_openai = provider.name() == "openai";
+    if is_openai && let Some(name) = model.strip_prefix("responses/") {
+        *model = name.to_owned();
+    } else if provider.name() == "fireworks_ai" && !model.starts_with("accounts/") && model != "*" {
+        model.insert_str(0, "accounts/fireworks/models/"); // llms/fireworks_ai/chat/transformation.py
+    }
+    let has_own_url = params.peek("api_base").is_some() || params.peek("base_url").is_some();
+    let base = base_url(import, provider, params)?;
+    let mut spec = address(import, &base, provider.suffix, schema)?;
+    spec["apiKey"] = api_key(import, provider, params).into();
+    // Prices of hosted models would be needed if the URL were a provider's, and those use HTTPS.
+    let is_plain_http = import.variables.evaluate(&base).is_some_and(|url| url.starts_with("http://"));
+    let is_self_hosted = provider.api == Api::Local || (is_openai && has_own_url && is_plain_http);
+    Ok(Connection { spec, is_self_hosted, ..Connection::default() })
+}
+
+/// The template of the deployment's base URL.
+pub(super) fn base_url(
+    import: &mut Import<'_>,
+    provider: &Provider,
+    params: &mut Fields<'_>,
+) -> Result<String, &'static str> {
+    let (variables, names) = (import.variables, &provider.url_variables);
+    let own = params.template("api_base").or_else(|| params.template("base_url"));
+    let implied = || provider.default_url.map(|default| variables.first_or(names, default));
+    let url = own.or_else(implied).or_else(|| variables.first_set(names));
+    let url =
+        url.or_else(|| names.first().map(|name| variables.reference(name))).ok_or("It has no api_base")?;
+    Ok(variables.or_default(&url, provider.default_url.unwrap_or(UNSET_URL), &mut import.report))
+}
+
+/// The template of the deployment's key. A backend always gets one, so that it never receives a client's key.
+pub(super) fn api_key(import: &mut Import<'_>, provider: &Provider, params: &mut Fields<'_>) -> String {
+    let (variables, names) = (import.variables, &provider.key_variables);
+    let own = params.template("api_key");
+    let key = match (own.or_else(|| variables.first_set(names)), names.first()) {
+        (Some(key), _) => key,
+        (None, Some(name)) if provider.api != Api::Local => format!("${{{name}}}"),
+        (None, _) => variables.first_or(names, UNSET),
+    };
+    variables.or_default(&key, UNSET, &mut import.report)
+}
+
+/// Parses the current value of a URL's template.
+pub(super) fn parse_url(import: &Import<'_>, template: &str) -> Result<Uri, &'static str> {
+    let uri = import.variables.evaluate(template).and_then(|url| url.trim().parse::<Uri>().ok());
+    let is_plain = |uri: &Uri| {
+        let is_name = |letter: char| letter.is_ascii_alphanumeric() || "-._[]:".contains(letter);
+        let has_port = |text: &str| Some(text) == uri.host() || uri.port_u16().is_some_and(|port| port > 0);
+        matches!(uri.scheme_str(), Some("http" | "https"))
+            && uri.host().is_some_and(|host| !host.is_empty())
+            && uri
+                .authority()
+                .is_some_and(|host| host.as_str().chars().all(is_name) && has_port(host.as_str()))
+    };
+    uri.filter(is_plain).ok_or("Its api_base is not an http:// or https:// URL without a user name")
+}
+
+/// The template of a URL with another path. It keeps the variables of `template` if the path only grows.
+pub(super) fn with_path(import: &Import<'_>, template: &str, uri: &Uri, path: &str) -> String {
+    let origin = format!(
+        "{}://{}",
+        uri.scheme_str().unwrap_or_default(),
+        uri.authority().map_or("", |host| host.as_str())
+    );
+    let url = origin + path;
+    let current = import.variables.evaluate(template).unwrap_or_default();
+    match url.strip_prefix(current.trim_end_matches('/')) {
+        Some(rest) => format!("{}{rest}", template.trim_end_matches('/')),
+        None => escape(&url),
+    }
+}
+
+/// The `url` and `schema` of a backend whose API is below `base` and `suffix`.
+pub(super) fn address(
+    import: &Import<'_>,
+    base: &str,
+    suffix: &str,
+    schema: &str,
+) -> Result<Value, &'static str> {
+    let uri = parse_url(import, base)?;
+    if uri.query().is_some() {
+        return Err("Its api_base has a query");
+    }
+    let path = uri.path().trim_end_matches('/');
+    let path = ENDPOINTS.iter().find_map(|endpoint| path.strip_suffix(endpoint)).unwrap_or(path);
+    let path = if path.ends_with(suffix) { path.to_owned() } else { format!("{path}{suffix}") };
+    // LiteLLM appends the endpoint to the URL as it is, but a backend's prefix defaults to /v1.
+    let is_certain = !base.contains(UNSET_URL);
+    let prefix =
+        (path.is_empty() && is_certain).then_some(if schema == "GCPVertexAI" { "/v1beta" } else { "/" });
+    let url = with_path(import, base, &uri, &path);
+    // With `prefix`, a variable must not get a path later.
+    let url = if prefix.is_some() { import.variables.fix(&url).unwrap_or(url) } else { url };
+    let name = (schema != "OpenAI").then_some(schema);
+    Ok(json!({"url": url, "schema": {"name": name, "prefix": prefix}}))
+}

@@ -1,0 +1,224 @@
+//! The connection parameters of Azure, Bedrock and Vertex AI deployments.
+
+use std::path::Path;
+
+use serde_json::{Value, json};
+
+use super::Import;
+use super::backends::{Connection, address, api_key, base_url, parse_url, with_path};
+use super::fields::Fields;
+use super::providers::Provider;
+use super::variables::{UNSET, escape};
+
+/// `AZURE_DEFAULT_API_VERSION` in `__init__.py`.
+const AZURE_VERSION: &str = "2025-02-01-preview";
+/// The default in `llms/bedrock/base_aws_llm.py`.
+const AWS_REGION: &str = "us-west-2";
+/// The default in `llms/vertex_ai/vertex_llm_base.py`.
+const VERTEX_REGION: &str = "us-central1";
+
+/// Azure OpenAI (`llms/azure/common_utils.py`).
+pub(super) fn azure(
+    import: &mut Import<'_>,
+    provider: &Provider,
+    params: &mut Fields<'_>,
+    model: &mut String,
+) -> Result<Connection, &'static str> {
+    strip_routes(model, &["responses/", "o_series/", "gpt5_series/"]);
+    let base = base_url(import, provider, params)?;
+    let uri = parse_url(import, &base)?;
+    let path = uri.path().trim_end_matches('/');
+    if let Some(rest) = path.strip_prefix("/openai/deployments/") {
+        *model = escape(rest.split('/').next().unwrap_or(rest));
+    } else if !path.is_empty() && !path.starts_with("/openai") {
+        return Err("Its api_base has a path, which an Azure OpenAI backend cannot have");
+    }
+    let in_url =
+        uri.query().and_then(|query| query.split('&').find_map(|pair| pair.strip_prefix("api-version=")));
+    let version = params.template("api_version").or(in_url.map(escape));
+    let version = version.unwrap_or_else(|| import.variables.first_or(&["AZURE_API_VERSION"], AZURE_VERSION));
+    let version = import.variables.or_default(&version, AZURE_VERSION, &mut import.report);
+    let current = import.variables.evaluate(&version).unwrap_or_default();
+    // These versions select the v1 API, which has OpenAI's paths.
+    let mut spec = if ["v1", "preview", "latest"].contains(&&*current) || path.starts_with("/openai/v1") {
+        json!({"url": with_path(import, &base, &uri, "/openai/v1")})
+    } else {
+        json!({"url": with_path(import, &base, &uri, ""), "schema": {"name": "AzureOpenAI", "version": version}})
+    };
+    let names = ["tenant_id", "client_id", "client_secret"];
+    if params.peek("api_key").is_some() || names.iter().any(|name| params.peek(name).is_none()) {
+        spec["apiKey"] = api_key(import, provider, params).into();
+        return Ok(Connection { spec, ..Connection::default() });
+    }
+    let [tenant, client, secret] = names.map(|name| required(import, params, name));
+    let credentials = json!({"tenantID": tenant, "clientID": client, "clientSecretRef": {}});
+    let policy = json!({"type": "AzureCredentials", "azureCredentials": credentials});
+    Ok(Connection {
+        spec,
+        policy: Some(policy),
+        secret: Some(json!({"client-secret": secret})),
+        is_self_hosted: false,
+    })
+}
+
+/// Azure AI Foundry (`llms/azure_ai/`). A resource serves OpenAI's and Anthropic's APIs under fixed paths.
+pub(super) fn azure_ai(
+    import: &mut Import<'_>,
+    provider: &Provider,
+    params: &mut Fields<'_>,
+    model: &str,
+) -> Result<Connection, &'static str> {
+    let base = base_url(import, provider, params)?;
+    let uri = parse_url(import, &base)?;
+    let domains = [".services.ai.azure.com", ".openai.azure.com", ".cognitiveservices.azure.com"];
+    let mut spec = if model.contains("claude") {
+        json!({"url": with_path(import, &base, &uri, "/anthropic/v1"), "schema": {"name": "Anthropic"}})
+    } else if domains.iter().any(|domain| uri.host().is_some_and(|host| host.ends_with(domain))) {
+        json!({"url": with_path(import, &base, &uri, "/openai/v1")})
+    } else {
+        address(import, &base, "", "OpenAI")?
+    };
+    spec["apiKey"] = api_key(import, provider, params).into();
+    Ok(Connection { spec, ..Connection::default() })
+}
+
+/// Bedrock's Converse API (`llms/bedrock/base_aws_llm.py`).
+pub(super) fn bedrock(
+    import: &mut Import<'_>,
+    provider: &Provider,
+    params: &mut Fields<'_>,
+    model: &mut String,
+) -> Result<Connection, &'static str> {
+    strip_routes(model, &["converse/", "invoke/", "converse_like/"]);
+    if let Some(id) = params.text("model_id") {
+        *model = id;
+    }
+    let variables = import.variables;
+    let in_arn = model.strip_prefix("arn:").and_then(|arn| arn.split(':').nth(2)).map(str::to_owned);
+    let region = params.template("aws_region_name").or(in_arn).filter(|region| !region.is_empty());
+    let region = region.unwrap_or_else(|| variables.first_or(&["AWS_REGION_NAME", "AWS_REGION"], AWS_REGION));
+    let region = variables.or_default(&region, AWS_REGION, &mut import.report);
+    let standard = format!("https://bedrock-runtime.{region}.amazonaws.com");
+    let own = params.template("aws_bedrock_runtime_endpoint").or_else(|| params.template("api_base"));
+    let own = own.or_else(|| variables.first_set(&provider.url_variables));
+    let default = variables.evaluate(&standard).unwrap_or_default();
+    let url = own.map_or(standard, |url| variables.or_default(&url, &default, &mut import.report));
+    let uri = parse_url(import, &url)?;
+    if uri.path() != "/" || uri.query().is_some() {
+        return Err("Its endpoint has a path, which a Bedrock backend cannot have");
+    }
+    let mut spec = json!({"url": url, "schema": {"name": "AWSBedrock"}});
+    if params.peek("api_key").is_some() || variables.first_set(&provider.key_variables).is_some() {
+        spec["apiKey"] = api_key(import, provider, params).into();
+        return Ok(Connection { spec, ..Connection::default() });
+    }
+    let secret = aws_keys(import, params).map(|file| json!({"credentials": file}));
+    let file = secret.as_ref().map(|_| json!({"secretRef": {}}));
+    let policy =
+        json!({"type": "AWSCredentials", "awsCredentials": {"region": region, "credentialsFile": file}});
+    Ok(Connection { spec, policy: Some(policy), secret, is_self_hosted: false })
+}
+
+/// Returns a credentials file, or `None` if the node's default credential chain finds the same keys.
+fn aws_keys(import: &mut Import<'_>, params: &mut Fields<'_>) -> Option<String> {
+    let names = ["aws_access_key_id", "aws_secret_access_key", "aws_session_token"];
+    let keys = names.map(|name| {
+        let variable = name.to_ascii_uppercase();
+        let standard = format!("${{{variable}}}");
+        let key = params.template(name).unwrap_or_else(|| import.variables.reference(&variable));
+        (name, key == standard || key.is_empty(), key)
+    });
+    if keys[..2].iter().all(|(_, is_standard, _)| *is_standard) {
+        return None;
+    }
+    let mut file = vec!["[default]".to_owned()];
+    for (name, is_standard, key) in keys {
+        let is_token = name == "aws_session_token";
+        if !(is_token && is_standard) {
+            let key =
+                import.variables.or_default(&key, if is_token { "" } else { UNSET }, &mut import.report);
+            file.push(format!("{name} = {key}"));
+        }
+    }
+    Some(file.join("\n"))
+}
+
+/// Gemini and Claude on Vertex AI (`llms/vertex_ai/vertex_llm_base.py`).
+pub(super) fn vertex(
+    import: &mut Import<'_>,
+    params: &mut Fields<'_>,
+    model: &mut String,
+) -> Result<Connection, &'static str> {
+    strip_routes(model, &["gemini/"]);
+    if model.contains('/') || ["mistral", "codestral", "jamba"].iter().any(|maker| model.starts_with(maker)) {
+        return Err("Tollgate supports only Google's and Anthropic's models on Vertex AI");
+    }
+    let variables = import.variables;
+    let mut param = |name: &str| {
+        let upper = name.to_ascii_uppercase();
+        let own = params
+            .template(&format!("vertex_{name}"))
+            .or_else(|| params.template(&format!("vertex_ai_{name}")));
+        own.or_else(|| variables.first_set(&[&format!("VERTEXAI_{upper}"), &format!("VERTEX_{upper}")]))
+    };
+    let (project, region, credentials) = (param("project"), param("location"), param("credentials"));
+    let key_file = credentials.and_then(|credentials| {
+        let file = key_file(import, &credentials);
+        if file.is_none() {
+            let reason = "No service account key was found here, so nodes use Google's default credentials";
+            import.report.changed(params.path_of("vertex_credentials"), reason);
+        }
+        file
+    });
+    let in_file = key_file.as_ref().and_then(|file| {
+        let file: Value = serde_json::from_str(&variables.evaluate(file)?).ok()?;
+        file["project_id"].as_str().map(escape)
+    });
+    let project = project.or(in_file).or_else(|| variables.first_set(&["GOOGLE_CLOUD_PROJECT"]));
+    let project =
+        variables.or_default(project.as_deref().unwrap_or("${VERTEXAI_PROJECT}"), UNSET, &mut import.report);
+    let region =
+        variables.or_default(region.as_deref().unwrap_or(VERTEX_REGION), VERTEX_REGION, &mut import.report);
+    // The host depends on the region, so a later change of the variable must not affect only one of them.
+    let region = variables.fix(&region).unwrap_or(region);
+    let host = if region == "global" { String::new() } else { format!("{region}-") };
+    let standard = format!("https://{host}aiplatform.googleapis.com");
+    let url =
+        params.template("api_base").map(|url| variables.or_default(&url, &standard, &mut import.report));
+    let url = url.unwrap_or(standard);
+    let url = with_path(import, &url, &parse_url(import, &url)?, "");
+    let schema = if model.starts_with("claude") { "GCPAnthropic" } else { "GCPVertexAI" };
+    let file = key_file.as_ref().map(|_| json!({"secretRef": {}}));
+    let credentials = json!({"projectName": project, "region": region, "credentialsFile": file});
+    Ok(Connection {
+        spec: json!({"url": url, "schema": {"name": schema}}),
+        policy: Some(json!({"type": "GCPCredentials", "gcpCredentials": credentials})),
+        secret: key_file.map(|file| json!({"service_account.json": file})),
+        is_self_hosted: false,
+    })
+}
+
+/// The template of a service account key. `credentials` is its JSON or its path.
+fn key_file(import: &Import<'_>, credentials: &str) -> Option<String> {
+    let value = import.variables.evaluate(credentials)?;
+    if tollgate_crds::google_account(&value).is_ok() {
+        return Some(credentials.to_owned());
+    }
+    let file =
+        (import.input.read_file)(&import.input.config.with_file_name("").join(Path::new(&value))).ok()?;
+    tollgate_crds::google_account(&file).is_ok().then(|| escape(&file))
+}
+
+fn required(import: &mut Import<'_>, params: &mut Fields<'_>, name: &str) -> String {
+    let template = params.template(name).unwrap_or_else(|| UNSET.to_owned());
+    import.variables.or_default(&template, UNSET, &mut import.report)
+}
+
+/// Removes the prefixes that select one of LiteLLM's code paths.
+fn strip_routes(model: &mut String, routes: &[&str]) {
+    for route in routes {
+        if let Some(name) = model.strip_prefix(route) {
+            *model = name.to_owned();
+        }
+    }
+}

@@ -1,0 +1,81 @@
+//! Reads `config.yaml` and merges the files that it includes (`proxy/common_utils/config_includes.py`).
+
+use std::collections::{BTreeSet, VecDeque};
+use std::path::{Component, Path, PathBuf};
+
+use serde_json::{Map, Value};
+use tollgate_crds::{ForeignYaml, parse_foreign};
+
+use super::ReadFile;
+use super::fields::texts;
+use super::report::Report;
+
+/// Ends a cycle of includes that goes through symbolic links.
+const MAX_FILES: usize = 1_000;
+
+/// Returns the top-level mapping. An included list extends the list of the same name, and any other value replaces it.
+pub(super) fn load(
+    root: &Path,
+    read_file: ReadFile<'_>,
+    report: &mut Report,
+) -> Result<Map<String, Value>, String> {
+    let (mut config, mut seen) = (Map::new(), BTreeSet::new());
+    // An include is relative to the file that names it, or else to the root file.
+    let mut pending = VecDeque::from([[root.to_owned(), root.to_owned()]]);
+    while let Some([near, far]) = pending.pop_front() {
+        let (path, text) = match read_file(&near) {
+            Ok(text) => (near, text),
+            Err(error) => (far.clone(), read_file(&far).map_err(|_| error)?),
+        };
+        if !seen.insert(normalized(&path)) {
+            continue;
+        }
+        if seen.len() > MAX_FILES {
+            return Err(format!("{}: expected at most {MAX_FILES} included files", root.display()));
+        }
+        let mut fields = parse(&text, report).map_err(|error| format!("{}: {error}", path.display()))?;
+        if let Some(include) = fields.remove("include").filter(|include| !include.is_null()) {
+            let names = texts(&include)
+                .ok_or_else(|| format!("{}: include: expected a list of files", path.display()))?;
+            pending.extend(
+                names.iter().map(|name| [&*path, root].map(|base| base.with_file_name("").join(name))),
+            );
+        }
+        for (name, value) in fields {
+            match (config.get_mut(&name), value) {
+                (Some(Value::Array(items)), Value::Array(more)) => items.extend(more),
+                (earlier, value) => {
+                    if earlier.is_some() {
+                        report.dropped(&name, "An included file replaces this section, as in LiteLLM");
+                    }
+                    config.insert(name, value);
+                }
+            }
+        }
+    }
+    if config.get("environment_variables").is_some_and(|value| !value.is_object() && !value.is_null()) {
+        report.dropped("environment_variables", "This section is not a mapping");
+    }
+    Ok(config)
+}
+
+fn parse(text: &str, report: &mut Report) -> Result<Map<String, Value>, String> {
+    let ForeignYaml { value, repeated_keys } = parse_foreign(text)?;
+    for path in repeated_keys {
+        report.changed(path, "This key occurs more than once. The last value applies, as in LiteLLM");
+    }
+    let Value::Object(fields) = value else { return Err("expected a mapping with model_list".to_owned()) };
+    Ok(fields)
+}
+
+fn normalized(path: &Path) -> PathBuf {
+    let mut normal = PathBuf::new();
+    for component in path.components().filter(|component| *component != Component::CurDir) {
+        if component == Component::ParentDir && normal.file_name().is_some() {
+            normal.pop();
+        } else {
+            normal.push(component);
+        }
+    }
+    normal
+}

@@ -1,0 +1,146 @@
+//! Parses the database export: one JSON object with the rows of each table of `proxy/schema.prisma`.
+
+use std::collections::BTreeMap;
+
+use serde_json::{Map, Value, json};
+
+use super::variables::{escape, map_strings};
+
+/// Columns that record history or belong to LiteLLM's own user interface. They are not settings of the gateway.
+const RECORDS: &str = "created_at created_by updated_at updated_by settings_updated_at last_active key_id key_name total_spend \
+    model_spend budget_reset_at budget_reset_count soft_budget_cooldown rotation_count last_rotation_at key_rotation_at \
+    password password_reset_required last_breach_check_at spend_reset_window teams members user_alias alias name";
+/// Limits and flags that LiteLLM keeps in the column `metadata`.
+const IN_METADATA: [&str; 4] = ["model_rpm_limit", "model_tpm_limit", "team_member_budget_id", "scim_active"];
+/// Leaves room for a suffix within the 256 bytes that a Budget can match.
+const MAX_LABEL_CHARS: usize = 60;
+
+/// The columns of a row that are not empty. Strings are templates.
+pub(super) type Row = Map<String, Value>;
+
+/// The rows of a table by their ID.
+#[derive(Default)]
+pub(super) struct Table {
+    pub(super) rows: BTreeMap<String, Row>,
+    /// A unique name for each row, for Consumers and the ledger.
+    labels: BTreeMap<String, String>,
+}
+
+pub(super) struct Database {
+    pub(super) keys: Table,
+    pub(super) teams: Table,
+    pub(super) users: Table,
+    pub(super) organizations: Table,
+    pub(super) budgets: Table,
+    /// The ID is that of the team, a slash, and that of the user.
+    pub(super) memberships: Table,
+    pub(super) end_users: Table,
+    /// Other fields of the export.
+    pub(super) unknown: Vec<String>,
+}
+
+impl Database {
+    /// Every table is required, because each can restrict a key.
+    pub(super) fn parse(text: &str) -> Result<Self, String> {
+        let export: Value = serde_json::from_str(text.trim_start_matches('\u{feff}')).map_err(|error| {
+            format!("the database export is not JSON (line {}, column {})", error.line(), error.column())
+        })?;
+        let Value::Object(mut export) = map_strings(export, &escape) else {
+            return Err("the database export is not a JSON object".to_owned());
+        };
+        let mut table = |name: &str, id: &[&str], alias: &str| {
+            let rows = export.remove(name).ok_or("expected this table (use the query in the manual)");
+            rows.and_then(|rows| Table::parse(rows, id, alias))
+                .map_err(|error| format!("the database export: {name}: {error}"))
+        };
+        Ok(Self {
+            keys: table("keys", &["token"], "key_alias")?,
+            teams: table("teams", &["team_id"], "team_alias")?,
+            users: table("users", &["user_id"], "user_email")?,
+            organizations: table("organizations", &["organization_id"], "organization_alias")?,
+            budgets: table("budgets", &["budget_id"], "")?,
+            memberships: table("memberships", &["team_id", "user_id"], "")?,
+            end_users: table("end_users", &["user_id"], "")?,
+            unknown: export.keys().cloned().collect(),
+        })
+    }
+}
+
+impl Table {
+    fn parse(rows: Value, id_columns: &[&str], alias_column: &str) -> Result<Self, &'static str> {
+        // `json_agg` returns null for an empty table.
+        let rows: Option<Vec<Row>> = serde_json::from_value(rows).map_err(|_| "expected a list of rows")?;
+        let (mut table, mut aliases) = (Self::default(), BTreeMap::new());
+        for mut row in rows.unwrap_or_default() {
+            let id = id_columns.iter().map(|column| row.remove(*column)?.as_str().map(str::to_owned));
+            let id = id.collect::<Option<Vec<_>>>().ok_or("expected an ID in every row")?.join("/");
+            let alias = row.remove(alias_column).and_then(|alias| alias.as_str().map(str::to_owned));
+            aliases.insert(id.clone(), alias.filter(|alias| !alias.trim().is_empty()));
+            if table.rows.insert(id, without_empty_columns(row)).is_some() {
+                return Err("expected each ID once");
+            }
+        }
+        let mut taken = std::collections::BTreeSet::new();
+        for (id, alias) in aliases {
+            // A key without an alias is named by the start of its hash.
+            let unnamed = if id_columns == ["token"] {
+                format!("key-{}", id.chars().take(8).collect::<String>())
+            } else {
+                id.clone()
+            };
+            let base = label(&alias.unwrap_or(unnamed));
+            let (mut name, mut number) = (base.clone(), 1);
+            while !taken.insert(name.clone()) {
+                number += 1;
+                name = format!("{base}-{number}");
+            }
+            table.labels.insert(id, name);
+        }
+        Ok(table)
+    }
+
+    pub(super) fn label(&self, id: &str) -> String {
+        self.labels.get(id).cloned().unwrap_or_else(|| label(id))
+    }
+}
+
+/// A name that is not a pattern.
+fn label(text: &str) -> String {
+    let letters = text.chars().take(MAX_LABEL_CHARS);
+    let label: String =
+        letters.map(|letter| if letter == '*' || letter.is_control() { '_' } else { letter }).collect();
+    if label.is_empty() { "_".to_owned() } else { label }
+}
+
+fn without_empty_columns(mut row: Row) -> Row {
+    let empty = [Value::Null, false.into(), "".into(), json!([]), json!({})];
+    for column in [
+        "metadata",
+        "model_max_budget",
+        "budget_limits",
+        "aliases",
+        "config",
+        "permissions",
+        "router_settings",
+    ] {
+        // Some versions store JSON as a string inside the JSON column.
+        if let Some(parsed) =
+            row.get(column).and_then(Value::as_str).and_then(|text| serde_json::from_str(text).ok())
+        {
+            row.insert(column.to_owned(), parsed);
+        }
+    }
+    let mut hoisted = Row::new();
+    if let Some(Value::Object(metadata)) = row.get_mut("metadata") {
+        hoisted.extend(IN_METADATA.iter().filter_map(|name| metadata.remove_entry(*name)));
+        metadata.retain(|_, value| !empty.contains(value));
+    }
+    if hoisted.remove("scim_active").is_some_and(|active| active == false) {
+        row.insert("blocked".to_owned(), true.into());
+    }
+    row.extend(hoisted);
+    row.retain(|name, value| {
+        !empty.contains(value) && !RECORDS.split_whitespace().any(|record| record == name)
+    });
+    row
+}

@@ -1,0 +1,295 @@
+//! Reads `model_list`. LiteLLM calls each of its entries a deployment.
+
+use serde_json::Value;
+
+use super::backends::{self, Backends, Use};
+use super::fields::{Fields, scalar};
+use super::limits::{self, Scope};
+use super::mutations::{self, is_header_value};
+use super::providers::{self, Api, PROVIDERS, Provider};
+use super::report::Kind;
+use super::settings::Sections;
+use super::{Import, prices};
+
+/// The longest model name that budgets and price lists accept.
+const MAX_NAME_BYTES: usize = 256;
+
+pub(super) struct Deployment {
+    /// The name or pattern that clients request.
+    pub(super) name: String,
+    /// Other names that a fallback may use: the model string and the ID.
+    pub(super) other_names: Vec<String>,
+    /// The `backendRef`, without weight and priority.
+    pub(super) reference: Value,
+    /// `weight`, `rpm` and `tpm`.
+    pub(super) shares: [Option<f64>; 3],
+    pub(super) order: Option<f64>,
+    pub(super) timeout_s: Option<f64>,
+    pub(super) stream_timeout_s: Option<f64>,
+    pub(super) retries: Option<f64>,
+    pub(super) access_groups: Vec<String>,
+    /// Whether a budget of its own or of its provider can refuse it.
+    pub(super) is_limited: bool,
+}
+
+#[derive(Default)]
+pub(super) struct Deployments {
+    pub(super) all: Vec<Deployment>,
+    pub(super) backends: Backends,
+}
+
+/// The settings that apply to all entries.
+struct Shared<'a> {
+    /// The name and values of each entry of `credential_list`.
+    credentials: Vec<(String, Fields<'a>)>,
+    defaults: Fields<'a>,
+    provider_budgets: Fields<'a>,
+    enforces_rates: bool,
+}
+
+pub(super) fn read<'a>(
+    import: &mut Import<'a>,
+    config: &mut Fields<'a>,
+    sections: &mut Sections<'a>,
+) -> Deployments {
+    let mut credentials = Vec::new();
+    for mut entry in config.children("credential_list", &mut import.report) {
+        credentials
+            .push((entry.text("credential_name").unwrap_or_default(), entry.child("credential_values")));
+        entry.finish(&mut import.report);
+    }
+    let mut shared = Shared {
+        credentials,
+        defaults: sections.router.child("default_litellm_params"),
+        provider_budgets: sections.router.child("provider_budget_config"),
+        enforces_rates: enforces_rates(import, &mut sections.router),
+    };
+    // These module settings are the defaults of every call (`main.py`).
+    for name in ["api_base", "api_key", "api_version", "headers", "organization"] {
+        sections.library.take(name).into_iter().for_each(|value| shared.defaults.set_default(name, &value));
+    }
+    let mut deployments = Deployments::default();
+    let mut unused: Vec<String> = shared.credentials.iter().map(|(name, _)| name.clone()).collect();
+    for entry in config.children("model_list", &mut import.report) {
+        let credential = entry.peek("litellm_params").map(|params| &params["litellm_credential_name"]);
+        unused.retain(|name| credential.is_none_or(|used| used != name));
+        for entry in expand_catch_all(import, entry) {
+            let path =
+                entry.peek("model_name").and_then(scalar).map(|name| format!("{} ({name})", entry.path));
+            let path = path.unwrap_or_else(|| entry.path.clone());
+            match read_one(import, entry, &shared, &mut deployments.backends) {
+                Ok(deployment) => deployments.all.push(deployment),
+                Err(reason) => import.report.add(Kind::LeftOut, path, reason),
+            }
+        }
+    }
+    for name in unused {
+        import.report.dropped(format!("credential_list ({name})"), "No model uses these credentials");
+    }
+    write_provider_budgets(import, &mut shared.provider_budgets, &deployments.backends);
+    shared.provider_budgets.finish(&mut import.report);
+    deployments
+}
+
+/// Whether `rpm` and `tpm` are limits. Otherwise they are only weights (`router_strategy/simple_shuffle.py`,
+/// `router_utils/pre_call_checks/model_rate_limit_check.py`).
+fn enforces_rates(import: &mut Import<'_>, router: &mut Fields<'_>) -> bool {
+    let strategy = router.text("routing_strategy").filter(|name| name != "simple-shuffle");
+    if strategy.is_some() {
+        import
+            .report
+            .changed(router.path_of("routing_strategy"), "Tollgate balances by weight and backend health");
+    }
+    let (enforced, others): (Vec<_>, Vec<_>) = router
+        .texts("optional_pre_call_checks")
+        .into_iter()
+        .partition(|name| name == "enforce_model_rate_limits");
+    for name in others {
+        import.report.unread(router.path_of(&format!("optional_pre_call_checks.{name}")), &name);
+    }
+    let has_checks = router.flag("enable_pre_call_checks");
+    if has_checks {
+        let reason = "rpm and tpm are enforced, but the length of a prompt is checked only by the provider";
+        import.report.changed(router.path_of("enable_pre_call_checks"), reason);
+    }
+    has_checks || !enforced.is_empty() || strategy.is_some_and(|name| name.starts_with("usage-based"))
+}
+
+/// `model: "*"` without an address or key lets clients name any provider. It becomes one entry for each provider.
+fn expand_catch_all<'a>(import: &mut Import<'a>, entry: Fields<'a>) -> Vec<Fields<'a>> {
+    let params = entry.peek("litellm_params").cloned().unwrap_or_default();
+    let is_any = |value: Option<&Value>| value.is_some_and(|name| name == "*" || name == "*/*");
+    let selectors = ["api_base", "base_url", "api_key", "custom_llm_provider", "litellm_credential_name"];
+    if !is_any(entry.peek("model_name"))
+        || !is_any(params.get("model"))
+        || selectors.iter().any(|name| !params[name].is_null())
+    {
+        return vec![entry];
+    }
+    let reason = "`*` covers OpenAI, Anthropic, Gemini, and other providers whose key or address was set during the import";
+    import.report.changed(&entry.path, reason);
+    let is_wanted = |provider: &&Provider| {
+        let is_set = |names: &[&str]| import.variables.first_set(names).is_some();
+        ["openai", "anthropic", "gemini"].contains(&provider.name())
+            || is_set(&provider.key_variables)
+            || is_set(&provider.url_variables)
+    };
+    let prefixed = PROVIDERS.iter().filter(is_wanted).map(|provider| format!("{}/*", provider.name()));
+    let mut pairs: Vec<(String, String)> = prefixed.map(|name| (name.clone(), name)).collect();
+    if entry.peek("model_name").is_some_and(|name| name == "*") {
+        let bare = [("claude-*", "anthropic/claude-*"), ("gemini-*", "gemini/gemini-*"), ("*", "openai/*")];
+        pairs.extend(bare.map(|(name, model)| (name.to_owned(), model.to_owned())));
+    }
+    let with = |(name, model): (String, String)| {
+        let (mut entry, mut params) = (entry.clone(), params.clone());
+        params["model"] = model.into();
+        for (field, value) in [("model_name", name.into()), ("litellm_params", params)] {
+            entry.take(field);
+            entry.set_default(field, &value);
+        }
+        entry
+    };
+    pairs.into_iter().map(with).collect()
+}
+
+fn read_one<'a>(
+    import: &mut Import<'a>,
+    mut entry: Fields<'a>,
+    shared: &Shared<'a>,
+    backends: &mut Backends,
+) -> Result<Deployment, &'static str> {
+    let (mut params, mut info) = (entry.child("litellm_params"), entry.child("model_info"));
+    add_shared(&mut params, shared)?;
+    if params.peek("mock_response").is_some() {
+        return Err("It has a mock_response. `tollgate simulate-provider` can take its place");
+    } else if info.peek("team_id").is_some() || info.flag("blocked") {
+        return Err("It is blocked or belongs to one team, and a route would serve it to all");
+    }
+    let name = entry.text("model_name").filter(|name| is_name(name)).ok_or("It has no valid model_name")?;
+    let written = params.text("model").ok_or("It has no litellm_params.model, or its variable is not set")?;
+    let (provider, mut model) = find_provider(import, &written, &mut params)?;
+    let connection = backends::connect(import, provider, &mut params, &mut model)?;
+    if !is_name(&model) {
+        return Err("It has no valid litellm_params.model");
+    } else if !connection.spec["apiKey"].as_str().is_none_or(|key| is_header_value(import.variables, key)) {
+        return Err("Its api_key is not a valid HTTP header value");
+    }
+    let [rpm, tpm] = read_rates(import, (&mut params, &mut entry), shared);
+    let rates = [("requests", rpm), ("totalTokens", tpm)]
+        .map(|(unit, rate)| Some((unit, rate.filter(|rate| *rate > 0.0)?)));
+    let rates: Vec<_> = rates.into_iter().flatten().filter(|_| shared.enforces_rates).collect();
+    let max_budget = params.number("max_budget").filter(|usd| *usd > 0.0);
+    let (price, has_limits) =
+        (prices::read(&mut params, &mut info), max_budget.is_some() || !rates.is_empty());
+    let backend =
+        backends.add(import, connection, Use { provider: provider.name(), model: &model, price, has_limits });
+    let scope = Scope::of_backends(&backend, &[&backend]);
+    for (unit, rate) in rates {
+        limits::write_rate(import, &scope, unit, rate);
+    }
+    if let Some(usd) = max_budget {
+        limits::write_cost(import, &scope, usd, &mut params);
+    }
+    let mut reference = mutations::read(import, provider, &mut params);
+    (reference["name"], reference["model"]) = (backend.into(), (model != name).then_some(model).into());
+    info.take("mode"); // A backend serves every endpoint of its API.
+    let deployment = Deployment {
+        other_names: [Some(written), info.text("id")].into_iter().flatten().collect(),
+        name,
+        reference,
+        shares: [params.number("weight"), rpm, tpm],
+        order: params.number("order").or_else(|| info.number("order")), // utils.py, get_deployment_order
+        timeout_s: params.number("timeout").or_else(|| params.number("request_timeout")),
+        stream_timeout_s: params.number("stream_timeout"),
+        retries: params.number("num_retries").or_else(|| params.number("max_retries")),
+        access_groups: info.texts("access_groups"),
+        is_limited: has_limits
+            || provider.prefixes.iter().any(|name| shared.provider_budgets.peek(name).is_some()),
+    };
+    for fields in [params, info, entry] {
+        fields.finish(&mut import.report);
+    }
+    Ok(deployment)
+}
+
+/// Reads `rpm` and `tpm`, which may also be next to `litellm_params`.
+fn read_rates(
+    import: &mut Import<'_>,
+    (params, entry): (&mut Fields<'_>, &mut Fields<'_>),
+    shared: &Shared<'_>,
+) -> [Option<f64>; 2] {
+    ["rpm", "tpm"].map(|name| {
+        let own = params.number(name).map(|rate| (rate, params.path_of(name)));
+        let (rate, path) = own.or_else(|| Some((entry.number(name)?, entry.path_of(name))))?;
+        if !shared.enforces_rates {
+            import.report.changed(path, "This is a weight, not a limit, as in LiteLLM without pre-call checks. A Budget can enforce it");
+        }
+        Some(rate)
+    })
+}
+
+fn is_name(name: &str) -> bool {
+    (1..=MAX_NAME_BYTES).contains(&name.len()) && !name.contains(char::is_control)
+}
+
+/// Adds the values of the named credentials and of `default_litellm_params`.
+fn add_shared(params: &mut Fields<'_>, shared: &Shared<'_>) -> Result<(), &'static str> {
+    let find = |wanted: String| {
+        shared.credentials.iter().find(|(name, _)| *name == wanted).map(|(_, values)| values)
+    };
+    let credentials = params.text("litellm_credential_name").map(find);
+    let credentials = credentials
+        .map(|found| found.ok_or("Its litellm_credential_name is not in credential_list"))
+        .transpose()?;
+    for source in credentials.into_iter().chain([&shared.defaults]) {
+        for name in source.names() {
+            source.peek(&name).into_iter().for_each(|value| params.set_default(&name, value));
+        }
+    }
+    Ok(())
+}
+
+/// Returns the provider and its name for the model.
+fn find_provider(
+    import: &mut Import<'_>,
+    written: &str,
+    params: &mut Fields<'_>,
+) -> Result<(&'static Provider, String), &'static str> {
+    const UNSUPPORTED: &str =
+        "Tollgate does not know this provider. If it has an OpenAI-compatible API, use openai/ and api_base";
+    let has_url = params.peek("api_base").is_some() || params.peek("base_url").is_some();
+    let explicit = params.text("custom_llm_provider");
+    let model = match &explicit {
+        Some(prefix) if !written.starts_with(&format!("{prefix}/")) => format!("{prefix}/{written}"),
+        Some(_) | None => written.to_owned(),
+    };
+    let named = |name| providers::named(name).ok_or(UNSUPPORTED);
+    match (providers::split(&model), model.split_once('/')) {
+        // A key for a Gemini model without a prefix can only be one of the Gemini API.
+        (Some((provider, name)), None) if provider.api == Api::Vertex && params.peek("api_key").is_some() => {
+            Ok((named("gemini")?, name.to_owned()))
+        }
+        (Some((provider, name)), _) => Ok((provider, name.to_owned())),
+        (None, None) if has_url || model == "*" => Ok((named("openai")?, model)),
+        (None, Some((prefix, name))) if has_url && !providers::is_unsupported(prefix) => {
+            let reason = "The provider is unknown, so api_base is called with OpenAI's API and the name after the first slash";
+            import.report.changed(params.path_of("model"), reason);
+            Ok((named("openai_like")?, name.to_owned()))
+        }
+        (None, _) => Err(UNSUPPORTED),
+    }
+}
+
+/// `provider_budget_config` limits the spending at all deployments of a provider (`router_strategy/budget_limiter.py`).
+fn write_provider_budgets(import: &mut Import<'_>, budgets: &mut Fields<'_>, backends: &Backends) {
+    for name in budgets.names() {
+        let provider = providers::named(&name).map(Provider::name);
+        let own = backends.0.iter().filter(|backend| Some(backend.provider) == provider);
+        let own: Vec<&str> = own.map(|backend| backend.name.as_str()).collect();
+        if !own.is_empty() {
+            let mut budget = budgets.child(&name);
+            limits::write_entry(import, &Scope::of_backends(&format!("provider-{name}"), &own), &mut budget);
+            budget.finish(&mut import.report);
+        }
+    }
+}

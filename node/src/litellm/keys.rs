@@ -1,0 +1,244 @@
+//! Converts virtual keys into Consumers, and the limits of keys and their owners into Budgets.
+//!
+//! A key must pass the checks of its team, user and organization too (`proxy/auth/auth_checks.py`, `common_checks`).
+
+use std::collections::BTreeMap;
+
+use serde_json::json;
+
+use super::Import;
+use super::access::{Allowed, Models};
+use super::database::{Database, Row, Table};
+use super::fields::{Fields, texts};
+use super::limits::{self, Scope, count};
+use super::report::Kind;
+use super::restrictions::{Grant, check_key, limited_to};
+use super::settings::KeyPolicy;
+
+/// The label of keys without a team. Only they count toward their user's spending limit.
+const PERSONAL: (&str, &str) = ("litellm-key", "personal");
+
+struct Converter<'i, 'a> {
+    import: &'i mut Import<'a>,
+    database: &'i Database,
+    models: &'i Models,
+    /// The grants of teams, users, organizations and memberships, by table and ID.
+    grants: BTreeMap<(&'static str, String), Grant>,
+    has_end_user_limits: bool,
+}
+
+pub(super) fn write(
+    import: &mut Import<'_>,
+    database: &Database,
+    models: &Models,
+    policy: &KeyPolicy,
+) -> Result<(), String> {
+    for name in &database.unknown {
+        import.report.dropped(name, "This part of the database export is not imported");
+    }
+    let mut converter =
+        Converter { import, database, models, grants: BTreeMap::new(), has_end_user_limits: false };
+    converter.write_owners(policy)?;
+    converter.write_end_users()?;
+    for (hash, row) in database.keys.rows.iter().filter(|(hash, _)| policy.master_hash.as_ref() != Some(hash))
+    {
+        converter.write_key(hash, row)?;
+    }
+    for name in import.manifests.remove_unmatched_budgets() {
+        import.report.dropped(format!("Budget {name}"), "No imported key is subject to this limit");
+    }
+    Ok(())
+}
+
+impl<'a> Converter<'_, 'a> {
+    fn fields(&self, table: &str, label: &str, row: &Row) -> Fields<'a> {
+        Fields::new(format!("{table}[{label}]"), row.clone().into(), self.import.variables)
+    }
+
+    fn write_owners(&mut self, policy: &KeyPolicy) -> Result<(), String> {
+        let Database { teams, users, organizations, .. } = self.database;
+        for (table, rows, dimension) in [
+            ("organizations", organizations, "organization"),
+            ("teams", teams, "team"),
+            ("users", users, "user"),
+        ] {
+            for (id, row) in &rows.rows {
+                let label = rows.label(id);
+                let mut fields = self.fields(table, &label, row);
+                let scope = Scope::new(format!("{dimension}-{label}"), &json!({dimension: label}));
+                for link in ["organization_id", "team_id", "team_member_budget_id"] {
+                    fields.take(link);
+                }
+                if table == "users" && !policy.applies_user_budget_to_teams {
+                    let mut personal =
+                        Scope { spent: fields.number("spend").unwrap_or(0.0), ..scope.clone() };
+                    personal.spec["match"]["labels"] = json!({PERSONAL.0: PERSONAL.1});
+                    fields
+                        .number("max_budget")
+                        .into_iter()
+                        .for_each(|usd| limits::write_cost(self.import, &personal, usd, &mut fields));
+                }
+                // This role can read the admin API, but cannot call models (`proxy/auth/route_checks.py`).
+                let is_viewer = fields.peek("user_role").is_some_and(|role| role == "proxy_admin_viewer");
+                fields.take_if("user_role", |role| (role == "internal_user").then_some(()));
+                let mut grant = self.write_row(fields, scope)?;
+                grant.is_blocked |= is_viewer;
+                self.grants.insert((table, id.clone()), grant);
+            }
+        }
+        Ok(())
+    }
+
+    /// The limits of a user within a team: those of the membership, or else the team's default for members.
+    fn member_grant(&mut self, team: &str, user: &str) -> Result<Grant, String> {
+        let (Database { teams, users, memberships, .. }, id) = (self.database, format!("{team}/{user}"));
+        if let Some(grant) = self.grants.get(&("memberships", id.clone())) {
+            return Ok(grant.clone());
+        }
+        let mut row = memberships.rows.get(&id).cloned().unwrap_or_default();
+        if let Some(default) = teams.rows.get(team).and_then(|team| team.get("team_member_budget_id")) {
+            row.entry("budget_id").or_insert_with(|| default.clone());
+        }
+        let (team, user) = (teams.label(team), users.label(user));
+        let fields = self.fields("memberships", &format!("{team}/{user}"), &row);
+        let grant = self.write_row(
+            fields,
+            Scope::new(format!("member-{team}-{user}"), &json!({"team": team, "user": user})),
+        )?;
+        self.grants.insert(("memberships", id), grant.clone());
+        Ok(grant)
+    }
+
+    fn write_end_users(&mut self) -> Result<(), String> {
+        let before = self.import.manifests.of_kind("Budget").count();
+        for (id, row) in self.database.end_users.rows.iter().filter(|(id, _)| !id.is_empty()) {
+            let fields = self.fields("end_users", id, row);
+            let (path, scope) =
+                (fields.path.clone(), Scope::new(format!("end-user-{id}"), &json!({"endUser": id})));
+            let grant = self.write_row(fields, scope.clone())?;
+            if grant.is_blocked {
+                limits::write(
+                    self.import,
+                    &scope,
+                    "blocked",
+                    json!({"unit": "requests", "limit": 0, "window": {"lifetime": true}}),
+                );
+            } else if grant.models != Allowed::all() || grant.at_once.is_some() {
+                self.import.report.add(
+                    Kind::Unenforced,
+                    path,
+                    "An end user cannot have a model list or a concurrency limit",
+                );
+            }
+        }
+        self.has_end_user_limits = self.import.manifests.of_kind("Budget").count() > before;
+        Ok(())
+    }
+
+    /// Writes the Budgets of a row and of the budget that it links to, and reports its other columns.
+    fn write_row(&mut self, mut row: Fields<'a>, mut scope: Scope) -> Result<Grant, String> {
+        scope.spent = row.number("spend").unwrap_or(0.0);
+        let linked = row.text("budget_id").map(|id| {
+            let budget = self.database.budgets.rows.get(&id);
+            let budget = budget.ok_or_else(|| {
+                format!("the database export: {}: its budget is not in the export", row.path)
+            })?;
+            Ok::<_, String>(Fields::new(row.path_of("budget"), budget.clone().into(), self.import.variables))
+        });
+        let linked = linked.transpose()?;
+        // Only true and values that are not booleans are left in a row.
+        let mut grant =
+            Grant { is_blocked: row.take("blocked").is_some(), models: Allowed::all(), at_once: None };
+        for mut fields in [Some(row), linked].into_iter().flatten() {
+            limits::write_all(self.import, &scope, &mut fields, self.models);
+            fields.take("budget_duration"); // It has no effect without `max_budget`.
+            for column in ["models", "allowed_models"] {
+                let Some(list) = fields.take(column) else { continue };
+                let list = list.is_array().then(|| texts(&list)).flatten();
+                let list = list.ok_or_else(|| {
+                    format!("the database export: {}: expected a list", fields.path_of(column))
+                })?;
+                let allowed = self.models.allowed(&list);
+                if self.models.is_narrowed(&list, &allowed) {
+                    let reason = "A wildcard in an access group is not allowed, because it covers models outside the group";
+                    self.import.report.changed(fields.path_of(column), reason);
+                }
+                grant.models = Allowed::intersect(&[&grant.models, &allowed]);
+            }
+            if let Some(limit) = fields.number("max_parallel_requests").map(count) {
+                grant.at_once = Some(grant.at_once.map_or(limit, |other| other.min(limit)));
+                if scope.spec["match"]["consumer"].is_null() {
+                    let path = fields.path_of("max_parallel_requests");
+                    self.import.report.add(
+                        Kind::Unenforced,
+                        path,
+                        "This limit applies to each key, not to their sum",
+                    );
+                }
+            }
+            fields.child("metadata").finish(&mut self.import.report);
+            fields.finish(&mut self.import.report);
+        }
+        Ok(grant)
+    }
+
+    fn write_key(&mut self, hash: &str, row: &Row) -> Result<(), String> {
+        let Database { keys, teams, users, organizations, .. } = self.database;
+        let mut fields = self.fields("keys", &keys.label(hash), row);
+        let (path, team, user) = (fields.path.clone(), fields.text("team_id"), fields.text("user_id"));
+        let of_team = team
+            .as_ref()
+            .and_then(|team| teams.rows.get(team)?.get("organization_id")?.as_str().map(str::to_owned));
+        let own_organization = fields.text("organization_id");
+        let checked = check_key(self.import, hash, &mut fields, team.as_deref());
+        let Ok(not_after) =
+            checked.inspect_err(|reason| self.import.report.add(Kind::LeftOut, &path, reason))
+        else {
+            return Ok(());
+        };
+        let owners = [
+            ("teams", &team),
+            ("users", &user),
+            ("organizations", &own_organization),
+            ("organizations", &of_team),
+        ];
+        let mut grants = Vec::new();
+        for (table, id) in owners.into_iter().filter_map(|(table, id)| Some((table, id.clone()?))) {
+            let mut grant = self.grants.get(&(table, id)).cloned();
+            // A user's model list applies only to keys without a team. A key may name a user that has no row.
+            grant
+                .iter_mut()
+                .filter(|_| table == "users" && team.is_some())
+                .for_each(|grant| grant.models = Allowed::all());
+            if grant.is_none() && table != "users" {
+                self.import.report.add(Kind::LeftOut, path, "Its team or organization is not in the export");
+                return Ok(());
+            }
+            grants.extend(grant);
+        }
+        if let (Some(team), Some(user)) = (&team, &user) {
+            grants.push(self.member_grant(team, user)?);
+        }
+        let name = self.import.manifests.name("Consumer", &keys.label(hash));
+        grants.push(self.write_row(fields, Scope::new(format!("key-{name}"), &json!({"consumer": name})))?);
+        let limited_to = match limited_to(self.import, &grants, &path) {
+            Ok(limited_to) => limited_to,
+            Err(reason) => {
+                self.import.report.add(Kind::LeftOut, path, reason);
+                return Ok(());
+            }
+        };
+        let label = |table: &Table, id: Option<&String>| id.map(|id| table.label(id));
+        let spec = json!({
+            "organization": label(organizations, own_organization.as_ref().or(of_team.as_ref())),
+            "team": label(teams, team.as_ref()),
+            "user": label(users, user.as_ref()),
+            "labels": {PERSONAL.0: (team.is_none() && user.is_some()).then_some(PERSONAL.1)},
+            "trustedForEndUsers": self.has_end_user_limits.then_some(true),
+            "limitedTo": limited_to,
+            "apiKeys": [{"name": "litellm", "hash": format!("sha256:{hash}"), "notAfter": not_after}],
+        });
+        self.import.manifests.push(json!({"kind": "Consumer", "metadata": {"name": name}, "spec": spec}));
+        Ok(())
+    }
+}

@@ -1,0 +1,214 @@
+//! Converts spending limits and rate limits into Budgets.
+
+use serde_json::{Value, json};
+
+use super::Import;
+use super::access::Models;
+use super::fields::Fields;
+
+/// The largest amount of money that a Budget or PriceList accepts.
+const MAX_USD: f64 = 2.3e9;
+/// A count that fits a Budget and is exact as a float.
+const MAX_COUNT: f64 = 9e15;
+/// The largest number in a duration.
+const MAX_DIGITS: u64 = 99_999;
+
+/// The requests that a limit applies to.
+#[derive(Clone)]
+pub(super) struct Scope {
+    /// The start of the names of its Budgets.
+    pub(super) name: String,
+    /// The fields that all its Budgets share.
+    pub(super) spec: Value,
+    /// What LiteLLM has already charged, in USD.
+    pub(super) spent: f64,
+}
+
+impl Scope {
+    pub(super) fn new(name: impl Into<String>, conditions: &Value) -> Self {
+        Self { name: name.into(), spec: json!({"match": conditions}), spent: 0.0 }
+    }
+
+    /// LiteLLM skips a deployment that is over its limit, so the request goes to the next backend.
+    pub(super) fn of_backends(name: &str, backends: &[&str]) -> Self {
+        let spec = json!({"match": {"backends": backends}, "onExhausted": "NextPriority"});
+        Self { name: name.to_owned(), spec, spent: 0.0 }
+    }
+
+    fn for_model(&self, model: &str, models: &Models) -> Self {
+        let mut spec = self.spec.clone();
+        spec["match"]["models"] = models.with_aliases(vec![model.to_owned()]).into();
+        Self { name: format!("{}-{model}", self.name), spec, spent: 0.0 }
+    }
+}
+
+/// Writes all limits in a row of the database (`proxy/schema.prisma`).
+pub(super) fn write_all(import: &mut Import<'_>, scope: &Scope, row: &mut Fields<'_>, models: &Models) {
+    write_entry(import, scope, row);
+    for mut window in row.children("budget_limits", &mut import.report) {
+        window.take("reset_at");
+        write_entry(import, &Scope { spent: 0.0, ..scope.clone() }, &mut window);
+        window.finish(&mut import.report);
+    }
+    let mut budgets = row.child("model_max_budget");
+    for model in budgets.names() {
+        let (scope, mut entry) = (scope.for_model(&model, models), budgets.child(&model));
+        // Older versions store only an amount.
+        if let Some(usd) = budgets.number(&model) {
+            entry.set_default("max_budget", &usd.into());
+        }
+        write_entry(import, &scope, &mut entry);
+        entry.finish(&mut import.report);
+    }
+    budgets.finish(&mut import.report);
+    for (field, unit) in [("model_rpm_limit", "requests"), ("model_tpm_limit", "totalTokens")] {
+        let mut rates = row.child(field);
+        for model in rates.names() {
+            rates
+                .number(&model)
+                .into_iter()
+                .for_each(|rate| write_rate(import, &scope.for_model(&model, models), unit, rate));
+        }
+        rates.finish(&mut import.report);
+    }
+}
+
+/// Writes the limits of a mapping with the fields of `BudgetConfig` in `types/utils.py`.
+pub(super) fn write_entry(import: &mut Import<'_>, scope: &Scope, entry: &mut Fields<'_>) {
+    if let Some(usd) = entry.number("max_budget").or_else(|| entry.number("budget_limit")) {
+        write_cost(import, scope, usd, entry);
+    }
+    for (field, unit) in [("rpm_limit", "requests"), ("tpm_limit", "totalTokens")] {
+        entry.number(field).into_iter().for_each(|rate| write_rate(import, scope, unit, rate));
+    }
+    if let Some(tokens) = entry.number("tpd_limit") {
+        write(
+            import,
+            scope,
+            "tpd",
+            json!({"unit": "totalTokens", "limit": count(tokens), "window": {"every": "day"}}),
+        );
+    }
+}
+
+/// Writes a limit per minute.
+pub(super) fn write_rate(import: &mut Import<'_>, scope: &Scope, unit: &str, rate: f64) {
+    // A rolling window cannot have the limit 0.
+    let window = if count(rate) == 0 { json!({"every": "minute"}) } else { json!({"rolling": "1m"}) };
+    let suffix = if unit == "requests" { "rpm" } else { "tpm" };
+    write(import, scope, suffix, json!({"unit": unit, "limit": count(rate), "window": window}));
+}
+
+/// Writes a spending limit, whose duration is read from `entry`.
+pub(super) fn write_cost(import: &mut Import<'_>, scope: &Scope, usd: f64, entry: &mut Fields<'_>) {
+    let duration = entry.text("budget_duration").or_else(|| entry.text("time_period"));
+    let mut window = duration.filter(|_| decimal(usd) != "0").map(|duration| {
+        let (window, difference) = window(&duration);
+        if let Some(reason) = difference {
+            import.report.changed(entry.path_of("budget_duration"), reason);
+        }
+        window
+    });
+    if let Some(window) = window.as_mut().filter(|window| window.get("every").is_some()) {
+        window["timeZone"] = import.time_zone.clone().into();
+    }
+    if scope.spent > 0.0 {
+        let reason = match window {
+            Some(_) => "The budget's current window starts without the spending in LiteLLM",
+            None => "The budget never resets, so its limit is what was left in LiteLLM",
+        };
+        import.report.changed(entry.path_of("max_budget"), reason);
+    }
+    let usd = if window.is_none() { (usd - scope.spent).max(0.0) } else { usd };
+    let window = window.unwrap_or_else(|| json!({"lifetime": true}));
+    write(
+        import,
+        scope,
+        "cost",
+        json!({"unit": "cost", "limit": format!("{} USD", decimal(usd)), "window": window}),
+    );
+}
+
+pub(super) fn write(import: &mut Import<'_>, scope: &Scope, suffix: &str, mut spec: Value) {
+    for (name, value) in scope.spec.as_object().into_iter().flatten() {
+        spec[name] = value.clone();
+    }
+    import.manifests.add("Budget", &format!("{}-{suffix}", scope.name), spec);
+}
+
+/// The window for a duration, and how it differs from LiteLLM's (`litellm_core_utils/duration_parser.py`).
+fn window(duration: &str) -> (Value, Option<&'static str>) {
+    let duration = duration.trim().to_ascii_lowercase();
+    let (digits, unit) =
+        duration.split_at(duration.find(|letter: char| !letter.is_ascii_digit()).unwrap_or(duration.len()));
+    let unit_s: Option<u64> = match unit.chars().next() {
+        _ if unit.starts_with("mo") => Some(30 * 86_400),
+        Some('s') => Some(1),
+        Some('m') => Some(60),
+        Some('h') => Some(3_600),
+        Some('d') => Some(86_400),
+        Some('w') => Some(7 * 86_400),
+        _ => None,
+    };
+    let seconds = unit_s.zip(digits.parse::<u64>().ok()).map(|(unit_s, count)| unit_s.saturating_mul(count));
+    let period = match (seconds, &*duration) {
+        (Some(1), _) => "second",
+        (Some(60), _) => "minute",
+        (Some(3_600), _) | (_, "hourly") => "hour",
+        (Some(86_400), _) | (_, "daily") => "day",
+        (Some(604_800), _) | (_, "weekly") => "week",
+        (Some(2_592_000), _) | (_, "monthly") => "month",
+        (_, "12mo") => "year",
+        (None | Some(0), _) => {
+            return (
+                json!({"every": "day"}),
+                Some("The duration is not valid, so the budget resets daily, as in LiteLLM"),
+            );
+        }
+        (Some(seconds), _) => {
+            let difference =
+                "This is not a calendar period, so the budget refills continuously at the same rate";
+            return (json!({"rolling": format_duration(seconds)}), Some(difference));
+        }
+    };
+    (json!({"every": period}), None)
+}
+
+/// Formats seconds as a Gateway API duration.
+pub(super) fn format_duration(seconds: u64) -> String {
+    match (seconds / 3_600, seconds % 3_600) {
+        (0, rest) => format!("{rest}s"),
+        (hours, 0) => format!("{}h", hours.min(MAX_DIGITS)),
+        (hours, rest) => format!("{}h{rest}s", hours.min(MAX_DIGITS)),
+    }
+}
+
+/// Rounds to a whole number.
+pub(super) fn count(number: f64) -> u64 {
+    format!("{:.0}", number.clamp(0.0, MAX_COUNT)).parse().unwrap_or(0)
+}
+
+/// Formats an amount of money with at most nine decimal places.
+pub(super) fn decimal(usd: f64) -> String {
+    format!("{:.9}", usd.min(MAX_USD)).trim_end_matches('0').trim_end_matches('.').to_owned()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn durations_become_windows() {
+        #[rustfmt::skip]
+        let rows = [
+            ("24h", "day"), ("1d", "day"), ("7d", "week"), ("1w", "week"), ("30d", "month"), ("1mo", "month"), ("Monthly", "month"),
+            ("12mo", "year"), ("1hr", "hour"), ("60s", "minute"), ("14d", "336h"), ("90m", "1h1800s"), ("30s", "30s"),
+            ("99999999999999999d", "99999h"), ("soon", "day"), ("0d", "day"),
+        ];
+        for (duration, want) in rows {
+            let (window, _) = window(duration);
+            let got = window["every"].as_str().or(window["rolling"].as_str()).unwrap();
+            assert!(got.starts_with(want), "{duration}: {got}");
+        }
+    }
+}

@@ -1,0 +1,115 @@
+//! Collects the generated resources and gives them valid, unique names.
+
+use std::collections::BTreeSet;
+
+use serde_json::{Value, json};
+use tollgate_crds::yaml_of;
+
+use super::variables::map_strings;
+
+/// Leaves room for a suffix within the 63 characters of a DNS label.
+const MAX_NAME_CHARS: usize = 54;
+/// The order of kinds in the output.
+const KINDS: [&str; 8] = [
+    "AIServiceBackend",
+    "BackendSecurityPolicy",
+    "Secret",
+    "AIGatewayRoute",
+    "BackendTrafficPolicy",
+    "PriceList",
+    "Consumer",
+    "Budget",
+];
+
+#[derive(Default)]
+pub(super) struct Manifests {
+    objects: Vec<Value>,
+    names: BTreeSet<(&'static str, String)>,
+}
+
+impl Manifests {
+    /// Reserves a name that resembles `wanted`.
+    pub(super) fn name(&mut self, kind: &'static str, wanted: &str) -> String {
+        let lower = wanted.to_ascii_lowercase();
+        let words: Vec<&str> = lower
+            .split(|letter: char| !letter.is_ascii_alphanumeric())
+            .filter(|word| !word.is_empty())
+            .collect();
+        let mut base = if words.is_empty() { kind.to_ascii_lowercase() } else { words.join("-") };
+        base.truncate(MAX_NAME_CHARS);
+        let base = base.trim_end_matches('-');
+        let (mut name, mut number) = (base.to_owned(), 1);
+        while !self.names.insert((kind, name.clone())) {
+            number += 1;
+            name = format!("{base}-{number}");
+        }
+        name
+    }
+
+    /// Adds a resource, and returns its name.
+    pub(super) fn add(&mut self, kind: &'static str, wanted: &str, spec: Value) -> String {
+        let name = self.name(kind, wanted);
+        let mut object = json!({"kind": kind, "metadata": {"name": name}});
+        object[if kind == "Secret" { "stringData" } else { "spec" }] = spec;
+        self.push(object);
+        name
+    }
+
+    /// Adds a resource whose name is reserved.
+    pub(super) fn push(&mut self, mut object: Value) {
+        remove_nulls(&mut object);
+        self.objects.push(object);
+    }
+
+    /// Removes the Budgets that match no Consumer, which a node would report as errors. Returns their names.
+    pub(super) fn remove_unmatched_budgets(&mut self) -> Vec<String> {
+        let attributes = |name: &Value, fields: &Value| {
+            let values = [name, &fields["organization"], &fields["team"], &fields["user"], &fields["labels"]];
+            values
+                .map(|value| (!value.is_null()).then(|| value.to_string()))
+                .into_iter()
+                .enumerate()
+                .filter_map(|(at, value)| Some((at, value?)))
+        };
+        let known: BTreeSet<_> = self
+            .of_kind("Consumer")
+            .flat_map(|one| attributes(&one["metadata"]["name"], &one["spec"]))
+            .collect();
+        let is_unmatched = |object: &mut Value| {
+            let conditions = &object["spec"]["match"];
+            object["kind"] == "Budget"
+                && attributes(&conditions["consumer"], conditions).any(|wanted| !known.contains(&wanted))
+        };
+        let removed = self.objects.extract_if(.., is_unmatched);
+        removed.filter_map(|budget| budget["metadata"]["name"].as_str().map(str::to_owned)).collect()
+    }
+
+    /// Converts all strings, except in Consumers.
+    pub(super) fn map_strings(&mut self, convert: &dyn Fn(&str) -> String) {
+        for object in self.objects.iter_mut().filter(|object| object["kind"] != "Consumer") {
+            *object = map_strings(object.take(), convert);
+        }
+    }
+
+    pub(super) fn of_kind(&self, kind: &'static str) -> impl Iterator<Item = &Value> {
+        self.objects.iter().filter(move |object| object["kind"] == kind)
+    }
+
+    pub(super) fn to_yaml(&self) -> String {
+        let documents: Vec<String> =
+            KINDS.into_iter().flat_map(|kind| self.of_kind(kind)).map(yaml_of).collect();
+        documents.join("---\n")
+    }
+}
+
+/// Removes absent fields, and the mappings that are empty without them.
+fn remove_nulls(value: &mut Value) {
+    if let Value::Object(fields) = value {
+        fields.retain(|name, field| {
+            remove_nulls(field);
+            name == "spec" || !(field.is_null() || *field == json!({}) || *field == json!([]))
+        });
+    } else if let Value::Array(items) = value {
+        items.iter_mut().for_each(remove_nulls);
+    }
+}

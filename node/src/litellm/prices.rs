@@ -1,0 +1,83 @@
+//! Converts custom prices, which LiteLLM gives per token, into a PriceList.
+
+use serde_json::{Map, Value, json};
+
+use super::Import;
+use super::backends::Backend;
+use super::fields::Fields;
+use super::limits::decimal;
+
+/// The fields of `CustomPricingLiteLLMParams` in `types/utils.py`, and their names in a PriceList.
+const PRICES: [(&str, &str); 8] = [
+    ("input_cost_per_token", "input"),
+    ("output_cost_per_token", "output"),
+    ("cache_read_input_token_cost", "cachedInput"),
+    ("cache_creation_input_token_cost", "cacheCreationInput"),
+    ("cache_creation_input_token_cost_above_1hr", "hourCacheInput"),
+    ("output_cost_per_reasoning_token", "reasoning"),
+    ("input_cost_per_audio_token", "audioInput"),
+    ("output_cost_per_audio_token", "audioOutput"),
+];
+/// The limits of a PriceList.
+const MAX_ENTRIES: usize = 1_024;
+const MAX_BACKENDS: usize = 64;
+const MAX_PRICE_USD: f64 = 1e6;
+/// USD per million input and output tokens for unlisted models. It is that of a large model, so budgets err on the safe side.
+const FALLBACK_USD: (&str, &str) = ("5", "25");
+
+/// Returns a deployment's entry for a PriceList, without its model and backend.
+pub(super) fn read(params: &mut Fields<'_>, info: &mut Fields<'_>) -> Option<Value> {
+    let mut number = |name: &str| [params.number(name), info.number(name)].into_iter().flatten().next();
+    let mut tokens: Map<String, Value> = PRICES
+        .iter()
+        .filter_map(|(from, to)| {
+            Some(((*to).to_owned(), decimal((number(from)? * 1e6).min(MAX_PRICE_USD)).into()))
+        })
+        .collect();
+    let mut entry = Map::new();
+    if !tokens.is_empty() {
+        tokens.entry("input").or_insert_with(|| "0".into());
+        entry.insert("perMillionTokens".to_owned(), tokens.into());
+    }
+    for (from, to) in [("max_input_tokens", "contextWindow"), ("max_output_tokens", "maxOutputTokens")] {
+        let count = number(from)
+            .and_then(|count| format!("{count:.0}").parse::<u32>().ok())
+            .filter(|count| *count > 0);
+        entry.extend(count.map(|count| (to.to_owned(), count.into())));
+    }
+    (!entry.is_empty()).then(|| entry.into())
+}
+
+pub(super) fn write(import: &mut Import<'_>, backends: &[Backend]) {
+    let mut entries = Vec::new();
+    for Backend { name, models, .. } in backends {
+        for (model, mut entry) in models.iter().filter_map(|(model, entry)| Some((model, entry.clone()?))) {
+            (entry["models"], entry["backends"]) = (json!([model]), json!([name]));
+            entries.push(entry);
+        }
+    }
+    for entries in entries.chunks(MAX_ENTRIES) {
+        import.manifests.add("PriceList", "litellm", json!({"prices": entries}));
+    }
+    if !import.manifests.of_kind("Budget").any(limits_cost) {
+        return;
+    }
+    // A cost budget refuses a model without a price. LiteLLM serves it for free.
+    let (input, output) = FALLBACK_USD;
+    let own = backends.iter().filter(|backend| backend.connection.is_self_hosted);
+    let own: Vec<&String> = own.map(|backend| &backend.name).collect();
+    let free =
+        |names: &[&String]| json!({"models": ["*"], "backends": names, "perMillionTokens": {"input": "0"}});
+    let others = json!({"models": ["*"], "perMillionTokens": {"input": input, "output": output}});
+    let entries: Vec<Value> = own.chunks(MAX_BACKENDS).map(free).chain([others]).collect();
+    import.manifests.add("PriceList", "fallback", json!({"layer": "Fallback", "prices": entries}));
+    let reason = format!(
+        "Cost budgets need prices. Models without one are free if self-hosted, and otherwise cost {input} USD per million \
+         input tokens and {output} USD per million output tokens"
+    );
+    import.report.changed("PriceList fallback", &reason);
+}
+
+fn limits_cost(budget: &Value) -> bool {
+    budget["spec"]["unit"] == "cost"
+}

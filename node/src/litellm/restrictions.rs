@@ -1,0 +1,89 @@
+//! Decides whether a virtual key can be imported, and with which restrictions.
+
+use jiff::Timestamp;
+use serde_json::{Value, json};
+
+use super::Import;
+use super::access::Allowed;
+use super::fields::{Fields, texts};
+use super::report::Kind;
+
+/// `UI_SESSION_TOKEN_TEAM_ID` in `constants.py`.
+const DASHBOARD_TEAM: &str = "litellm-dashboard";
+/// The limits of a Consumer's `limitedTo`.
+const MAX_MODELS: usize = 256;
+const MAX_NAME_CHARS: usize = 256;
+const MAX_AT_ONCE: u64 = 1_000_000;
+
+/// What a row allows, apart from its budgets.
+#[derive(Clone)]
+pub(super) struct Grant {
+    pub(super) is_blocked: bool,
+    pub(super) models: Allowed,
+    pub(super) at_once: Option<u64>,
+}
+
+/// Returns the key's expiry, or why it cannot be imported.
+pub(super) fn check_key(
+    import: &mut Import<'_>,
+    hash: &str,
+    key: &mut Fields<'_>,
+    team: Option<&str>,
+) -> Result<Option<String>, &'static str> {
+    // `hash_token` in `proxy/utils.py`.
+    if hash.len() != 64 || !hash.bytes().all(|byte| matches!(byte, b'0'..=b'9' | b'a'..=b'f')) {
+        return Err("Its token is not a SHA-256 hash");
+    } else if team == Some(DASHBOARD_TEAM) {
+        return Err("It is a login to LiteLLM's dashboard");
+    } else if key.peek("project_id").is_some() {
+        return Err("It belongs to a project, whose restrictions are not in the export");
+    }
+    if key.take("allowed_ips").is_some() {
+        if !import.input.ignores_allowed_ips {
+            return Err("It has allowed_ips, which Tollgate cannot check. --ignore-allowed-ips imports it");
+        }
+        import.report.add(
+            Kind::Unenforced,
+            key.path_of("allowed_ips"),
+            "Tollgate does not check client addresses",
+        );
+    }
+    // `LiteLLMRoutes` and `LiteLLMKeyType` in `proxy/_types.py`.
+    let is_all_models = |route: &String| ["llm_api_routes", "/*"].contains(&route.as_str());
+    let may_call = key
+        .take("allowed_routes")
+        .is_none_or(|routes| texts(&routes).is_some_and(|all| all.iter().any(is_all_models)));
+    if !may_call || key.take("key_type").is_some_and(|kind| kind != "default" && kind != "llm_api") {
+        return Err("Its allowed_routes or key_type do not include all model endpoints");
+    }
+    // Prisma stores times in UTC, without a zone.
+    let parse = |time: &str| time.parse::<Timestamp>().or_else(|_| format!("{time}Z").parse()).ok();
+    let expiry =
+        key.take("expires").map(|time| time.as_str().and_then(parse).ok_or("Its expiry is not a time"));
+    Ok(expiry.transpose()?.map(|time| time.strftime("%Y-%m-%dT%H:%M:%SZ").to_string()))
+}
+
+/// The restrictions that satisfy all grants.
+pub(super) fn limited_to(
+    import: &mut Import<'_>,
+    grants: &[Grant],
+    path: &str,
+) -> Result<Value, &'static str> {
+    let at_once = grants.iter().filter_map(|grant| grant.at_once).min();
+    if grants.iter().any(|grant| grant.is_blocked) || at_once == Some(0) {
+        return Err("It is blocked, or its team or user is");
+    }
+    let Allowed(mut models) =
+        Allowed::intersect(&grants.iter().map(|grant| &grant.models).collect::<Vec<_>>());
+    let before = models.len();
+    models.retain(|model| model.chars().count() <= MAX_NAME_CHARS);
+    models.truncate(MAX_MODELS);
+    if models.is_empty() {
+        // An empty list would allow all models.
+        return Err("No model is allowed by both the key and its team, user or organization");
+    } else if models.len() < before {
+        import.report.changed(path, "Only the first 256 of its models are allowed");
+    }
+    let models = (!models.iter().any(|model| model == "*")).then_some(models);
+    Ok(json!({"models": models, "requestsAtOnce": at_once.map(|limit| limit.min(MAX_AT_ONCE))}))
+}

@@ -1,0 +1,304 @@
+//! Converts model groups, aliases and fallbacks into route rules. A model group is all deployments with one name.
+
+use std::collections::BTreeMap;
+
+use serde_json::{Value, json};
+use tollgate_ratelimit::selector::matches;
+
+use super::Import;
+use super::access::Models;
+use super::deployments::Deployment;
+use super::fallbacks::Fallbacks;
+use super::limits::{count, format_duration};
+use super::providers::BARE_NAMES;
+use super::settings::Sections;
+
+/// The limits of an AIGatewayRoute.
+const MAX_RULES: usize = 15;
+const MAX_BACKENDS: usize = 128;
+const MAX_WEIGHT: f64 = 1e6;
+/// The retries of a rule without a BackendTrafficPolicy.
+const DEFAULT_RETRIES: u64 = 3;
+
+struct Router<'a> {
+    deployments: &'a [Deployment],
+    /// The target of each alias, and whether it is hidden from the model list.
+    aliases: BTreeMap<String, (String, bool)>,
+    fallbacks: Fallbacks,
+    context_fallbacks: Fallbacks,
+    timeout_s: Option<f64>,
+    stream_timeout_s: Option<f64>,
+    retries: Option<f64>,
+}
+
+/// A deployment in a rule.
+struct Candidate<'a> {
+    deployment: &'a Deployment,
+    reference: Value,
+}
+
+/// Writes the routes, and returns the names that they serve.
+pub(super) fn write(
+    import: &mut Import<'_>,
+    deployments: &[Deployment],
+    sections: &mut Sections<'_>,
+) -> Models {
+    let router = Router::read(import, deployments, sections);
+    router.report_unknown_names(import);
+    let mut by_retries: BTreeMap<Option<u64>, Vec<Value>> = BTreeMap::new();
+    for name in router.names() {
+        if let Some((retries, rule)) = router.rule(import, &name) {
+            by_retries.entry(retries).or_default().push(rule);
+        }
+    }
+    for (retries, rules) in by_retries {
+        for rules in rules.chunks(MAX_RULES) {
+            let name = import.manifests.add("AIGatewayRoute", "litellm", json!({"rules": rules}));
+            if let Some(retries) = retries {
+                let target =
+                    json!({"group": "aigateway.envoyproxy.io", "kind": "AIGatewayRoute", "name": name});
+                let spec = json!({"targetRefs": [target], "retry": {"numRetries": retries}});
+                import.manifests.add("BackendTrafficPolicy", &name, spec);
+            }
+        }
+    }
+    let groups = deployments.iter().map(|one| (one.name.clone(), one.access_groups.clone())).collect();
+    Models {
+        groups,
+        aliases: router.aliases.into_iter().map(|(alias, (target, _))| (alias, target)).collect(),
+    }
+}
+
+impl<'a> Router<'a> {
+    fn read(import: &mut Import<'_>, deployments: &'a [Deployment], sections: &mut Sections<'_>) -> Self {
+        let (mut fallbacks, mut context_fallbacks) = (Fallbacks::default(), Fallbacks::default());
+        let mut aliases = BTreeMap::new();
+        for section in [&mut sections.router, &mut sections.library] {
+            fallbacks.read(section, "fallbacks", &mut import.report);
+            fallbacks.read(section, "default_fallbacks", &mut import.report);
+            context_fallbacks.read(section, "context_window_fallbacks", &mut import.report);
+            for mut given in ["model_group_alias", "model_alias_map"].map(|name| section.child(name)) {
+                for alias in given.names().into_iter().filter(|alias| !alias.is_empty()) {
+                    let mut details = given.child(&alias);
+                    if let Some(target) = given.text(&alias).or_else(|| details.text("model")) {
+                        aliases.entry(alias).or_insert((target, details.flag("hidden")));
+                    }
+                    details.finish(&mut import.report);
+                }
+                given.finish(&mut import.report);
+            }
+        }
+        let retries = sections.number(&["num_retries"], &mut import.report);
+        if retries.is_some_and(|retries| retries > 1.0) {
+            import.report.changed(
+                "num_retries",
+                "Retries go to other backends. A model's only backend is retried once",
+            );
+        }
+        let timeout_s = sections.number(&["timeout", "request_timeout"], &mut import.report);
+        let stream_timeout_s = sections.number(&["stream_timeout"], &mut import.report);
+        Self { deployments, aliases, fallbacks, context_fallbacks, timeout_s, stream_timeout_s, retries }
+    }
+
+    fn fallback_lists(&self) -> impl Iterator<Item = &(String, Vec<String>, String)> {
+        self.fallbacks.lists.iter().chain(&self.context_fallbacks.lists)
+    }
+
+    fn report_unknown_names(&self, import: &mut Import<'_>) {
+        const REASON: &str = "No imported model has this name";
+        for (model, targets, path) in self.fallback_lists() {
+            let names = targets.iter().chain(Some(model).filter(|model| !model.contains('*')));
+            for name in names.filter(|name| self.group(name).is_empty()) {
+                import.report.dropped(format!("{path} ({name})"), REASON);
+            }
+        }
+        for (alias, (target, _)) in self.aliases.iter().filter(|(alias, _)| self.group(alias).is_empty()) {
+            import.report.dropped(format!("model_group_alias.{alias} ({target})"), REASON);
+        }
+    }
+
+    /// The names that need a rule. A name that has fallbacks needs one even if a wildcard serves it.
+    fn names(&self) -> Vec<String> {
+        let groups = self.deployments.iter().map(|deployment| deployment.name.clone());
+        let mut names: Vec<String> = groups.chain(self.aliases.keys().cloned()).collect();
+        for (provider, patterns) in BARE_NAMES {
+            let bare = patterns.iter().filter(|pattern| !names.iter().any(|name| matches(name, pattern)));
+            let bare: Vec<String> = bare.map(|pattern| (*pattern).to_owned()).collect();
+            if names.contains(&format!("{provider}/*")) {
+                names.extend(bare);
+            }
+        }
+        let with_fallbacks = self.fallback_lists().map(|(name, ..)| name);
+        let covered: Vec<String> =
+            with_fallbacks.filter(|name| names.iter().any(|known| matches(known, name))).cloned().collect();
+        names.extend(covered);
+        let mut seen = std::collections::BTreeSet::new();
+        names.retain(|name| !name.is_empty() && seen.insert(name.clone()));
+        names
+    }
+
+    /// The deployments that serve a name, each with the model that it receives. The most specific pattern wins, and a
+    /// name without a prefix is tried with its provider's (`litellm_core_utils/pattern_match_deployments.py`).
+    fn group(&self, name: &str) -> Vec<(&'a Deployment, String)> {
+        let name = self.aliases.get(name).map_or(name, |(target, _)| target);
+        let serving = |name: &str| {
+            let patterns =
+                self.deployments.iter().map(|one| &one.name).filter(|pattern| matches(pattern, name));
+            let best = patterns.max_by_key(|pattern| (*pattern == name, pattern.replace('*', "").len()))?;
+            let group = self.deployments.iter().filter(|one| one.name == *best);
+            Some(group.map(|one| (one, substitute(best, name, one.model()))).collect::<Vec<_>>())
+        };
+        let prefixed = || {
+            let (provider, _) =
+                BARE_NAMES.iter().find(|(_, all)| all.iter().any(|pattern| matches(pattern, name)))?;
+            serving(&format!("{provider}/{name}"))
+        };
+        let by_other_name = || {
+            let found =
+                self.deployments.iter().filter(|one| one.other_names.iter().any(|other| other == name));
+            found.map(|one| (one, one.model().to_owned())).collect()
+        };
+        serving(name).or_else(prefixed).unwrap_or_else(by_other_name)
+    }
+
+    /// Returns the rule's number of retries, if the default does not fit, and the rule.
+    fn rule(&self, import: &mut Import<'_>, name: &str) -> Option<(Option<u64>, Value)> {
+        let mut candidates = Vec::new();
+        add_group(&mut candidates, &self.group(name), name);
+        let own = candidates.len();
+        let (target, is_hidden) =
+            self.aliases.get(name).map_or((name, false), |(target, hidden)| (target, *hidden));
+        // An alias has its own fallbacks, or else those of its target.
+        let key =
+            |lists: &Fallbacks| if lists.lists.iter().any(|(key, ..)| key == name) { name } else { target };
+        for fallback in self.fallbacks.chain(key(&self.fallbacks)) {
+            add_group(&mut candidates, &self.group(&fallback), name);
+        }
+        let mut larger = Vec::new();
+        for fallback in self.context_fallbacks.chain(key(&self.context_fallbacks)) {
+            add_group(&mut larger, &self.group(&fallback), name);
+        }
+        for one in &mut larger {
+            one.reference["contextWindowFallback"] = true.into();
+        }
+        let first = candidates.first().filter(|_| own > 0)?;
+        let has_one_priority = candidates.iter().all(|one| one.reference["priority"].is_null());
+        // A Budget can pass a request on only if the rule has a second priority.
+        if has_one_priority && candidates.iter().chain(&larger).any(|one| one.deployment.is_limited) {
+            let mut again = Candidate { deployment: first.deployment, reference: first.reference.clone() };
+            again.reference["priority"] = 1.into();
+            candidates.push(again);
+        }
+        candidates.extend(larger);
+        if candidates.len() > MAX_BACKENDS {
+            import
+                .report
+                .changed(name, "Only the first 128 deployments and fallbacks of this model are used");
+            candidates.truncate(MAX_BACKENDS);
+        }
+        let (timeout, idle) = self.timeouts(import, name, &candidates);
+        // Tollgate counts each fallback as a retry.
+        let needed = candidates.len() as u64 - 1;
+        let given =
+            candidates[0].deployment.retries.or(self.retries).map(|retries| count(retries.min(MAX_WEIGHT)));
+        let retries = given.map(|given| given.max(needed)).or((needed > DEFAULT_RETRIES).then_some(needed));
+        let references: Vec<Value> = candidates.into_iter().map(|one| one.reference).collect();
+        let rule = json!({
+            "models": [name], "backendRefs": references, "timeouts": {"backendRequest": timeout},
+            "streamIdleTimeout": idle, "excludeFromModelsEndpoint": is_hidden.then_some(true),
+        });
+        Some((retries, rule))
+    }
+
+    /// A rule's timeouts for a response and for an idle stream.
+    fn timeouts(
+        &self,
+        import: &mut Import<'_>,
+        name: &str,
+        candidates: &[Candidate<'_>],
+    ) -> (Option<String>, Option<String>) {
+        let longest = |own: fn(&Deployment) -> Option<f64>, default: Option<f64>| {
+            // A deployment without a timeout must not get the shorter one of another.
+            let all: Option<Vec<f64>> =
+                candidates.iter().map(|one| own(one.deployment).or(default)).collect();
+            all?.into_iter().reduce(f64::max).map(|seconds| format_duration(count(seconds.ceil())))
+        };
+        let timeout = longest(|one| one.timeout_s, self.timeout_s);
+        let idle = longest(|one| one.stream_timeout_s, self.stream_timeout_s);
+        let timeouts = |one: &Candidate<'_>| (one.deployment.timeout_s, one.deployment.stream_timeout_s);
+        if candidates.iter().any(|one| timeouts(one) != timeouts(&candidates[0])) {
+            import.report.changed(
+                name,
+                "The deployments of this model have different timeouts, and the longest applies to all",
+            );
+        }
+        (timeout, idle)
+    }
+}
+
+impl Deployment {
+    fn model(&self) -> &str {
+        self.reference["model"].as_str().unwrap_or(&self.name)
+    }
+}
+
+/// Appends a group at the next priorities: one for each `order` (`utils.py`, `get_order_filtered_deployments`).
+fn add_group<'a>(candidates: &mut Vec<Candidate<'a>>, group: &[(&'a Deployment, String)], requested: &str) {
+    let mut orders: Vec<u64> = group.iter().map(|(one, _)| one.order.map_or(u64::MAX, count)).collect();
+    orders.sort_unstable();
+    orders.dedup();
+    for order in orders {
+        let tier: Vec<_> =
+            group.iter().filter(|(one, _)| one.order.map_or(u64::MAX, count) == order).collect();
+        let weights = weights(&tier.iter().map(|(one, _)| one.shares).collect::<Vec<_>>());
+        // LiteLLM uses a deployment without a weight only if the others are unavailable.
+        for is_standby in [false, true] {
+            let priority = candidates.last().map(|last| last.reference["priority"].as_u64().unwrap_or(0) + 1);
+            for ((deployment, model), weight) in
+                tier.iter().zip(&weights).filter(|(_, weight)| (**weight == 0) == is_standby)
+            {
+                let mut reference = deployment.reference.clone();
+                reference["model"] = (model != requested).then_some(model.as_str()).into();
+                let is_same = |known: &Candidate<'_>| {
+                    std::ptr::eq(known.deployment, *deployment)
+                        && known.reference["model"] == reference["model"]
+                };
+                if !candidates.iter().any(is_same) {
+                    reference["priority"] = priority.into();
+                    reference["weight"] = (*weight > 1 && tier.len() > 1).then_some(*weight).into();
+                    candidates.push(Candidate { deployment, reference });
+                }
+            }
+        }
+    }
+}
+
+/// The first of `weight`, `rpm` and `tpm` that any deployment has decides (`router_strategy/simple_shuffle.py`).
+fn weights(shares: &[[Option<f64>; 3]]) -> Vec<u64> {
+    for metric in 0..3 {
+        let values: Vec<f64> = shares.iter().map(|share| share[metric].unwrap_or(0.0)).collect();
+        let largest = values.iter().copied().fold(0.0, f64::max);
+        if largest > 0.0 {
+            let fits = largest <= MAX_WEIGHT && values.iter().all(|value| value.fract() == 0.0);
+            let scaled = |value: f64| if fits { value } else { value / largest * MAX_WEIGHT };
+            return values.into_iter().map(|value| count(scaled(value)).max((value > 0.0).into())).collect();
+        }
+    }
+    vec![1; shares.len()]
+}
+
+/// Replaces each `*` of `model` by the text of `name` that the corresponding `*` of `pattern` matches.
+fn substitute(pattern: &str, name: &str, model: &str) -> String {
+    if pattern == name {
+        return model.to_owned();
+    }
+    let literals: Vec<String> = pattern.split('*').map(regex::escape).collect();
+    let captures = regex::Regex::new(&format!("(?s)^{}$", literals.join("(.*?)")))
+        .ok()
+        .and_then(|regex| regex.captures(name));
+    let mut matched =
+        captures.iter().flat_map(|all| all.iter().skip(1).flatten()).map(|found| found.as_str());
+    let mut literals = model.split('*');
+    let first = literals.next().unwrap_or_default().to_owned();
+    literals.fold(first, |model, literal| model + matched.next().unwrap_or(name) + literal)
+}
