@@ -14,6 +14,15 @@ fn seeded_plans_violate_no_property() {
 }
 
 #[test]
+fn a_bucket_with_an_override_violates_no_property() {
+    for seed in 0..40 {
+        let plan = Plan::new(seed);
+        let default_limit = Some(if seed % 4 == 0 { plan.limit.div_ceil(2) } else { plan.limit * 10 });
+        assert_eq!(run(&Plan { default_limit, ..plan }, Version::Current).err(), None, "seed {seed}");
+    }
+}
+
+#[test]
 fn seeds_that_once_failed_violate_no_property() {
     for seed in [100, 169, 201, 1_447, 1_749, 1_818, 2_286, 2_399, 2_760, 3_024, 3_240, 5_435] {
         assert_eq!(run(&Plan::new(seed), Version::Current).err(), None, "seed {seed}");

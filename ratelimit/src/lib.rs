@@ -54,6 +54,7 @@ pub mod key;
 pub mod ledger;
 pub mod modalities;
 pub mod money;
+pub mod overrides;
 pub mod price;
 pub mod response;
 pub mod searches;

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use schemars::JsonSchema;
+use schemars::{JsonSchema, Schema, SchemaGenerator, json_schema};
 use serde::Deserialize;
 
 use super::definition::{Crd, Definition, definition_of_spec};
@@ -28,6 +28,11 @@ pub struct BudgetSpec {
     /// The limit of each bucket: an integer with an optional suffix k, M or G. For the unit cost, an amount of money
     /// such as `250.00 USD`.
     pub(crate) limit: AmountText,
+    /// Limits for single buckets, which replace `limit` there. A bucket keeps its spend when its override is added,
+    /// changed or removed. At most 1,000.
+    #[serde(default)]
+    #[schemars(length(max = 1000))]
+    pub(crate) overrides: Vec<BudgetOverride>,
     /// When the budget resets. Exactly one of `every`, `rolling` and `lifetime` must be set.
     pub(crate) window: BudgetWindow,
     /// The part of each bucket that only one region may spend, keyed by region name (the --region flag of the nodes).
@@ -50,6 +55,29 @@ pub struct BudgetSpec {
     /// backends of the next priority.
     #[serde(default)]
     pub(crate) on_exhausted: OnExhaustedSpec,
+}
+
+/// The limit of one bucket.
+#[derive(Clone, Debug, Deserialize, JsonSchema)]
+#[serde(rename_all = "camelCase", deny_unknown_fields)]
+pub(crate) struct BudgetOverride {
+    /// The bucket, as an exact value for each dimension in `per`, such as `{team: search}`. Consumers, routes and
+    /// backends are `namespace/name`, or a name in the Budget's namespace. An API key is its consumer and `/name`.
+    #[serde(rename = "for")]
+    #[schemars(extend("minProperties" = 1, "maxProperties" = 8))]
+    pub(crate) bucket: BTreeMap<String, String>,
+    /// The bucket's limit, in the same format as the Budget's.
+    #[schemars(schema_with = "amount_without_rule")]
+    pub(crate) limit: AmountText,
+    /// The bucket's burst. Requires a rolling window. Defaults to the Budget's burst, scaled like the limit.
+    #[serde(default)]
+    #[schemars(schema_with = "amount_without_rule")]
+    pub(crate) burst: Option<AmountText>,
+}
+
+/// Omits the CEL rule of `AmountText`: in a long list it exceeds the API server's cost limit.
+fn amount_without_rule(_: &mut SchemaGenerator) -> Schema {
+    json_schema!({"x-kubernetes-int-or-string": true})
 }
 
 /// Conditions on a request. In every value, `*` matches any sequence of characters.

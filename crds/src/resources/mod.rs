@@ -101,7 +101,8 @@ pub(crate) use backend_traffic_policy::{
     SUPPORTED_FIELDS as TRAFFIC_FIELDS,
 };
 pub(crate) use budget::{
-    BudgetMatch, BudgetWindow, DimensionSpec, HeaderPattern, OnExhaustedSpec, PeriodSpec, ReservationSpec,
+    BudgetMatch, BudgetOverride, BudgetWindow, DimensionSpec, HeaderPattern, OnExhaustedSpec, PeriodSpec,
+    ReservationSpec,
 };
 pub(crate) use client_selector::{
     ClientSelector, HeaderSelector, HeaderSelectorType, MethodSelector, PathSelector, PathSelectorType,

@@ -384,6 +384,30 @@ spec:
                 - Refuse
                 - NextPriority
                 type: string
+              overrides:
+                description: "Limits for single buckets, which replace `limit` there. A bucket keeps its spend when its override is added, changed or removed. At most 1,000."
+                items:
+                  description: The limit of one bucket.
+                  properties:
+                    burst:
+                      description: "The bucket's burst. Requires a rolling window. Defaults to the Budget's burst, scaled like the limit."
+                      x-kubernetes-int-or-string: true
+                    for:
+                      additionalProperties:
+                        type: string
+                      description: "The bucket, as an exact value for each dimension in `per`, such as `{team: search}`. Consumers, routes and backends are `namespace/name`, or a name in the Budget's namespace. An API key is its consumer and `/name`."
+                      maxProperties: 8
+                      minProperties: 1
+                      type: object
+                    limit:
+                      description: "The bucket's limit, in the same format as the Budget's."
+                      x-kubernetes-int-or-string: true
+                  required:
+                  - for
+                  - limit
+                  type: object
+                maxItems: 1000
+                type: array
               per:
                 description: "The dimensions that split the budget into separate buckets: organization, team, user, consumer, endUser, apiKey, model, route, backend, header:NAME or label:NAME. If empty, all requests share one bucket. At most 8."
                 items:

@@ -1,7 +1,7 @@
-//! A client that moves the ledger's rows into volumes and changes their retention. Its steps are retried, so the log
-//! also has late duplicates of them.
+//! A client that moves the ledger's rows into volumes, replaces them and changes their retention. Its steps are
+//! retried, so the log also has late duplicates of them.
 
-use tollgate_cluster::state::archive::{Digest, Step, Volume};
+use tollgate_cluster::state::archive::{Digest, Replacement, Step, Volume};
 use tollgate_cluster::state::history::{AuditEntry, Record};
 use tollgate_cluster::state::retention::MIN_DAYS;
 use tollgate_cluster::state::{Proposal, State};
@@ -48,6 +48,9 @@ async fn close(world: &World, number: u8) -> Option<()> {
     world.with(|world| world.truth.archive(volume, &closing.rows));
     record(world, step(Step::Offer(volume))).await?;
     record(world, step(Step::Commit(volume.digest))).await?;
+    if number.is_multiple_of(2) {
+        replace(world, volume).await?;
+    }
 
     if world.with_rng(|rng| rng.chance(1, 2)) {
         return record(world, Record::Expire).await;
@@ -55,6 +58,16 @@ async fn close(world: &World, number: u8) -> Option<()> {
     let [by, action, resource, detail] = ["operator", "changed", "retention", ""].map(str::to_owned);
     let entry = AuditEntry { at: now, by, action, resource, detail };
     record(world, Record::Retention(Some(random_days(world, MIN_DAYS)), entry)).await
+}
+
+/// Replaces the newest volume. A late duplicate of a retention may make it expire first.
+async fn replace(world: &World, old: Volume) -> Option<()> {
+    let mut new = Volume { bytes: 2, ..old };
+    new.digest.0[0] ^= 1;
+    record(world, Record::OfferReplacements(vec![Replacement { old, new }])).await?;
+    record(world, Record::Replace(vec![new.digest])).await?;
+    world.with(|world| world.truth.replacements.push(Replacement { old, new }));
+    Some(())
 }
 
 async fn record(world: &World, record: Record) -> Option<()> {
@@ -70,7 +83,11 @@ pub(super) fn compare(world: &World, state: &State) -> Result<(), Violation> {
     let archive = &state.history().archive;
     let (expired, kept): (Vec<Volume>, Vec<Volume>) = world.with(|world| {
         world.stats.expired = archive.expired.len() as u64;
-        world.truth.volumes.iter().partition(|volume| archive.expired.contains(&volume.digest))
+        let current = world.truth.volumes.iter().map(|volume| {
+            let replacement = world.truth.replacements.iter().find(|one| one.old == *volume);
+            replacement.filter(|_| !archive.expired.contains(&volume.digest)).map_or(*volume, |one| one.new)
+        });
+        current.partition(|volume| archive.expired.contains(&volume.digest))
     });
     let first_kept_hour = 24 * state.quota().now().day().saturating_sub(MIN_DAYS);
     let are_old = expired.iter().all(|volume| volume.end_hour <= first_kept_hour);

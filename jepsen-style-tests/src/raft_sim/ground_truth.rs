@@ -2,7 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use tollgate_cluster::state::archive::Volume;
+use tollgate_cluster::state::archive::{Replacement, Volume};
 use tollgate_ratelimit::budget::BudgetId;
 use tollgate_ratelimit::ledger::rows::Rows;
 use tollgate_ratelimit::time::Timestamp;
@@ -24,6 +24,7 @@ pub(super) struct GroundTruth {
     pub(super) edits: BTreeMap<&'static str, BTreeSet<u64>>,
     /// The volumes that were closed, in order.
     pub(super) volumes: Vec<Volume>,
+    pub(super) replacements: Vec<Replacement>,
     /// The rows of those volumes.
     archived: Rows,
 }

@@ -66,7 +66,8 @@ impl World {
     }
 
     fn reserve(&mut self, region: usize) {
-        if matches!(self.plan.kind, Kind::Lifetime | Kind::EveryMinute) {
+        // The configuration allows no reserves beside a lower override, which any override may become here.
+        if matches!(self.plan.kind, Kind::Lifetime | Kind::EveryMinute) && self.plan.default_limit.is_none() {
             let reserved = [(region.to_string(), self.limit / 3)].into();
             self.apply(GLOBAL, &RegionCommand::Reserve { name: "budget".to_owned(), reserved }.into());
         }

@@ -151,7 +151,11 @@ impl World {
         let (region, now) = (self.nodes[index].region, self.node_time());
         if !self.is_cut[region] {
             let budget = self.global().budget("budget").filter(|(_, budget)| !budget.is_retired());
-            let budget = budget.map(|(id, budget)| (id, budget.clone()));
+            let mut budget = budget.map(|(id, budget)| (id, budget.clone()));
+            let own_limit = self.bucket().and_then(|name| self.global().bucket_limit(&name));
+            if let Some(((_, budget), limit)) = budget.as_mut().zip(own_limit) {
+                limit.apply_to(budget);
+            }
             let mut groups = self.global().groups().iter().filter(|(_, group)| group.phase == Phase::Open);
             let group = groups.find(|(id, _)| self.ledgers[id].region == region).map(|(id, _)| *id);
             (self.nodes[index].budget, self.nodes[index].group) = (budget, group);

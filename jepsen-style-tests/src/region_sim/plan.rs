@@ -1,6 +1,7 @@
 //! What happens in a run: the cluster, its budget, the traffic and the faults.
 
-use tollgate_ratelimit::budget::Budget;
+use tollgate_ratelimit::budget::{Budget, Key};
+use tollgate_ratelimit::overrides::{BucketLimit, Definition};
 use tollgate_ratelimit::unit::{Amount, Unit};
 use tollgate_ratelimit::window::{Period, Rolling, Window};
 
@@ -31,6 +32,8 @@ pub struct Plan {
     pub kind: Kind,
     /// The budget's limit.
     pub limit: Amount,
+    /// If set, this is the budget's limit, and `limit` is an override for the bucket in use.
+    pub default_limit: Option<Amount>,
     /// The requests.
     pub traffic: Traffic,
     /// The faults and the times at which they happen.
@@ -114,6 +117,7 @@ impl Plan {
             length_ms: 150_000,
             kind,
             limit,
+            default_limit: None,
             traffic,
             faults: Vec::new(),
         }
@@ -142,6 +146,14 @@ impl Plan {
             traffic,
             faults: draw_faults(&mut rng),
             ..Self::healthy(kind, limit)
+        }
+    }
+
+    pub(super) fn definition(&self, limit: Amount) -> Definition {
+        let own = self.default_limit.map(|_| (Key::default(), BucketLimit { limit, capacity: limit }));
+        Definition {
+            budget: self.budget(self.default_limit.unwrap_or(limit)),
+            overrides: own.into_iter().collect(),
         }
     }
 

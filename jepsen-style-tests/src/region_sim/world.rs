@@ -112,8 +112,9 @@ impl World {
     }
 
     fn reconcile_budget(&mut self) {
-        let desired = self.has_budget.then(|| self.plan.budget(self.limit));
-        let mut commands = self.global().reconcile(desired.into_iter().collect(), self.true_time());
+        let desired = self.has_budget.then(|| self.plan.definition(self.limit));
+        let mut commands =
+            self.global().reconcile_definitions(desired.into_iter().collect(), self.true_time());
         let is_retired = self.global().budget("budget").is_some_and(|(_, budget)| budget.is_retired());
         if self.version == Version::Format3
             && !self.has_budget

@@ -41,7 +41,7 @@ impl BucketUsage {
     /// Builds the status from the ledger's view of a bucket.
     pub fn from_view(budget: &Arc<Budget>, view: &BucketView) -> Self {
         let (spent, allowed) = match &budget.window {
-            Window::Rolling(rolling) => (view.missing, rolling.burst),
+            Window::Rolling(_) => (view.missing, view.limit.capacity),
             Window::Fixed(_) | Window::Lifetime => {
                 (view.spent, Amount::try_from(view.allowed.max(0)).unwrap_or(Amount::MAX))
             }

@@ -76,6 +76,8 @@ struct BucketStatus {
     until_ms: u64,
     /// When the bucket is full again, or null if never.
     whole_ms: Option<u64>,
+    /// The bucket's override, or else the budget's limit.
+    limit: u64,
     /// The limit plus adjustments. For a rolling window, the total refilled so far replaces the limit.
     allowed: i64,
     spent: u64,
@@ -175,6 +177,7 @@ fn bucket_status(budget: &Budget, bucket: &BucketView) -> BucketStatus {
         from_ms: bucket.window.start.0,
         until_ms: bucket.window.end.0,
         whole_ms: finite_ms(bucket.full_at),
+        limit: bucket.limit.limit,
         allowed: i64::try_from(bucket.allowed).unwrap_or(i64::MAX),
         spent: bucket.spent,
         leased: bucket.outstanding,

@@ -128,7 +128,10 @@ pub(super) fn bucket_forecast(cluster: &Cluster, status: &BucketUsage) -> Bucket
     let burn = status.burn(cluster);
     let forecast = status.forecast(cluster, &burn);
     let refill = match &budget.window {
-        Window::Rolling(rolling) => Some(Refill { amount: budget.limit, every_ms: rolling.period_ms }),
+        Window::Rolling(rolling) => {
+            let own = cluster.with_state(|state| state.quota().bucket_limit(bucket));
+            Some(Refill { amount: own.map_or(budget.limit, |own| own.limit), every_ms: rolling.period_ms })
+        }
         Window::Fixed(_) | Window::Lifetime => None,
     };
     BucketForecast {

@@ -122,7 +122,7 @@ fn budgets(budgets: &[Value]) -> String {
         for bucket in items(&budget["buckets"]) {
             let number =
                 |field: &str| bucket[field].as_i64().and_then(|it| u64::try_from(it).ok()).unwrap_or(0);
-            let limit = budget["limit"].as_u64().unwrap_or(0).max(1);
+            let limit = bucket["limit"].as_u64().or(budget["limit"].as_u64()).unwrap_or(0).max(1);
             let left = number("left").saturating_add(number("leased")).min(limit);
             let thousandths = u64::try_from(u128::from(left) * 1_000 / u128::from(limit)).unwrap_or(0);
             let cells = usize::try_from(thousandths).unwrap_or(0) * BAR_WIDTH / 1_000;

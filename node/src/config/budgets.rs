@@ -4,11 +4,12 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use tollgate_cluster::raft::forward::Written;
-use tollgate_cluster::state::{Applied, Proposal};
+use tollgate_cluster::state::{Applied, Proposal, State};
 use tollgate_cluster::wallet::clock;
 use tollgate_crds::CompiledBudget;
 use tollgate_ratelimit::ledger::outcome::Outcome;
 use tollgate_ratelimit::ledger::regions::RegionCommand;
+use tollgate_ratelimit::overrides::Definition;
 use tollgate_ratelimit::time::Timestamp;
 use tollgate_ratelimit::{Command, Ledger};
 
@@ -34,6 +35,16 @@ pub(crate) fn commands(wanted: &[CompiledBudget], ledger: &Ledger, now: Timestam
     ledger.reconcile(wanted.collect(), now)
 }
 
+/// Like [`commands`], but for the overrides too.
+fn commands_with_overrides(wanted: &[CompiledBudget], ledger: &Ledger, now: Timestamp) -> Vec<Command> {
+    let now = now.max(ledger.now());
+    let definition = |compiled: &CompiledBudget| {
+        let budget = compiled.definition(now, CALENDAR_BOUNDARIES).ok()?;
+        Some(Definition { budget, overrides: (*compiled.overrides).clone() })
+    };
+    ledger.reconcile_definitions(wanted.iter().filter_map(definition).collect(), now)
+}
+
 /// Returns the commands that update regional reserves. They must be applied after the commands for their budgets.
 fn reserve_commands(wanted: &[CompiledBudget], ledger: &Ledger) -> impl Iterator<Item = Command> {
     let differs = |compiled: &&CompiledBudget| match ledger.budget(&compiled.budget.name) {
@@ -51,7 +62,7 @@ fn reserve_commands(wanted: &[CompiledBudget], ledger: &Ledger) -> impl Iterator
 
 /// Updates the ledger's budgets after each configuration change, while this node is the leader.
 pub(crate) async fn reconcile(config: Config, member: Arc<Member>) {
-    let mut last: Option<(u64, Instant)> = None;
+    let mut last: Option<((u64, bool), Instant)> = None;
     loop {
         tokio::time::sleep(POLL_INTERVAL).await;
         let active = config.latest();
@@ -59,13 +70,13 @@ pub(crate) async fn reconcile(config: Config, member: Arc<Member>) {
             last = None; // Another leader may change the budgets meanwhile.
             continue;
         }
-        let is_up_to_date =
-            last.is_some_and(|(revision, at)| revision == active.revision && at.elapsed() < RESYNC_INTERVAL);
+        let inputs = (active.revision, member.node.replica().with_state(State::supports_overrides));
+        let is_up_to_date = last.is_some_and(|(known, at)| known == inputs && at.elapsed() < RESYNC_INTERVAL);
         if is_up_to_date {
             continue;
         }
         let updated = update_ledger(&active, &member).await;
-        last = updated.then(|| (active.revision, Instant::now()));
+        last = updated.then(|| (inputs, Instant::now()));
     }
 }
 
@@ -81,7 +92,14 @@ async fn update_ledger(active: &ActiveConfig, member: &Member) -> bool {
         let is_newest = state.resources().revision() == view.revision && view.unreadable.is_empty();
         let wanted = snapshot.quota.budgets.all();
         is_newest.then(|| {
-            let mut pending = commands(wanted, state.quota(), clock::stamp());
+            let mut pending = if state.supports_overrides() {
+                commands_with_overrides(wanted, state.quota(), clock::stamp())
+            } else {
+                for budget in wanted.iter().filter(|budget| !budget.overrides.is_empty()) {
+                    tracing::warn!("the overrides of {} need data format 7", budget.resource);
+                }
+                commands(wanted, state.quota(), clock::stamp())
+            };
             pending.extend(reserve_commands(wanted, state.quota()).filter(|_| state.supports_regions()));
             pending
         })
@@ -109,6 +127,7 @@ async fn update_ledger(active: &ActiveConfig, member: &Member) -> bool {
 fn log_outcome((command, outcome): (&Command, &Outcome)) {
     let name = match command {
         Command::SetBudget(budget) => &budget.name,
+        Command::Define(definition) => &definition.budget.name,
         Command::DeleteBudget { name } | Command::ExtendCalendar { name, .. } => name,
         Command::OpenSession { .. }
         | Command::Batches(_)

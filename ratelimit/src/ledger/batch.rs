@@ -197,17 +197,17 @@ impl Ledger {
 
     /// Refills a rolling bucket of the global ledger up to `at`.
     pub(super) fn mint_until(&mut self, slot: u32, at: Timestamp) {
-        let delegated = self.delegated(slot);
+        let elsewhere = self.refilled_elsewhere(slot);
         let bucket = &mut self.buckets[slot];
         if let Some(entry) = self.budgets.get(&bucket.budget) {
-            bucket.mint(entry, delegated, at);
+            bucket.mint(entry.rule(&bucket.key), elsewhere, at);
         }
     }
 
     /// The part of a bucket that is neither spent nor leased.
     pub(super) fn free(&self, slot: u32) -> i128 {
         let bucket = &self.buckets[slot];
-        self.budgets.get(&bucket.budget).map_or(0, |entry| bucket.free(&entry.budget))
+        self.budgets.get(&bucket.budget).map_or(0, |entry| bucket.free(entry.rule(&bucket.key)))
     }
 
     /// Moves an unspent amount from a lease back to its bucket.

@@ -2,9 +2,9 @@
 
 use serde::{Deserialize, Serialize};
 
-use super::BudgetEntry;
 use super::lease::NONE;
 use crate::budget::{BucketName, Budget, BudgetId, Key};
+use crate::overrides::BucketLimit;
 use crate::time::{Span, Timestamp};
 use crate::unit::{Amount, MAX_AMOUNT};
 use crate::window::{Window, rolling};
@@ -101,15 +101,26 @@ impl Bucket {
         }
     }
 
-    /// Refills a rolling bucket for the time since its last refill. Holders refill `delegated` of its capacity.
-    pub(crate) fn mint(&mut self, entry: &BudgetEntry, delegated: Amount, now: Timestamp) {
-        let rule = &entry.budget;
+    /// Changes a rolling bucket's content along with its capacity, so that it lacks as much as before. A smaller bucket
+    /// is at most emptied.
+    pub(crate) fn resize(&mut self, rule: &Budget, old_capacity: Amount) {
+        let unspent = Amount::try_from(self.free(rule) + i128::from(self.outstanding)).unwrap_or(0);
+        let Some(minted) = &mut self.minted else { return };
+        minted.total = match base_capacity(rule).checked_sub(old_capacity) {
+            Some(more) => minted.total.saturating_add(more),
+            None => minted.total.saturating_sub((old_capacity - base_capacity(rule)).min(unspent)),
+        };
+    }
+
+    /// Refills a rolling bucket for the time since its last refill. Disconnected groups refill `ceded` of its rate, and
+    /// holders refill `delegated` of its capacity.
+    pub(crate) fn mint(&mut self, rule: &Budget, (ceded, delegated): (Amount, Amount), now: Timestamp) {
         let Window::Rolling(rolling) = &rule.window else { return };
         let free = self.free(rule);
         let Some(minted) = &mut self.minted else { return };
         let headroom = i128::from(rolling.burst) - free - i128::from(self.outstanding);
         let headroom = Amount::try_from(headroom).unwrap_or(0);
-        let own = (rule.limit.saturating_sub(entry.ceded), rolling.burst.saturating_sub(delegated));
+        let own = (rule.limit.saturating_sub(ceded), rolling.burst.saturating_sub(delegated));
         let fresh = rolling.mint_for(own, &mut minted.state, now, headroom);
         minted.total = minted.total.saturating_add(fresh);
     }
@@ -137,9 +148,6 @@ impl Bucket {
 }
 
 /// A bucket's capacity without adjustments.
-pub(crate) fn base_capacity(rule: &Budget) -> Amount {
-    match &rule.window {
-        Window::Rolling(rolling) => rolling.burst,
-        Window::Fixed(_) | Window::Lifetime => rule.limit,
-    }
+pub(crate) const fn base_capacity(rule: &Budget) -> Amount {
+    BucketLimit::of(rule).capacity
 }

@@ -98,7 +98,7 @@ impl Ledger {
             return Err(Violation(format!("bucket {slot} has no budget")));
         };
         let excused = entry.lowered || entry.overran || entry.budget.enforcement == Enforcement::Shadow;
-        let free = bucket.free(&entry.budget);
+        let free = bucket.free(entry.rule(&bucket.key));
         if free < 0 && !excused {
             return Err(Violation(format!("bucket {slot} has a negative balance of {free}: {bucket:?}")));
         }

@@ -6,6 +6,7 @@ use super::jobs::JobCommand;
 use super::regions::RegionCommand;
 use super::rows::{Change, Row, RowKey};
 use crate::budget::{BucketName, Budget};
+use crate::overrides::Definition;
 use crate::time::Timestamp;
 use crate::unit::Amount;
 
@@ -72,6 +73,8 @@ pub enum Command {
     Region(Box<RegionCommand>),
     /// A command for a job. Since data format 6.
     Job(Box<JobCommand>),
+    /// Like `SetBudget`, which keeps the budget's overrides, but also replaces them. Since data format 7.
+    Define(Box<Definition>),
 }
 
 /// One report from a session. A batch is applied once; repeating its sequence number returns the same response.

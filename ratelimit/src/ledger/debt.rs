@@ -46,7 +46,7 @@ impl Ledger {
         if entry.deleted || bucket.minted.is_some() {
             return 0; // A rolling bucket repays by refilling, and stays open until then.
         }
-        Amount::try_from(-bucket.free(&entry.budget)).map_or(0, |lacking| lacking.min(*owed))
+        Amount::try_from(-bucket.free(entry.rule(&bucket.key))).map_or(0, |lacking| lacking.min(*owed))
     }
 
     /// Increases a bucket's debt. Call this, even with 0, before anything other than a grant reduces the free amount,

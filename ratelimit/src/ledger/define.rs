@@ -1,12 +1,12 @@
 //! Creates, updates and deletes budgets, including those with outstanding leases.
 
-use super::bucket::base_capacity;
 use super::command::SessionId;
 use super::limits::MAX_BUDGETS;
 use super::outcome::{LeaseNotification, Outcome, Rejected};
 use super::{BudgetEntry, Ledger};
 use crate::budget::{Budget, BudgetId};
 use crate::fault::{self, PlantedFault};
+use crate::overrides::{self, BucketLimit, Overrides};
 use crate::time::Timestamp;
 use crate::window::Window;
 
@@ -18,28 +18,31 @@ impl Ledger {
         old.map_or(Ok(()), |(_, old)| check_compatible(old, new))
     }
 
+    /// Without `overrides`, the budget keeps those that it has.
     pub(super) fn set_budget(
         &mut self,
         budget: &Budget,
+        overrides: Option<&Overrides>,
         notifications: &mut Vec<LeaseNotification>,
     ) -> Outcome {
-        if let Err(invalid) = budget.check() {
+        let check_overrides = |()| overrides.map_or(Ok(()), |all| overrides::check(all, &budget.window));
+        if let Err(invalid) = budget.check().and_then(check_overrides) {
             return Outcome::Rejected(Rejected::invalid(invalid.field, invalid.expected));
         }
         match self.names.get(&budget.name) {
-            Some(id) => self.update_budget(*id, budget, notifications),
-            None => self.create_budget(budget),
+            Some(id) => self.update_budget(*id, budget, overrides, notifications),
+            None => self.create_budget(budget, overrides.unwrap_or(&Overrides::new())),
         }
     }
 
-    fn create_budget(&mut self, budget: &Budget) -> Outcome {
+    fn create_budget(&mut self, budget: &Budget, overrides: &Overrides) -> Outcome {
         self.evict_deleted();
         if self.budgets.len() >= MAX_BUDGETS || self.next_budget == u32::MAX {
             return Outcome::Rejected(Rejected::full("budgets", MAX_BUDGETS));
         }
         self.next_budget += 1;
         let id = BudgetId(self.next_budget);
-        self.budgets.insert(id, BudgetEntry::new(budget.clone()));
+        self.budgets.entry(id).or_insert_with(|| BudgetEntry::new(budget.clone())).set_overrides(overrides);
         self.names.insert(budget.name.clone(), id);
         self.broadcast_terms(id);
         Outcome::BudgetSet { budget: id }
@@ -62,6 +65,7 @@ impl Ledger {
         &mut self,
         id: BudgetId,
         new: &Budget,
+        overrides: Option<&Overrides>,
         notifications: &mut Vec<LeaseNotification>,
     ) -> Outcome {
         let Some(entry) = self.budgets.get(&id) else { return Outcome::Rejected(Rejected::UnknownBudget) };
@@ -69,8 +73,9 @@ impl Ledger {
         if let Err(rejected) = check_compatible(old, new) {
             return Outcome::Rejected(rejected);
         }
-        let capacity_drop = base_capacity(old).saturating_sub(base_capacity(new));
-        let lowered = new.limit < old.limit || capacity_drop > 0;
+        let (old_default, old_overrides) = (BucketLimit::of(old), entry.overrides());
+        let overrides = overrides.unwrap_or(&old_overrides);
+        let lowered = BucketLimit::of(new).is_below(old_default) || *overrides != old_overrides;
         let raised = new.limit > old.limit;
         let buckets = self.buckets_of(id);
         for slot in &buckets {
@@ -80,6 +85,7 @@ impl Ledger {
         if let Some(entry) = self.budgets.get_mut(&id) {
             let window = merge_window(&entry.budget.window, &new.window);
             entry.budget = Budget { window, ..new.clone() };
+            entry.set_overrides(overrides);
             entry.lowered |= lowered;
         }
         for slot in buckets {
@@ -87,7 +93,14 @@ impl Ledger {
                 self.buckets[slot].adjusted += i64::try_from(self.buckets[slot].outstanding).unwrap_or(0);
             }
             if let Some(entry) = self.budgets.get(&id) {
-                self.buckets[slot].shrink(&entry.budget, capacity_drop);
+                let bucket = &mut self.buckets[slot];
+                let (rule, old_override) = (entry.rule(&bucket.key), old_overrides.get(&bucket.key));
+                let old_capacity = old_override.unwrap_or(&old_default).capacity;
+                if old_override == overrides.get(&bucket.key) {
+                    bucket.shrink(rule, old_capacity.saturating_sub(BucketLimit::of(rule).capacity));
+                } else {
+                    bucket.resize(rule, old_capacity);
+                }
             }
             self.limit_changed(slot, notifications);
             self.close_if_over(slot); // An unleased rolling bucket is now full at a different time.
@@ -100,7 +113,7 @@ impl Ledger {
     pub(super) fn limit_changed(&mut self, slot: u32, notifications: &mut Vec<LeaseNotification>) {
         let bucket = &self.buckets[slot];
         let Some(entry) = self.budgets.get(&bucket.budget) else { return };
-        if bucket.free(&entry.budget) < 0 {
+        if bucket.free(entry.rule(&bucket.key)) < 0 {
             self.recall(slot, None::<SessionId>, notifications);
         } else {
             self.recall_owed(slot);

@@ -107,8 +107,9 @@ impl Ledger {
         let Some(elsewhere) = elsewhere else { return false };
         let bucket = &self.buckets[bucket];
         let Some(entry) = self.budgets.get(&bucket.budget) else { return false };
-        let unspent = bucket.free(&entry.budget) + i128::from(bucket.outstanding) + i128::from(elsewhere);
-        unspent * SCARCE_DIVISOR < i128::from(bucket.capacity(&entry.budget))
+        let unspent =
+            bucket.free(entry.rule(&bucket.key)) + i128::from(bucket.outstanding) + i128::from(elsewhere);
+        unspent * SCARCE_DIVISOR < i128::from(bucket.capacity(entry.rule(&bucket.key)))
     }
 
     fn decide(&mut self, slot: u32, request: GrantRequest) -> Decision {
@@ -155,7 +156,7 @@ impl Ledger {
     /// Determines why `request` gets nothing, checking the most permanent reason first.
     fn refuse(&self, slot: u32, request: GrantRequest, shortfall: Shortfall) -> Decision {
         let bucket = &self.buckets[slot];
-        let rule = &self.budgets[&bucket.budget].budget;
+        let rule = self.rule_of(slot);
         let Shortfall { idle, missing, silent, may_recall, is_held } = shortfall;
         let capacity = bucket.capacity(rule);
         if request.need.saturating_add(idle) > capacity {

@@ -223,10 +223,14 @@ impl Ledger {
         let unused = match (&entry.budget.window, slot) {
             // What has been refilled since is not returned a second time.
             (Window::Rolling(rolling), Some(slot)) => {
-                let refilled =
-                    rolling.mint(entry.budget.limit, &mut Minted { upto: at, remainder: 0 }, now, unused);
+                let refilled = rolling.mint(
+                    entry.rule(&part.bucket.key).limit,
+                    &mut Minted { upto: at, remainder: 0 },
+                    now,
+                    unused,
+                );
                 self.mint(slot);
-                (unused - refilled).min(self.buckets[slot].missing(&self.budgets[&part.bucket.budget].budget))
+                (unused - refilled).min(self.buckets[slot].missing(self.rule_of(slot)))
             }
             (Window::Rolling(_), None) => return,
             (Window::Fixed(_) | Window::Lifetime, Some(_)) => unused,

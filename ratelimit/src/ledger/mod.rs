@@ -25,6 +25,7 @@ mod lease;
 pub mod limits;
 mod open;
 pub mod outcome;
+mod overridden;
 mod reconcile;
 pub mod regions;
 pub mod rows;
@@ -45,12 +46,12 @@ use self::index::Index;
 use self::jobs::Jobs;
 use self::lease::Lease;
 use self::outcome::{Applied, LeaseNotification, Outcome};
-use self::regions::{EndedGroup, GroupDemand, Regions, Rules};
+use self::regions::{EndedGroup, Exemptions, GroupDemand, Regions, Rules};
 use self::rows::{Row, RowKey, Rows};
 use self::session::Session;
 use self::shares::Shares;
 use self::slab::Slab;
-use crate::budget::{Budget, BudgetId};
+use crate::budget::{Budget, BudgetId, Key};
 use crate::fault::{self, PlantedFault};
 use crate::time::{Span, Timestamp};
 use crate::unit::Amount;
@@ -89,6 +90,7 @@ pub struct Ledger {
     ended_groups: BTreeMap<SessionId, EndedGroup>,
     shares: Shares,
     jobs: Jobs,
+    exemptions: Exemptions,
     /// Each node's region. See `set_node_regions`.
     node_regions: BTreeMap<NodeId, String>,
     /// The leases of each session. Derived from `leases`.
@@ -105,7 +107,7 @@ pub(crate) struct BudgetEntry {
     pub(crate) budget: Budget,
     pub(crate) deleted: bool,
     pub(crate) open_buckets: u32,
-    /// Whether the limit was ever lowered. Only this or an overrun can make a bucket's free amount negative.
+    /// Whether the limit was ever lowered or an override changed. Only this or an overrun can make a bucket's free amount negative.
     pub(crate) lowered: bool,
     /// Whether any of the budget's buckets ever had spend beyond a lease.
     pub(crate) overran: bool,
@@ -117,6 +119,9 @@ pub(crate) struct BudgetEntry {
     /// groups.
     #[serde(skip)]
     pub(crate) ceded: Amount,
+    /// The rules of the buckets that have an override (see `overridden`). Stored in a snapshot section of their own.
+    #[serde(skip)]
+    pub(crate) overridden: BTreeMap<Key, Budget>,
 }
 
 /// The totals of a window's closed buckets.
@@ -158,7 +163,10 @@ impl Ledger {
         let mut notifications = Vec::new();
         let outcome = match command {
             Command::Batches(batches) => self.apply_batches(batches, &mut notifications),
-            Command::SetBudget(budget) => self.set_budget(budget, &mut notifications),
+            Command::SetBudget(budget) => self.set_budget(budget, None, &mut notifications),
+            Command::Define(definition) => {
+                self.set_budget(&definition.budget, Some(&definition.overrides), &mut notifications)
+            }
             Command::DeleteBudget { name } => self.delete_budget(name, &mut notifications),
             Command::ExtendCalendar { name, boundaries } => self.extend_calendar(name, boundaries),
             Command::OpenSession { node, incarnation } => self.open_session(*node, *incarnation),

@@ -101,7 +101,7 @@ impl Ledger {
     /// Returns `None` if the budget is unknown or no slot is left.
     pub(super) fn open_bucket(&mut self, name: &BucketName, window: Span) -> Option<u32> {
         let entry = self.budgets.get_mut(&name.budget)?;
-        let bucket = Bucket::new(name.budget, &entry.budget, name.key.clone(), window, self.now);
+        let bucket = Bucket::new(name.budget, entry.rule(&name.key), name.key.clone(), window, self.now);
         let slot = self.buckets.insert(bucket)?;
         entry.open_buckets += 1;
         self.index.insert(slot, &self.buckets);
@@ -204,7 +204,7 @@ impl Ledger {
         if self.buckets.get(slot).is_none_or(|bucket| bucket.first_lease != NONE) {
             return;
         }
-        let delegated = self.delegated(slot);
+        let elsewhere = self.refilled_elsewhere(slot);
         let bucket = &mut self.buckets[slot];
         let Some(entry) = self.budgets.get(&bucket.budget) else { return };
         let is_untouched = bucket.spent == 0 && bucket.adjusted == 0;
@@ -218,12 +218,13 @@ impl Ledger {
             return;
         }
         // A rolling bucket that is full again is equivalent to a new one.
-        bucket.mint(entry, delegated, now);
-        let missing = i128::from(base_capacity(&entry.budget)) - bucket.free(&entry.budget);
+        let rule = entry.rule(&bucket.key);
+        bucket.mint(rule, elsewhere, now);
+        let missing = i128::from(base_capacity(rule)) - bucket.free(rule);
         match Amount::try_from(missing) {
             Ok(0) => self.close(slot),
             Ok(missing) => {
-                let full_at = bucket.available_at(&entry.budget, now, missing);
+                let full_at = bucket.available_at(rule, now, missing);
                 self.schedule_check(slot, full_at);
             }
             Err(_) => {} // An operator's credit remains, which a new bucket would not have.
@@ -268,6 +269,7 @@ impl BudgetEntry {
             closed: std::collections::BTreeMap::new(),
             earlier: ClosedWindow::EMPTY,
             ceded: 0,
+            overridden: std::collections::BTreeMap::new(),
         }
     }
 

@@ -12,6 +12,7 @@ use super::command::Command;
 use super::define::check_compatible;
 use super::limits::{MAX_BUCKETS, MAX_BUDGETS};
 use crate::budget::{Budget, BudgetId};
+use crate::overrides::Definition;
 use crate::time::{DAY_MS, Timestamp};
 use crate::window::Window;
 
@@ -22,7 +23,7 @@ const EVICTION_THRESHOLD: usize = MAX_BUCKETS / 4 * 3;
 
 impl Ledger {
     /// The commands to propose so that the ledger's budgets equal `desired`. Each desired budget must carry its
-    /// calendar boundaries from `now` on.
+    /// calendar boundaries from `now` on. Overrides stay as they are.
     pub fn reconcile(&self, desired: Vec<Budget>, now: Timestamp) -> Vec<Command> {
         let now = now.max(self.now);
         let mut obsolete: BTreeMap<&str, (BudgetId, &Budget)> =
@@ -49,6 +50,22 @@ impl Ledger {
         });
         // Removals come first, to free capacity for the desired budgets.
         removals.chain(changes).collect()
+    }
+
+    /// Like [`Ledger::reconcile`], but for the overrides too. A budget and its overrides change in one command.
+    pub fn reconcile_definitions(&self, desired: Vec<Definition>, now: Timestamp) -> Vec<Command> {
+        let mut commands = self.reconcile(desired.iter().map(|one| one.budget.clone()).collect(), now);
+        for definition in desired {
+            let name = definition.budget.name.as_str();
+            let known =
+                self.budget(name).filter(|(_, known)| check_compatible(known, &definition.budget).is_ok());
+            if known.map(|(id, _)| self.overrides(id)).unwrap_or_default() != definition.overrides {
+                commands
+                    .retain(|command| !matches!(command, Command::SetBudget(budget) if budget.name == name));
+                commands.push(Command::Define(Box::new(definition)));
+            }
+        }
+        commands
     }
 }
 

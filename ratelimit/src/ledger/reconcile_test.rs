@@ -26,6 +26,7 @@ impl Harness {
             | Command::ForgetNode { .. }
             | Command::Adjust(_)
             | Command::Job(_)
+            | Command::Define(_)
             | Command::Region(_)
             | Command::Tick => panic!("{command:?}"),
         };

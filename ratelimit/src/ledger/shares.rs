@@ -121,9 +121,15 @@ impl Ledger {
         self.report_refilled(slot, amount);
     }
 
+    /// The parts of a rolling bucket's rate and capacity that this ledger does not refill.
+    pub(super) fn refilled_elsewhere(&self, slot: u32) -> (Amount, Amount) {
+        let ceded = self.budgets.get(&self.buckets[slot].budget).map_or(0, |entry| entry.ceded);
+        (if ceded > 0 && self.is_exempt_everywhere(slot) { 0 } else { ceded }, self.delegated(slot))
+    }
+
     /// The part of a rolling bucket's capacity that its holders refill: the shares and, in a fast bucket, everything
     /// that regional groups hold.
-    pub(super) fn delegated(&self, slot: u32) -> Amount {
+    fn delegated(&self, slot: u32) -> Amount {
         let bucket = &self.buckets[slot];
         if bucket.minted.is_none() || self.shares.holders.is_empty() && self.groups().is_empty() {
             return 0;
@@ -197,7 +203,7 @@ impl Ledger {
     }
 
     pub(super) fn refill_of(&self, slot: u32) -> Refill {
-        Refill::of(&self.budgets[&self.buckets[slot].budget].budget)
+        Refill::of(self.rule_of(slot))
     }
 
     pub(super) fn is_rolling(&self, slot: u32) -> bool {
@@ -308,11 +314,11 @@ impl Ledger {
             },
             None if self.is_rolling(slot) && free >= 0 => {
                 let silent = i128::from(bucket.outstanding) - active + withheld.silent;
-                i128::from(base_capacity(&entry.budget)) - silent
+                i128::from(base_capacity(self.rule_of(slot))) - silent
             }
             None => free + active - withheld.silent - withheld.reserved_unspent,
         };
         // A credit must not raise the rate, as it would if a holder refilled it.
-        Amount::try_from(pool).unwrap_or(0).min(base_capacity(&entry.budget))
+        Amount::try_from(pool).unwrap_or(0).min(base_capacity(self.rule_of(slot)))
     }
 }

@@ -11,6 +11,8 @@ use super::check::Violation;
 use super::command::NodeId;
 use super::slab::Slab;
 use super::{Ledger, Timestamp};
+use crate::budget::BudgetId;
+use crate::overrides::Overrides;
 use crate::unit::Amount;
 use crate::wire::bytes;
 use crate::wire::snapshot::{Chunk, Reader, SnapshotError, Writer};
@@ -40,6 +42,9 @@ const ENDED_GROUPS: u8 = 15;
 const SHARES: u8 = 16;
 /// Since data format 6.
 const JOBS: u8 = 17;
+/// Since data format 7.
+const OVERRIDES: u8 = 18;
+const EXEMPTIONS: u8 = 19;
 const CHUNK_BYTES: usize = 64 << 10;
 
 /// The ledger's scalar fields.
@@ -74,7 +79,7 @@ impl LedgerRestorer {
 
     /// Restores a chunk of one of the ledger's sections.
     pub fn restore(&mut self, chunk: &Chunk) -> Result<(), SnapshotError> {
-        if (REGIONS..=JOBS).contains(&chunk.section) {
+        if (REGIONS..=EXEMPTIONS).contains(&chunk.section) {
             self.values.entry(chunk.section).or_default().extend(chunk.items::<Vec<u8>>()?.concat());
             return Ok(());
         }
@@ -90,6 +95,11 @@ impl LedgerRestorer {
         ledger.ended_groups = read_value(&values, ENDED_GROUPS)?;
         ledger.shares = read_value(&values, SHARES)?;
         ledger.jobs = read_value(&values, JOBS)?;
+        ledger.exemptions = read_value(&values, EXEMPTIONS)?;
+        for (id, overrides) in read_value::<BTreeMap<BudgetId, Overrides>>(&values, OVERRIDES)? {
+            let entry = ledger.budgets.get_mut(&id);
+            entry.ok_or_else(|| Violation(format!("overrides of missing {id:?}")))?.set_overrides(&overrides);
+        }
         ledger.derive_ceded();
         let named = ledger.budgets.iter().filter(|(_, entry)| !entry.deleted);
         ledger.names = named.map(|(id, entry)| (entry.budget.name.clone(), *id)).collect();
@@ -121,6 +131,7 @@ impl Ledger {
             ended_groups,
             shares,
             jobs,
+            exemptions,
             node_regions: _,
             session_leases: _,
             due: _,
@@ -143,6 +154,10 @@ impl Ledger {
         write_value(out, ENDED_GROUPS, ended_groups)?;
         write_value(out, SHARES, shares)?;
         write_value(out, JOBS, jobs)?;
+        let overridden = budgets.iter().filter(|(_, entry)| !entry.overridden.is_empty());
+        let overrides: BTreeMap<_, _> = overridden.map(|(id, entry)| (*id, entry.overrides())).collect();
+        write_value(out, OVERRIDES, &overrides)?;
+        write_value(out, EXEMPTIONS, exemptions)?;
         rows.write(out)
     }
 

@@ -10,6 +10,7 @@ use super::rows::Rows;
 use super::session::SessionStatus;
 use super::{AppliedAdjustment, ClosedWindow, Ledger};
 use crate::budget::{BucketName, Budget, BudgetId};
+use crate::overrides::BucketLimit;
 use crate::time::{Span, Timestamp};
 use crate::unit::Amount;
 
@@ -20,6 +21,8 @@ pub struct BucketView {
     pub name: BucketName,
     /// The bucket's window.
     pub window: Span,
+    /// The bucket's override, or else its budget's limit.
+    pub limit: BucketLimit,
     /// The limit plus adjustments. For a rolling window, the total refilled so far takes the place of the limit.
     pub allowed: i128,
     /// Total spend, including forfeits.
@@ -123,7 +126,7 @@ impl Ledger {
 
     fn view_at(&self, slot: u32, at: Timestamp) -> BucketView {
         let mut bucket = self.buckets[slot].clone();
-        bucket.mint(&self.budgets[&bucket.budget], self.delegated(slot), at);
+        bucket.mint(self.rule_of(slot), self.refilled_elsewhere(slot), at);
         self.build_view(slot, &bucket, at)
     }
 
@@ -132,11 +135,12 @@ impl Ledger {
     }
 
     fn build_view(&self, slot: u32, bucket: &Bucket, now: Timestamp) -> BucketView {
-        let rule = &self.budgets[&bucket.budget].budget;
+        let rule = self.rule_of(slot);
         let in_groups = self.left_in_groups(slot);
         BucketView {
             name: bucket.name(),
             window: bucket.window,
+            limit: BucketLimit::of(rule),
             allowed: bucket.allowed(rule),
             spent: bucket.spent,
             forfeited: self.forfeited.get(&slot).copied().unwrap_or_default(),

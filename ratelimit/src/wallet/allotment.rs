@@ -158,6 +158,13 @@ impl Allotment {
         if balance.is_open_at(now) { balance.lease.spent() } else { 0 }
     }
 
+    /// The ID of the current lease, and what was spent from it and beyond it. `None` outside the lease's window.
+    pub fn lease_spend(&self, now: NodeTime) -> Option<(LeaseId, Amount)> {
+        let current = self.current.load();
+        let spent = current.balance.lease.spent().saturating_add(current.balance.overrun());
+        current.id.get().filter(|_| current.balance.is_open_at(now)).map(|id| (*id, spent))
+    }
+
     /// The total amount that requests are waiting for. It will soon be unavailable to others.
     pub fn wanted(&self) -> Amount {
         self.wanted.load(Ordering::Relaxed)

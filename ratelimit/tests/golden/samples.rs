@@ -11,6 +11,7 @@ use tollgate_ratelimit::ledger::outcome::{
 };
 use tollgate_ratelimit::ledger::regions::RegionCommand;
 use tollgate_ratelimit::ledger::rows::Change;
+use tollgate_ratelimit::overrides::{BucketLimit, Definition};
 use tollgate_ratelimit::selector::{BudgetSelector, Dimension, Matcher};
 use tollgate_ratelimit::time::{Span, Timestamp};
 use tollgate_ratelimit::unit::Unit;
@@ -159,6 +160,10 @@ pub(super) fn commands() -> Vec<Command> {
         Command::Tick,
         RegionCommand::Close { group: SessionId(3) }.into(),
         Command::Job(Box::new(job_commands().remove(0))),
+        Command::Define(Box::new(Definition {
+            budget: budget(Unit::Cost, Window::Lifetime, Enforcement::Strict, OnExhausted::Refuse),
+            overrides: [(Key("bob".into()), BucketLimit { limit: 500, capacity: 500 })].into(),
+        })),
     ]
 }
 

@@ -6,6 +6,7 @@ use tollgate_ratelimit::budget::{BucketName, Budget, BudgetId, Enforcement, Key,
 use tollgate_ratelimit::ledger::command::{Batch, Item, Keep, NodeId, SessionId, Target};
 use tollgate_ratelimit::ledger::outcome::{ItemResponse, LeaseState, Verdict};
 use tollgate_ratelimit::ledger::regions::{Notices, RegionCommand};
+use tollgate_ratelimit::overrides::{BucketLimit, Definition};
 use tollgate_ratelimit::selector::{BudgetSelector, Dimension};
 use tollgate_ratelimit::time::Timestamp;
 use tollgate_ratelimit::unit::Unit;
@@ -88,6 +89,17 @@ impl Harness {
 
     pub(crate) fn limit(&mut self, limit: u64) {
         self.apply(GLOBAL, Command::SetBudget(Box::new(Budget { limit, ..self.budget.clone() })));
+    }
+
+    /// Replaces the overrides with limits for these users.
+    pub(crate) fn set_overrides(&mut self, limits: &[(&str, u64)]) {
+        let entry = |&(user, limit): &(&str, u64)| (bucket(user).key, BucketLimit { limit, capacity: limit });
+        let definition =
+            Definition { budget: self.budget.clone(), overrides: limits.iter().map(entry).collect() };
+        for command in self.global().reconcile_definitions(vec![definition], self.now) {
+            let outcome = self.apply(GLOBAL, command);
+            assert!(matches!(outcome, Outcome::BudgetSet { .. }), "{outcome:?}");
+        }
     }
 
     pub(crate) fn reserve(&mut self, amounts: [u64; 3]) {

@@ -2,6 +2,7 @@
 
 mod harness;
 mod jobs;
+mod overrides;
 mod rules;
 mod seeded;
 #[path = "../../src/test_rng.rs"]

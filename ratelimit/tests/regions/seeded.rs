@@ -14,11 +14,18 @@ use crate::regions::harness::{GLOBAL, Harness, LIMIT, Node, ROLLING, bucket, min
 use crate::regions::test_rng::TestRng;
 
 const STEPS: u64 = 600;
+/// The last override comes and goes, so its user may spend the budget's limit.
+const OVERRIDES: [(&str, u64); 3] = [("u1", 150), ("u3", 2 * LIMIT), ("u2", LIMIT - 50)];
+
+/// The first seeds run as before data format 7.
+const fn has_overrides(seed: u64) -> bool {
+    seed >= 600 && !seed.is_multiple_of(5)
+}
 
 #[test]
 #[expect(clippy::disallowed_methods, reason = "a campaign is asked for from outside")]
 fn nothing_is_overspent_and_totals_match() {
-    let seeds = std::env::var("SEEDS").map_or(600, |seeds| seeds.parse().unwrap());
+    let seeds = std::env::var("SEEDS").map_or(1_000, |seeds| seeds.parse().unwrap());
     for seed in 0..seeds {
         let (steady, restarted) = (Run::through(seed, STEPS), Run::through(seed, 97));
         assert!(steady == restarted, "seed {seed}: ledgers that began from snapshots went another way");
@@ -40,7 +47,10 @@ struct Run {
 impl Run {
     fn through(seed: u64, restart_every: u64) -> Vec<Vec<u8>> {
         let mut rng = TestRng(seed);
-        let sim = Harness::new(pick(&mut rng, &[minutes(), Window::Lifetime, ROLLING]));
+        let mut sim = Harness::new(pick(&mut rng, &[minutes(), Window::Lifetime, ROLLING]));
+        if has_overrides(seed) {
+            sim.set_overrides(&OVERRIDES);
+        }
         let nodes = sim.direct.clone();
         let mut run = Self {
             seed,
@@ -56,6 +66,10 @@ impl Run {
             // A third of the runs keep the rules of data format 3, and a third switch midway.
             if step == [STEPS, STEPS / 2, 0][(seed % 3) as usize] {
                 run.sim.apply(GLOBAL, RegionCommand::Configure(Rules::default()));
+            }
+            // A rolling bucket forgets the spend that exceeds a smaller burst, so its overrides stay.
+            if has_overrides(seed) && step % 23 == 0 && run.sim.budget.window != ROLLING {
+                run.sim.set_overrides(&OVERRIDES[..pick(&mut run.rng, &[2, 3])]);
             }
             run.step(step);
             run.collect_forfeited();
@@ -129,14 +143,16 @@ impl Run {
         let same = self.open.iter().filter(|(_, of, lease)| of == user && lease.window == last.window);
         let (mut sum, now): (u64, _) = (same.map(|(.., lease)| lease.granted).sum(), self.sim.now);
         let spent = self.spent.get(&(user.clone(), last.window.start)).into_iter().flatten().rev();
+        let own = OVERRIDES[..2].iter().find(|(of, _)| has_overrides(self.seed) && of == user);
+        let limit = own.map_or(LIMIT, |(_, limit)| *limit);
         for (at, amount) in [&(now, 0)].into_iter().chain(spent) {
             sum += amount;
             // Each of four ledgers may have had nearly a whole unit at the start.
             let refilled =
-                if self.sim.budget.window == ROLLING { 4 + now.since(*at) * LIMIT / 60_000 } else { 0 };
+                if self.sim.budget.window == ROLLING { 4 + now.since(*at) * limit / 60_000 } else { 0 };
             assert!(
-                sum <= LIMIT + refilled,
-                "seed {}: {user} has {sum} of {LIMIT} and {refilled}",
+                sum <= limit + refilled,
+                "seed {}: {user} has {sum} of {limit} and {refilled}",
                 self.seed
             );
         }

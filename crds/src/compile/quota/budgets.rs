@@ -1,6 +1,7 @@
 //! Compiles Budget resources into budgets for `tollgate_ratelimit`.
 
 use serde_json::Value;
+use std::borrow::Cow;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
@@ -15,6 +16,7 @@ use tollgate_ratelimit::unit::{Amount, Unit};
 use tollgate_ratelimit::window::start::{START_SEPARATOR, Start};
 use tollgate_ratelimit::window::{self, Fixed, Period, Rolling, Window};
 
+use super::overrides::{self, OverrideError};
 use super::{Routing, amount, covers, reach};
 use crate::compile::index::{Entry, Index};
 use crate::load::Loaded;
@@ -39,7 +41,7 @@ pub(super) struct Context<'a, 'i> {
 
 /// An invalid Budget field: its path below `spec`, its value, and what was expected.
 struct BudgetError {
-    field: &'static str,
+    field: Cow<'static, str>,
     value: String,
     expected: String,
 }
@@ -99,6 +101,7 @@ pub(super) fn with_defaults(loaded: &Loaded, budget: Budget, expression: Option<
         reservation_mode: ReservationMode::MaxCost,
         reserves_in_full: false,
         reserved: RegionReserves::new(),
+        overrides: Arc::default(),
     }
 }
 
@@ -134,8 +137,18 @@ fn read(
     problems: &mut Vec<Problem>,
 ) -> Result<CompiledBudget, BudgetError> {
     let Entry { loaded, spec } = entry;
-    let BudgetSpec { covers, per, unit, limit, window, reserved, enforcement, reservation, on_exhausted } =
-        spec;
+    let BudgetSpec {
+        covers,
+        per,
+        unit,
+        limit,
+        overrides,
+        window,
+        reserved,
+        enforcement,
+        reservation,
+        on_exhausted,
+    } = spec;
     let (unit, expression) = read_unit(unit)?;
     let limit = read_amount("limit", limit, &unit)?;
     let covers = covers::cover(context, loaded, covers, problems);
@@ -153,8 +166,14 @@ fn read(
         },
         unit,
     };
+    let reserved = read_reserved(reserved, &budget)?;
+    let overrides =
+        overrides::read((context.index, loaded), overrides, &budget, reserved.values().sum()).map_err(
+            |OverrideError { field, value, expected }| BudgetError { field: field.into(), value, expected },
+        )?;
     let compiled = CompiledBudget {
-        reserved: read_reserved(reserved, &budget)?,
+        reserved,
+        overrides: Arc::new(overrides),
         reserves_in_full: *reservation == ReservationSpec::Full,
         ..with_defaults(loaded, budget, expression)
     };
@@ -185,7 +204,7 @@ fn read_reserved(
     let (mut reserved, mut remaining) = (RegionReserves::new(), budget.limit);
     for (region, text) in spec {
         let invalid = |expected: &str| BudgetError {
-            field: "reserved",
+            field: "reserved".into(),
             value: excerpt(&format!("{region}: {}", &**text)),
             expected: expected.to_owned(),
         };
@@ -220,10 +239,10 @@ fn read_unit(Untyped(unit): &Untyped) -> Result<(Unit, Option<Cost>), BudgetErro
     }
     match (only_field(unit, "cel"), unit) {
         (Some(Value::String(source)), _) => expression(source)
-            .map_err(|expected| BudgetError { field: "unit.cel", value: excerpt(source), expected })
+            .map_err(|expected| BudgetError { field: "unit.cel".into(), value: excerpt(source), expected })
             .map(|(unit, cost)| (unit, Some(cost))),
         (_, other) => Err(BudgetError {
-            field: "unit",
+            field: "unit".into(),
             value: summarize(other),
             expected: "one of requests, inputTokens, outputTokens, totalTokens, cachedInputTokens, reasoningTokens, cost, or {cel: expression}".to_owned(),
         }),
@@ -239,7 +258,11 @@ pub(super) fn expression(source: &str) -> Result<(Unit, Cost), String> {
 }
 
 fn read_amount(field: &'static str, text: &str, unit: &Unit) -> Result<Amount, BudgetError> {
-    amount::read(text, unit).map_err(|expected| BudgetError { field, value: excerpt(text), expected })
+    amount::read(text, unit).map_err(|expected| BudgetError {
+        field: field.into(),
+        value: excerpt(text),
+        expected,
+    })
 }
 
 fn read_window(window: &BudgetWindow, limit: Amount, unit: &Unit) -> Result<Window, BudgetError> {
@@ -263,7 +286,7 @@ fn read_window(window: &BudgetWindow, limit: Amount, unit: &Unit) -> Result<Wind
             "burst" => ("window.burst", burst.to_string()),
             _ => ("window.rolling", rolling.to_string()),
         };
-        BudgetError { field, value, expected: invalid.expected }
+        BudgetError { field: field.into(), value, expected: invalid.expected }
     })?;
     Ok(window)
 }
@@ -281,7 +304,7 @@ fn calendar(every: PeriodSpec, zone: &str, start: Start) -> Result<Window, Budge
     let is_known = !zone.contains(START_SEPARATOR) && window::upcoming(every, zone, Timestamp(0), 2).is_ok();
     if !is_known {
         return Err(BudgetError {
-            field: "window.timeZone",
+            field: "window.timeZone".into(),
             value: excerpt(zone),
             expected: "an IANA time zone, such as Europe/Berlin".to_owned(),
         });
@@ -292,7 +315,7 @@ fn calendar(every: PeriodSpec, zone: &str, start: Start) -> Result<Window, Budge
 fn read_enforcement(spec: Option<&Untyped>, unit: &Unit) -> Result<Enforcement, BudgetError> {
     let Some(Untyped(spec)) = spec else { return Ok(Enforcement::Strict) };
     let invalid = |value| BudgetError {
-        field: "enforcement",
+        field: "enforcement".into(),
         value,
         expected: "strict, shadow, or {bounded: {perNode: amount}}".to_owned(),
     };

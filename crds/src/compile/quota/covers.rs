@@ -80,7 +80,7 @@ pub(super) fn header(name: &str) -> Dimension {
     if name == MODEL_HEADER { Dimension::Model } else { Dimension::Header(name) }
 }
 
-fn parse_dimension(text: &str) -> Option<Dimension> {
+pub(super) fn parse_dimension(text: &str) -> Option<Dimension> {
     Some(match text {
         "organization" => Dimension::Organization,
         "team" => Dimension::Team,

@@ -15,6 +15,7 @@ mod built_in;
 mod consumers;
 mod covers;
 mod measures;
+mod overrides;
 mod prices;
 mod quota_policies;
 mod reach;

@@ -2,10 +2,12 @@
 //! checks only the budgets of the request's user, team or model instead of all budgets.
 
 use std::collections::HashMap;
+use std::sync::Arc;
 
 use tollgate_ratelimit::budget::{Budget, Key};
 use tollgate_ratelimit::key::KeyTooLong;
 use tollgate_ratelimit::ledger::regions::RegionReserves;
+use tollgate_ratelimit::overrides::Overrides;
 use tollgate_ratelimit::selector::{self, Dimension, RequestAttributes};
 use tollgate_ratelimit::time::Timestamp;
 use tollgate_ratelimit::window::{self, Fixed, Window};
@@ -41,6 +43,8 @@ pub struct CompiledBudget {
     pub reserves_in_full: bool,
     /// The part of each bucket that only one region may spend.
     pub reserved: RegionReserves,
+    /// The buckets that have a limit of their own.
+    pub overrides: Arc<Overrides>,
 }
 
 /// How much of a budget an in-flight request reserves, and how the reservation is settled.

@@ -76,6 +76,7 @@ fn compiled_budget(name: &str, of: &[(Dimension, &[&str])], per: &[Dimension]) -
         reservation_mode: ReservationMode::MaxCost,
         reserves_in_full: false,
         reserved: RegionReserves::new(),
+        overrides: std::sync::Arc::default(),
     }
 }
 

@@ -110,6 +110,11 @@ impl ConsumerTable {
         self.by_name.get(full_name)
     }
 
+    /// Whether a token can authenticate the consumer. Scans all subjects.
+    pub fn has_subject(&self, consumer: &Consumer) -> bool {
+        self.by_subject.values().flat_map(HashMap::values).any(|one| one.name == consumer.name)
+    }
+
     /// Returns all consumers in resource order.
     pub fn all(&self) -> &[Arc<Consumer>] {
         &self.all

@@ -144,6 +144,12 @@ impl Display for CompiledBudget {
         for (region, reserved) in &self.reserved {
             write!(f, ", {} for {region}", amount(*reserved))?;
         }
+        for (key, own) in self.overrides.iter() {
+            write!(f, ", {} for {}", amount(own.limit), key.describe(&budget.per))?;
+            if own.capacity != own.limit {
+                write!(f, " with burst {}", amount(own.capacity))?;
+            }
+        }
         if let Some(group) = self.alternative_group {
             write!(f, ", one of group {group}")?;
         }

@@ -7,6 +7,8 @@
 //!
 //! Each step names its volume number. Duplicate steps and steps from a deposed leader are ignored. Expired volumes
 //! keep their numbers.
+//!
+//! A committed volume can be replaced by a file with the same totals, which is also offered first and then committed.
 
 use std::fmt;
 use std::str::FromStr;
@@ -20,6 +22,9 @@ use super::retention::Retention;
 
 /// Enough for ten volumes per day for 270 years.
 const MAX_VOLUMES: usize = 1_000_000;
+
+/// The max number of replacements that are offered at once.
+pub const MAX_REPLACING: usize = 32;
 
 /// The SHA-256 of a file.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
@@ -51,6 +56,15 @@ pub enum Step {
     Commit(Digest),
 }
 
+/// A file that takes the place of a volume.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Replacement {
+    /// The volume.
+    pub old: Volume,
+    /// The file. It has the same number of rows and covers the same hours.
+    pub new: Volume,
+}
+
 /// Frozen rows that are being written to a volume.
 #[derive(Clone, Debug, Default)]
 pub struct Closing {
@@ -71,6 +85,10 @@ pub struct Archive {
     pub expired: Arc<Vec<Digest>>,
     /// How long volumes are kept.
     pub retention: Retention,
+    /// The replacements that are waiting to be stored by a quorum.
+    pub replacing: Vec<Replacement>,
+    /// The committed replacements, oldest first. Nodes delete their old files.
+    pub replaced: Arc<Vec<Replacement>>,
 }
 
 impl Archive {
@@ -108,6 +126,40 @@ impl Archive {
         }
     }
 
+    /// The files that a volume has replaced, directly or not. The original comes last.
+    pub fn predecessors(&self, mut digest: Digest) -> Vec<Volume> {
+        let chain = self.replaced.iter().rev().filter(|one| {
+            let is_next = one.new.digest == digest;
+            digest = if is_next { one.old.digest } else { digest };
+            is_next
+        });
+        chain.map(|one| one.old).collect()
+    }
+
+    /// Ignores invalid replacements. A late duplicate, whose volumes are gone, leaves the current offer alone.
+    pub(super) fn offer_replacements(&mut self, offered: &[Replacement]) {
+        let is_valid = |Replacement { old, new }: &&Replacement| {
+            let mut known = self.volumes.iter().chain(self.replaced.iter().map(|one| &one.old));
+            self.volumes.contains(old)
+                && *old == Volume { digest: old.digest, bytes: old.bytes, ..*new }
+                && known.all(|volume| volume.digest != new.digest)
+        };
+        let valid: Vec<_> = offered.iter().take(MAX_REPLACING).filter(is_valid).copied().collect();
+        if !valid.is_empty() && self.replaced.len() < MAX_VOLUMES {
+            self.replacing = valid;
+        }
+    }
+
+    pub(super) fn replace(&mut self, digests: &[Digest]) {
+        for replacement in self.replacing.extract_if(.., |one| digests.contains(&one.new.digest)) {
+            let mut volumes = Arc::make_mut(&mut self.volumes).iter_mut();
+            if let Some(volume) = volumes.find(|volume| **volume == replacement.old) {
+                *volume = replacement.new;
+                Arc::make_mut(&mut self.replaced).push(replacement);
+            }
+        }
+    }
+
     /// Replaces the retention, and removes the volumes that expire under it.
     pub(super) fn expire(&mut self, mut retention: Retention) {
         Arc::make_mut(&mut self.volumes).retain(|volume| {
@@ -118,6 +170,7 @@ impl Archive {
             }
             !expires
         });
+        self.replacing.retain(|one| self.volumes.contains(&one.old));
         self.retention = retention;
     }
 }

@@ -43,6 +43,7 @@ impl State {
         if let Some(closing) = &mut self.history.archive.closing {
             closing.offered = None; // A backup has the rows but not the file, so the new leader writes it again.
         }
+        self.history.archive.replacing.clear(); // A backup lacks these files too.
         // The backup may be old, so the operator gets time to keep its oldest volumes.
         self.history.archive.retention.pause(entry.at);
         if self.keeps_history() {

@@ -11,13 +11,15 @@ use tollgate_ratelimit::time::Timestamp;
 use tollgate_ratelimit::unit::Amount;
 use tollgate_ratelimit::wire::snapshot::{Chunk, SnapshotError, Writer};
 
-use super::archive::{Archive, Digest, Step, Volume};
+use super::archive::{Archive, Digest, Replacement, Step, Volume};
 use super::refused::Refused;
 use super::retention::{self, Retention};
 use super::warnings::{BucketWindow, Level, Warning, Warnings};
 
 /// The first data format that has a history.
 pub const SINCE_FORMAT: u32 = 2;
+/// The first data format in which volumes can be replaced, and exhaustion can be reported more than once.
+const REPLACEMENT_FORMAT: u32 = 7;
 /// The size of the audit log. The oldest entries are evicted.
 const MAX_AUDIT_ENTRIES: usize = 10_000;
 /// Longer strings in an audit entry are truncated.
@@ -32,6 +34,8 @@ const CROSSED: u8 = 110;
 const PENDING_WARNINGS: u8 = 111;
 const RETENTION: u8 = 112;
 const EXPIRED: u8 = 113;
+const REPLACING: u8 = 114;
+const REPLACED: u8 = 115;
 /// Added to the ledger's section numbers for the rows of the closing volume, which therefore use sections 120 to 123.
 const ROWS_SHIFT: u8 = 100;
 
@@ -52,6 +56,13 @@ pub enum Record {
     Retention(Option<u32>, AuditEntry),
     /// Expires the volumes of one more day, if that is due. Since format 4.
     Expire,
+    /// Offers files to replace volumes, instead of those offered before. Since format 7.
+    OfferReplacements(Vec<Replacement>),
+    /// A quorum has these offered files on disk, so they take the place of their volumes. Since format 7.
+    Replace(Vec<Digest>),
+    /// Buckets that have a remainder but refuse ordinary requests, with the percentage that they have spent, rounded up. Since
+    /// format 7.
+    Exhausted(Vec<Level>),
 }
 
 /// An audit log entry for an operator's change.
@@ -86,9 +97,19 @@ impl Record {
         match self {
             Self::Retention(days, _) => retention::check(format, *days),
             Self::Expire => retention::check(format, None),
-            Self::Volume(..) | Self::Audit(_) | Self::Samples(_) | Self::Levels(_) | Self::Delivered(_) => {
-                Ok(())
+            Self::OfferReplacements(_) | Self::Replace(_) | Self::Exhausted(_)
+                if format < REPLACEMENT_FORMAT =>
+            {
+                Err(Refused::invalid("format", &format!("data format {REPLACEMENT_FORMAT} or newer"), format))
             }
+            Self::Volume(..)
+            | Self::Audit(_)
+            | Self::Samples(_)
+            | Self::Levels(_)
+            | Self::Delivered(_)
+            | Self::OfferReplacements(_)
+            | Self::Replace(_)
+            | Self::Exhausted(_) => Ok(()),
         }
     }
 }
@@ -118,6 +139,9 @@ impl History {
                 self.archive.expire(self.archive.retention.with_days(*days, ledger.now()));
                 self.audit(change);
             }
+            Record::OfferReplacements(offered) => self.archive.offer_replacements(offered),
+            Record::Replace(digests) => self.archive.replace(digests),
+            Record::Exhausted(levels) => self.warnings.record_exhausted(index, ledger.now(), levels),
             Record::Expire => {
                 if let Some(retention) = self.archive.retention.advanced(ledger.now()) {
                     self.archive.expire(retention);
@@ -134,7 +158,11 @@ impl History {
     }
 
     pub(super) fn write<W: Write>(&self, out: &mut Writer<W>) -> Result<(), SnapshotError> {
-        let Self { archive: Archive { volumes, closing, expired, retention }, audit, warnings } = self;
+        let Self {
+            archive: Archive { volumes, closing, expired, retention, replacing, replaced },
+            audit,
+            warnings,
+        } = self;
         let Warnings { spending, pending, crossed } = warnings;
         volumes.iter().try_for_each(|volume| out.item(VOLUMES, volume))?;
         if let Some(closing) = closing {
@@ -145,6 +173,8 @@ impl History {
             out.item(RETENTION, retention)?;
         }
         expired.iter().try_for_each(|digest| out.item(EXPIRED, digest))?;
+        replacing.iter().try_for_each(|replacement| out.item(REPLACING, replacement))?;
+        replaced.iter().try_for_each(|replacement| out.item(REPLACED, replacement))?;
         audit.iter().try_for_each(|change| out.item(AUDIT, change))?;
         spending.iter().try_for_each(|bucket| out.item(SPENDING, &bucket))?;
         crossed.iter().try_for_each(|level| out.item(CROSSED, &level))?;
@@ -152,7 +182,7 @@ impl History {
     }
 
     pub(super) fn restore_chunk(&mut self, chunk: &Chunk) -> Result<(), SnapshotError> {
-        let Archive { volumes, closing, expired, retention } = &mut self.archive;
+        let Archive { volumes, closing, expired, retention, replacing, replaced } = &mut self.archive;
         match chunk.section {
             VOLUMES => Arc::make_mut(volumes).extend(chunk.items::<Volume>()?),
             CLOSING => {
@@ -160,6 +190,8 @@ impl History {
             }
             RETENTION => *retention = chunk.items::<Retention>()?.pop().unwrap_or_default(),
             EXPIRED => Arc::make_mut(expired).extend(chunk.items::<Digest>()?),
+            REPLACING => replacing.extend(chunk.items::<Replacement>()?),
+            REPLACED => Arc::make_mut(replaced).extend(chunk.items::<Replacement>()?),
             AUDIT => self.audit.extend(chunk.items::<Arc<AuditEntry>>()?),
             SPENDING => self.warnings.spending.extend(chunk.items()?),
             CROSSED => self.warnings.crossed.extend(chunk.items()?),

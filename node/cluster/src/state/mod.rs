@@ -126,6 +126,12 @@ impl State {
             {
                 return Err(Refused::invalid("format", "a data format with jobs", "an older one"));
             }
+            Proposal::Quota { commands, .. }
+                if !self.supports_overrides()
+                    && commands.iter().any(|command| matches!(command, Command::Define(_))) =>
+            {
+                return Err(Refused::invalid("format", "a data format with overrides", "an older one"));
+            }
             Proposal::Quota { at, commands } => {
                 let (outcomes, notifications) = quota::apply(&mut self.quota, &self.nodes, *at, commands)?;
                 return Ok(Effect { applied: Applied::Quota(outcomes), notifications, changed: None });
@@ -182,6 +188,16 @@ impl State {
     /// Whether the cluster's data format has jobs, such as batches.
     pub fn supports_jobs(&self) -> bool {
         self.cluster.as_ref().is_some_and(|cluster| cluster.format >= quota::JOBS_FORMAT)
+    }
+
+    /// Whether the cluster's data format has overrides of budgets.
+    pub fn supports_overrides(&self) -> bool {
+        self.cluster.as_ref().is_some_and(|cluster| cluster.format >= quota::OVERRIDES_FORMAT)
+    }
+
+    /// Whether the cluster's data format has a kind of history record.
+    pub fn supports_record(&self, record: &history::Record) -> bool {
+        self.cluster.as_ref().is_some_and(|cluster| record.check(cluster.format).is_ok())
     }
 
     /// Volumes, the audit log and warnings.

@@ -18,6 +18,8 @@ pub const REGIONS_FORMAT: u32 = 3;
 pub const RULES_FORMAT: u32 = 4;
 /// The first data format with jobs.
 pub const JOBS_FORMAT: u32 = 6;
+/// The first data format with overrides of budgets.
+pub const OVERRIDES_FORMAT: u32 = 7;
 
 /// Applies commands in order. Returns their outcomes, and the lease notifications for sessions on any node.
 pub(super) fn apply(
@@ -65,6 +67,7 @@ fn check_against_registry(command: &Command, nodes: &Nodes) -> Option<Rejected> 
         | Command::CloseSession { .. }
         | Command::Adjust(_)
         | Command::Job(_)
+        | Command::Define(_)
         | Command::Region(_)
         | Command::Tick => None,
     }

@@ -1,11 +1,17 @@
 //! Tests of which entries the replicated state accepts and refuses, and that it is deterministic across snapshots.
 
+use tollgate_ratelimit::budget::{Budget, Enforcement, OnExhausted};
 use tollgate_ratelimit::ledger::command::{Command, NodeId};
 use tollgate_ratelimit::ledger::outcome::{Outcome, Rejected};
+use tollgate_ratelimit::overrides::{Definition, Overrides};
+use tollgate_ratelimit::selector::BudgetSelector;
 use tollgate_ratelimit::time::Timestamp;
+use tollgate_ratelimit::unit::Unit;
+use tollgate_ratelimit::window::Window;
 
 use super::ciphertext::Ciphertext;
 use super::cluster::{Authority, Bootstrap, Change, FORMAT, MAX_SECRET_BYTES, Secrets, Setting};
+use super::history::Record;
 use super::nodes::Member;
 use super::nodes::{FIRST_NODE, NodeRemoval, NodeStart, Registration};
 use super::resources::{Edit, Expected, MAX_MANIFEST_BYTES, Manifest, ResourceKey};
@@ -313,6 +319,31 @@ fn newer_snapshot_format_is_reported() {
     assert!(why.may_be_intact(), "no fallback to an older snapshot");
     assert_eq!(
         why.to_string(),
-        "the cluster uses data format 7, but this version supports up to 6: upgrade Tollgate"
+        "the cluster uses data format 8, but this version supports up to 7: upgrade Tollgate"
     );
+}
+
+#[test]
+fn format_6_refuses_the_entries_of_format_7() {
+    let budget = Budget {
+        name: "b".to_owned(),
+        covers: BudgetSelector::default(),
+        per: Vec::new(),
+        unit: Unit::Requests,
+        limit: 1,
+        window: Window::Lifetime,
+        enforcement: Enforcement::Strict,
+        on_exhausted: OnExhausted::Refuse,
+    };
+    let define = Command::Define(Box::new(Definition { budget, overrides: Overrides::new() }));
+    let records = [Record::OfferReplacements(vec![]), Record::Replace(vec![]), Record::Exhausted(vec![])];
+    let quota = Proposal::Quota { at: Timestamp(1), commands: vec![define] };
+    for proposal in records.map(Proposal::Record).into_iter().chain([quota]) {
+        for format in [6, 7] {
+            let mut state = State::new(1);
+            state.apply(1, &bootstrap_with(|founding| founding.format = format)).unwrap();
+            let applied = state.apply(2, &proposal).unwrap().applied;
+            assert_eq!(matches!(applied, Applied::Refused(_)), format == 6, "{proposal:?}");
+        }
+    }
 }

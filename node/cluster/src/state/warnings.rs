@@ -85,6 +85,27 @@ impl Warnings {
         }
     }
 
+    /// Whether proposing the exhaustion of a bucket at `level` would change the state. The bucket's lower thresholds must
+    /// be recorded first.
+    pub fn is_new_exhaustion(&self, level: &Level) -> bool {
+        let crossed = self.crossed.get(&level.bucket).filter(|(_, allowed)| *allowed == level.allowed);
+        self.pending.len() < MAX_PENDING
+            && crossed.is_some_and(|(percent, _)| (THRESHOLDS[1]..level.percent).contains(percent))
+    }
+
+    /// Warns of 100 %, but remembers the percentage that was really spent. If the bucket goes on to pay for smaller
+    /// requests, its real end is therefore reported too.
+    pub(super) fn record_exhausted(&mut self, index: u64, at: Timestamp, levels: &[Level]) {
+        self.expire(at);
+        for (sequence, level) in (0..).zip(levels) {
+            if self.is_new_exhaustion(level) {
+                self.crossed.insert(level.bucket.clone(), (level.percent, level.allowed));
+                let level = Level { percent: 100, ..level.clone() };
+                self.pending.push_back(Warning { id: (index, sequence), at, level });
+            }
+        }
+    }
+
     pub(super) fn sample(&mut self, at: Timestamp, samples: &[(BucketWindow, Amount)]) {
         self.expire(at);
         for (bucket, spent) in samples.iter().take(MAX_SAMPLED_BUCKETS) {

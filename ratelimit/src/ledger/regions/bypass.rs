@@ -18,7 +18,8 @@ const MIN_DIVISIBLE_BURST: Amount = 10;
 impl Ledger {
     /// Whether nodes should lease a bucket from this global ledger even if their region has a group.
     pub fn bypasses_groups(&self, name: &BucketName) -> bool {
-        let Some(budget) = self.budget_by_id(name.budget).filter(|budget| self.is_too_small(budget)) else {
+        let rule = self.budgets.get(&name.budget).map(|entry| entry.rule(&name.key));
+        let Some(budget) = rule.filter(|budget| self.is_too_small(budget)) else {
             return false;
         };
         let slot = || self.find(name, budget.window.span_at(self.now)?.start);

@@ -10,6 +10,7 @@ use crate::budget::{BucketName, Budget, BudgetId};
 use crate::ledger::command::{Command, NodeId, SessionId};
 use crate::ledger::rows::{Row, RowKey};
 use crate::ledger::shares::{Share, ShareDemand};
+use crate::overrides::Definition;
 use crate::time::{Span, Timestamp};
 use crate::unit::Amount;
 
@@ -176,6 +177,8 @@ pub(super) enum NoticeKind {
     Rules(Rules),
     /// The group's share of a bucket. Since data format 4.
     Share { bucket: BucketName, window: Span, share: Share },
+    /// Like `Terms`, for a budget that has overrides. Since data format 7.
+    Defined { id: BudgetId, definition: Box<Definition>, advance: Advance },
 }
 
 /// The amount that a group may spend from any bucket of a budget without asking the global ledger.

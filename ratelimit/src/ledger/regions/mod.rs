@@ -23,6 +23,7 @@
 //! 4. A group closes a bucket before its window ends only with a full advance unspent, which it may then take again.
 //! 5. A disconnected group refills rolling buckets at its share of the rate. The global ledger stops using that share
 //!    first. A bucket that fills within seconds is always refilled by whoever holds it (see `shares`).
+//! 6. Advances do not apply to a bucket whose override is below the budget's limit (see `lender::exemptions`).
 
 mod borrower;
 mod bypass;
@@ -39,7 +40,7 @@ use serde::{Deserialize, Serialize};
 
 pub use self::borrower::Borrower;
 pub use self::ended::EndedGroup;
-pub(super) use self::lender::GroupDemand;
+pub(super) use self::lender::{Exemptions, GroupDemand};
 pub use self::lender::{Group, Phase};
 pub use self::lifecycle::{NodeFacts, NodeState, VOTERS};
 pub(super) use self::messages::Urgency;

@@ -14,7 +14,7 @@ use super::messages::{Advance, Availability, Report, Urgency};
 use super::{DISCONNECTED_AFTER_MS, SKEW_MS};
 use crate::budget::BudgetId;
 use crate::ledger::Ledger;
-use crate::ledger::bucket::Minted;
+use crate::ledger::bucket::{Minted, base_capacity};
 use crate::ledger::rows::{Row, RowKey};
 use crate::time::Timestamp;
 use crate::unit::Amount;
@@ -146,14 +146,34 @@ impl Ledger {
 
     /// Funds a new bucket with the advance.
     pub(in crate::ledger) fn take_advance(&mut self, slot: u32) {
+        let advance = self.advance_of(slot).amount;
         let Some(borrower) = &mut self.regions.borrower else { return };
         let bucket = &mut self.buckets[slot];
-        let advance =
-            if bucket.window.start < borrower.until { borrower.advance(bucket.budget).amount } else { 0 };
+        let advance = if bucket.window.start < borrower.until { advance } else { 0 };
         let state = rolling::Minted { upto: self.now, remainder: 0 };
         bucket.minted = Some(Box::new(Minted { total: advance, state }));
         borrower.buckets.insert(slot, Borrowed { advance, ..Borrowed::default() });
         borrower.changed.insert(slot);
+    }
+
+    /// The group's advance on a bucket. A bucket with a reduced limit has none.
+    fn advance_of(&self, slot: u32) -> Advance {
+        let bucket = &self.buckets[slot];
+        let borrower = self.borrower().filter(|_| !self.budgets[&bucket.budget].is_reduced(&bucket.key));
+        borrower.map(|borrower| borrower.advance(bucket.budget)).unwrap_or_default()
+    }
+
+    /// What the group tries to hold of a bucket that is in use: the budget's advance, reduced like the bucket's capacity.
+    fn stock_level(&self, slot: u32) -> Amount {
+        let budget = self.buckets[slot].budget;
+        let advance = self.borrower().map_or(0, |borrower| borrower.advance(budget).amount);
+        let (own, default) =
+            (base_capacity(self.rule_of(slot)), base_capacity(&self.budgets[&budget].budget));
+        if own >= default {
+            return advance;
+        }
+        Amount::try_from((u128::from(advance) * u128::from(own)).div_ceil(u128::from(default)))
+            .unwrap_or(advance)
     }
 
     /// Queues a row for the next report.
@@ -167,10 +187,10 @@ impl Ledger {
         if self.refills_itself(slot) {
             return self.refill_fast(slot);
         }
+        let rate = self.advance_of(slot).rate;
         let (Some(borrower), bucket) = (&mut self.regions.borrower, &mut self.buckets[slot]) else { return };
         let Window::Rolling(rolling) = &self.budgets[&bucket.budget].budget.window else { return };
-        let (from, rate) =
-            (borrower.confirmed_at.plus(DISCONNECTED_AFTER_MS), borrower.advance(bucket.budget).rate);
+        let from = borrower.confirmed_at.plus(DISCONNECTED_AFTER_MS);
         if from < self.now
             && !borrower.is_mandate_expired(self.now)
             && let (Some(minted), Some(own)) = (&mut bucket.minted, borrower.buckets.get_mut(&slot))
@@ -193,7 +213,7 @@ impl Ledger {
     fn refill_fast(&mut self, slot: u32) {
         let headroom = if self.has_lost_mandate() { 0 } else { self.unrefilled(slot) };
         let (capacity, bucket) = (headroom.saturating_add(self.unlent(slot)), &mut self.buckets[slot]);
-        let rule = &self.budgets[&bucket.budget].budget;
+        let rule = self.budgets[&bucket.budget].rule(&bucket.key);
         let (Window::Rolling(rolling), Some(minted)) = (&rule.window, &mut bucket.minted) else { return };
         let fresh = rolling.mint_for((rule.limit, capacity), &mut minted.state, self.now, headroom);
         minted.total += fresh;

@@ -8,6 +8,7 @@ use crate::budget::{Budget, BudgetId};
 use crate::ledger::outcome::{LeaseNotification, Rejected};
 use crate::ledger::regions::messages::{Advance, Availability, Notice, NoticeKind, Notices, Urgency};
 use crate::ledger::{BudgetEntry, Ledger};
+use crate::overrides::Overrides;
 use crate::time::Timestamp;
 use crate::unit::Amount;
 
@@ -40,7 +41,11 @@ impl Ledger {
                         (None, borrower.confirmed_reports + 1, now);
                 }
                 NoticeKind::Terms { id, budget, advance } => {
-                    self.apply_terms(*id, budget.as_deref(), *advance);
+                    self.apply_terms(*id, budget.as_deref(), &Overrides::new(), *advance);
+                    changed.extend(self.budgets.get(id).filter(|entry| entry.open_buckets > 0).map(|_| *id));
+                }
+                NoticeKind::Defined { id, definition, advance } => {
+                    self.apply_terms(*id, Some(&definition.budget), &definition.overrides, *advance);
                     changed.extend(self.budgets.get(id).filter(|entry| entry.open_buckets > 0).map(|_| *id));
                 }
                 NoticeKind::Mandate { until } => self.borrower_mut().until = *until,
@@ -88,12 +93,11 @@ impl Ledger {
         notifications: &mut Vec<LeaseNotification>,
     ) {
         let open = self.buckets.iter().filter(|(_, bucket)| budgets.contains(&bucket.budget));
-        for (slot, budget) in open.map(|(slot, bucket)| (slot, bucket.budget)).collect::<Vec<_>>() {
+        for slot in open.map(|(slot, _)| slot).collect::<Vec<_>>() {
             self.borrowed_mut(slot).availability = None;
             if self.rules.is_some() && self.buckets[slot].denied == 0 && !self.has_shares(slot) {
                 // A smaller advance also applies to the buckets that are in use.
-                let advance = self.borrower_mut().advance(budget).amount;
-                self.return_to_global(slot, self.unlent(slot).saturating_sub(advance), 0);
+                self.return_to_global(slot, self.unlent(slot).saturating_sub(self.stock_level(slot)), 0);
             }
             self.resolve_window_end(slot);
             self.close_if_over(slot);
@@ -101,11 +105,18 @@ impl Ledger {
         }
     }
 
-    fn apply_terms(&mut self, id: BudgetId, budget: Option<&Budget>, advance: Advance) {
+    fn apply_terms(
+        &mut self,
+        id: BudgetId,
+        budget: Option<&Budget>,
+        overrides: &Overrides,
+        advance: Advance,
+    ) {
         self.next_budget = self.next_budget.max(id.0);
         if let Some(budget) = budget {
-            self.budgets.entry(id).or_insert_with(|| BudgetEntry::new(budget.clone())).budget =
-                budget.clone();
+            let entry = self.budgets.entry(id).or_insert_with(|| BudgetEntry::new(budget.clone()));
+            entry.budget = budget.clone();
+            entry.set_overrides(overrides);
             self.borrower_mut().advances.insert(id, advance);
         } else {
             self.budgets.entry(id).and_modify(|entry| entry.deleted = true);

@@ -52,7 +52,7 @@ impl Ledger {
 
     fn exhausted(&self, slot: u32, local: Shortfall, global: Availability) -> Verdict {
         let (bucket, missing, now) = (&self.buckets[slot], local.missing - global.at_best, self.now);
-        let rule = &self.budgets[&bucket.budget].budget;
+        let rule = self.rule_of(slot);
         let until = match &rule.window {
             Window::Rolling(rolling) => {
                 rolling.available_at(rule.limit, &Minted { upto: now, remainder: 0 }, now, missing)
@@ -64,10 +64,8 @@ impl Ledger {
     }
 
     /// Whether `missing` will be refilled locally, without the global ledger.
-    fn can_refill(&mut self, slot: u32, missing: Amount) -> bool {
-        let budget = self.buckets[slot].budget;
-        missing <= self.unrefilled(slot)
-            && (self.refills_itself(slot) || self.borrower_mut().advance(budget).rate > 0)
+    fn can_refill(&self, slot: u32, missing: Amount) -> bool {
+        missing <= self.unrefilled(slot) && (self.refills_itself(slot) || self.advance_of(slot).rate > 0)
     }
 
     /// The most that the global ledger could still lend, if known.
@@ -80,7 +78,7 @@ impl Ledger {
         let own = self.borrower()?.buckets.get(&slot)?;
         let (at, global) = own.availability?;
         let returned = own.returned_ever.saturating_sub(global.returned);
-        let rule = &self.budgets[&self.buckets[slot].budget].budget;
+        let rule = self.rule_of(slot);
         let more = match &rule.window {
             Window::Rolling(rolling) => {
                 rolling.mint(rule.limit, &mut Minted { upto: at, remainder: 0 }, self.now, rolling.burst)

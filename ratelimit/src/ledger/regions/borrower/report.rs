@@ -91,7 +91,7 @@ impl Ledger {
         let (refused, free) = (self.borrowed_mut(slot).refused.take(), self.free(slot));
         let (demand, need) = (self.total_demand(slot), self.total_need(slot));
         // Only an ordinary request can find out that a need exceeds the bucket's capacity.
-        let capacity = base_capacity(&self.budgets[&self.buckets[slot].budget].budget);
+        let capacity = base_capacity(self.rule_of(slot));
         let share = demand.filter(|_| refused.is_none_or(|min_need| min_need <= capacity));
         if share.is_none() {
             self.shares.forget_bucket(slot);
@@ -121,8 +121,8 @@ impl Ledger {
     /// An unleased bucket is closed once it holds a full advance. Otherwise another check is scheduled.
     fn idle_request(&mut self, slot: u32) -> BucketRequest {
         let (now, unlent) = (self.now, self.unlent(slot));
-        let (budget, end) = (self.buckets[slot].budget, self.buckets[slot].window.end);
-        let missing = self.borrower_mut().advance(budget).amount.saturating_sub(unlent);
+        let end = self.buckets[slot].window.end;
+        let missing = self.advance_of(slot).amount.saturating_sub(unlent);
         let own = self.borrowed_mut(slot);
         // Do not close the bucket before its claim is confirmed, because a larger advance may be in transit.
         if missing == 0 && own.claimed_in.is_some() {
@@ -140,8 +140,7 @@ impl Ledger {
 
     /// The amount that restocks an active bucket to a full advance, once a quarter of the advance is lent.
     pub(super) fn restock_amount(&mut self, slot: u32) -> Amount {
-        let (now, unlent, budget) = (self.now, self.unlent(slot), self.buckets[slot].budget);
-        let level = self.borrower_mut().advance(budget).amount;
+        let (now, unlent, level) = (self.now, self.unlent(slot), self.stock_level(slot));
         let is_wanted = now.since(self.borrowed_mut(slot).used_at) < WANTED_MS && unlent < level - level / 4;
         if is_wanted && !self.has_shares(slot) { level - unlent } else { 0 }
     }

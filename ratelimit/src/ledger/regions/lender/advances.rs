@@ -12,6 +12,7 @@ use crate::ledger::command::SessionId;
 use crate::ledger::regions::DISCONNECTED_AFTER_MS;
 use crate::ledger::regions::messages::{Advance, NoticeKind, Urgency};
 use crate::ledger::{BudgetEntry, Ledger};
+use crate::overrides::Definition;
 use crate::time::Timestamp;
 use crate::unit::Amount;
 use crate::window::Refill;
@@ -24,7 +25,7 @@ const ADVANCE_DIVISOR: u64 = 2;
 pub(super) struct AdvanceState {
     /// The advance last sent to the group, and the number of that notice.
     pub(super) announced: Advance,
-    notice: u64,
+    pub(super) notice: u64,
     /// The most that the group may still claim.
     pub(super) withheld: Advance,
 }
@@ -35,8 +36,10 @@ impl Ledger {
         let bucket = &self.buckets[slot];
         self.groups().iter().filter_map(move |(id, group)| {
             let amount = group.advances.get(&bucket.budget)?.withheld.amount;
-            let is_unclaimed =
-                amount > 0 && bucket.window.start < group.until && self.lease_of(*id, slot).is_none();
+            let is_unclaimed = amount > 0
+                && bucket.window.start < group.until
+                && self.lease_of(*id, slot).is_none()
+                && !self.is_exempt(*id, slot);
             is_unclaimed.then_some((*id, amount))
         })
     }
@@ -98,12 +101,14 @@ impl Ledger {
 
     /// Refills the buckets whose rate depends on the advances. Call this before an advance shrinks.
     pub(super) fn mint_fast_buckets(&mut self) {
-        let is_fast =
-            |entry: &BudgetEntry| entry.open_buckets > 0 && Refill::of(&entry.budget).is_fast_rolling();
-        if self.rules.is_none() || !self.budgets.values().any(is_fast) {
+        let has_fast = |entry: &BudgetEntry| {
+            let mut rules = entry.overridden.values().chain([&entry.budget]);
+            entry.open_buckets > 0 && rules.any(|rule| Refill::of(rule).is_fast_rolling())
+        };
+        if self.rules.is_none() || !self.budgets.values().any(has_fast) {
             return;
         }
-        let fast = self.buckets.iter().filter(|(_, bucket)| is_fast(&self.budgets[&bucket.budget]));
+        let fast = self.buckets.iter().filter(|(slot, _)| self.refill_of(*slot).is_fast_rolling());
         for slot in fast.map(|(slot, _)| slot).collect::<Vec<_>>() {
             self.mint(slot);
         }
@@ -112,6 +117,7 @@ impl Ledger {
     /// Lowers each withheld amount to the announced advance, if the group has confirmed that advance. By then the group
     /// has claimed everything that it took under the earlier advance.
     pub(super) fn lower_withheld(&mut self, id: SessionId) {
+        self.confirm_exemptions(id);
         let confirmed = self.groups()[&id].confirmed;
         let mandate = self.demand.get(&id).and_then(|demand| demand.announced_mandate);
         if let Some((until, _)) = mandate.filter(|(_, notice)| *notice <= confirmed) {
@@ -143,17 +149,19 @@ impl Ledger {
             if has_buckets && announced.is_none() && advance.is_some() {
                 self.send_terms(id, budget, Some(Advance::default())); // Lets the group open buckets that cannot fit the advance.
             }
-            let group = self.group_mut(id);
-            if !group.changed.remove(&budget) && announced == advance {
+            if !self.group_mut(id).changed.remove(&budget) && announced == advance {
                 continue;
             }
+            let has_exemption_ended = self.announce_exemptions(id, budget);
+            let group = self.group_mut(id);
             terms.push((budget, advance));
             let Some(advance) = advance else {
                 group.advances.remove(&budget);
                 continue;
             };
             let AdvanceState { announced, withheld, .. } = group.advances.entry(budget).or_default();
-            raised.extend((has_buckets && advance.amount > announced.amount).then_some(budget));
+            let is_raised = advance.amount > announced.amount || has_exemption_ended;
+            raised.extend((has_buckets && is_raised).then_some(budget));
             *announced = advance;
             *withheld = Advance {
                 amount: withheld.amount.max(announced.amount),
@@ -172,9 +180,17 @@ impl Ledger {
     }
 
     fn send_terms(&mut self, id: SessionId, budget_id: BudgetId, advance: Option<Advance>) {
-        let budget = advance.and(self.budget_by_id(budget_id)).cloned().map(Box::new);
+        let budget = advance.and(self.budget_by_id(budget_id)).cloned();
+        let (overrides, advance) = (self.overrides(budget_id), advance.unwrap_or_default());
         let group = self.group_mut(id);
-        group.push_notice(NoticeKind::Terms { id: budget_id, budget, advance: advance.unwrap_or_default() });
+        group.push_notice(match budget {
+            Some(budget) if !overrides.is_empty() => NoticeKind::Defined {
+                id: budget_id,
+                definition: Box::new(Definition { budget, overrides }),
+                advance,
+            },
+            Some(_) | None => NoticeKind::Terms { id: budget_id, budget: budget.map(Box::new), advance },
+        });
         let notice = group.notice_count();
         group.advances.entry(budget_id).and_modify(|state| state.notice = notice);
     }

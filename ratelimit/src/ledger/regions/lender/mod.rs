@@ -3,6 +3,7 @@
 
 mod advances;
 mod demand;
+mod exemptions;
 mod reports;
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
@@ -11,6 +12,7 @@ use serde::{Deserialize, Serialize};
 
 use self::advances::AdvanceState;
 pub(in crate::ledger) use self::demand::GroupDemand;
+pub(in crate::ledger) use self::exemptions::Exemptions;
 use self::reports::GroupLease;
 use super::messages::{Notice, NoticeKind, Notices};
 use super::{MAX_REGIONS, SKEW_MS};
@@ -82,7 +84,11 @@ impl Group {
         let known = usize::try_from(applied.checked_sub(self.confirmed)?).ok()?;
         let (left, mut weight) = (self.notices.len().checked_sub(known)?, 0);
         let fitting = self.notices.range(known..).take_while(|Notice(kind)| {
-            weight += if matches!(kind, NoticeKind::Terms { .. }) { TERMS_WEIGHT } else { 1 };
+            weight += if matches!(kind, NoticeKind::Terms { .. } | NoticeKind::Defined { .. }) {
+                TERMS_WEIGHT
+            } else {
+                1
+            };
             weight <= MAX_NOTICES
         });
         let notices: Vec<Notice> = fitting.cloned().collect();
@@ -223,6 +229,7 @@ impl Ledger {
 
     fn remove_group(&mut self, id: SessionId) {
         self.mint_fast_buckets();
+        self.forget_exemptions(id);
         if self.regions.groups.remove(&id).is_some() {
             self.demand.remove(&id);
             self.close_session(id);

@@ -256,7 +256,7 @@ impl Ledger {
     fn availability_for(&self, requester: u32) -> Availability {
         let (slot, id) = (self.leases[requester].bucket, self.leases[requester].session);
         let (bucket, withheld) = (&self.buckets[slot], self.withheld(slot, id));
-        let capacity = bucket.capacity(&self.budgets[&bucket.budget].budget);
+        let capacity = bucket.capacity(self.rule_of(slot));
         let mut soon = self.free_for(slot, id) + withheld.advanced;
         let (mut at_best, mut silent) =
             (self.free(slot) - withheld.silent - withheld.reserved_unspent, withheld.silent);

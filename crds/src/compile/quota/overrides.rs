@@ -1,0 +1,114 @@
+//! Compiles the `overrides` of a Budget into limits by bucket key.
+
+use tollgate_ratelimit::budget::{Budget, Key};
+use tollgate_ratelimit::overrides::{BucketLimit, Overrides};
+use tollgate_ratelimit::selector::Dimension;
+use tollgate_ratelimit::unit::{Amount, MAX_AMOUNT};
+use tollgate_ratelimit::window::Window;
+
+use super::{amount, covers};
+use crate::compile::index::Index;
+use crate::compile::tenants;
+use crate::load::Loaded;
+use crate::problem::excerpt;
+use crate::resources::BudgetOverride;
+
+/// An invalid override: its path below `spec`, its value, and what was expected.
+pub(super) struct OverrideError {
+    pub(super) field: String,
+    pub(super) value: String,
+    pub(super) expected: String,
+}
+
+/// Compiles the overrides of `budget`, whose regional reserves total `reserved`.
+pub(super) fn read(
+    (index, loaded): (&Index<'_>, &Loaded),
+    specs: &[BudgetOverride],
+    budget: &Budget,
+    reserved: Amount,
+) -> Result<Overrides, OverrideError> {
+    let mut overrides = Overrides::new();
+    for (position, spec) in specs.iter().enumerate() {
+        let invalid = |field: &str, value: &str, expected: String| OverrideError {
+            field: format!("overrides[{position}].{field}"),
+            value: excerpt(value),
+            expected,
+        };
+        let BudgetOverride { bucket, limit: limit_text, burst } = spec;
+        let named =
+            bucket.iter().map(|(name, value)| format!("{name}: {value}")).collect::<Vec<_>>().join(", ");
+        let key =
+            key((index, loaded), spec, &budget.per).map_err(|expected| invalid("for", &named, expected))?;
+        let read =
+            |field, text: &str| amount::read(text, &budget.unit).map_err(|error| invalid(field, text, error));
+        let limit = read("limit", limit_text)?;
+        // A reserve stays in its region as part of the advance, which a bucket with a lower limit does not get.
+        if reserved > 0 && limit < budget.limit {
+            let expected = "at least the Budget's limit, because the Budget has `reserved`";
+            return Err(invalid("limit", limit_text, expected.to_owned()));
+        }
+        let capacity = match (&budget.window, burst) {
+            (Window::Rolling(_), Some(burst)) => read("burst", burst)?,
+            (Window::Rolling(rolling), None) => scaled_burst(rolling.burst, limit, budget.limit),
+            (Window::Fixed(_) | Window::Lifetime, None) => limit,
+            (Window::Fixed(_) | Window::Lifetime, Some(burst)) => {
+                return Err(invalid("burst", burst, "no burst without a rolling window".to_owned()));
+            }
+        };
+        if capacity == 0 && matches!(budget.window, Window::Rolling(_)) {
+            let field = if burst.is_some() { "burst" } else { "limit" };
+            return Err(invalid(field, "0", "more than 0 with a rolling window".to_owned()));
+        }
+        if overrides.insert(key, BucketLimit { limit, capacity }).is_some() {
+            return Err(invalid("for", &named, "one override per bucket".to_owned()));
+        }
+    }
+    Ok(overrides)
+}
+
+fn scaled_burst(burst: Amount, limit: Amount, default_limit: Amount) -> Amount {
+    if default_limit == 0 {
+        return burst;
+    }
+    let scaled = (u128::from(burst) * u128::from(limit)).div_ceil(u128::from(default_limit));
+    Amount::try_from(scaled).unwrap_or(MAX_AMOUNT).min(MAX_AMOUNT)
+}
+
+/// The key that requests with the override's values have. An error describes what was expected.
+fn key(
+    (index, loaded): (&Index<'_>, &Loaded),
+    spec: &BudgetOverride,
+    per: &[Dimension],
+) -> Result<Key, String> {
+    let value_of = |dimension: &Dimension| {
+        let is_named = |name: &str| covers::parse_dimension(name).as_ref() == Some(dimension);
+        let (_, value) = spec.bucket.iter().find(|(name, _)| is_named(name))?;
+        let namespace = loaded.name.namespace.as_str();
+        Some(match dimension {
+            _ if value.is_empty() => String::new(), // The bucket of requests that lack the value.
+            Dimension::Organization
+            | Dimension::Team
+            | Dimension::User
+            | Dimension::EndUser
+            | Dimension::Label(_) => tenants::qualify(index, loaded, value),
+            Dimension::Consumer | Dimension::Route | Dimension::Backend => {
+                covers::qualified(namespace, value)
+            }
+            Dimension::ApiKey if value.matches('/').count() == 1 => format!("{namespace}/{value}"),
+            Dimension::ApiKey | Dimension::Model | Dimension::Header(_) | Dimension::Source => value.clone(),
+        })
+    };
+    if per.is_empty() {
+        return Err("no overrides in a Budget without `per`".to_owned());
+    }
+    let values =
+        per.iter().map(value_of).collect::<Option<Vec<_>>>().filter(|_| spec.bucket.len() == per.len());
+    let values = values.ok_or_else(|| {
+        let names: Vec<String> = per.iter().map(ToString::to_string).collect();
+        format!("a value for each dimension in `per` ({}), and no others", names.join(", "))
+    })?;
+    if values.iter().any(|value| value.contains('*')) {
+        return Err("exact values, without wildcards".to_owned());
+    }
+    Key::from_values(values.iter().map(String::as_str)).map_err(|error| format!("shorter values ({error})"))
+}
