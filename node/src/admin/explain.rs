@@ -1,39 +1,42 @@
-//! Explains how a request would be handled: its consumer, its route, and each backend's budgets and balances. Uses the
-//! same tables as a real request, but reserves nothing.
+//! Explains how a request would be handled: its consumer, its route, and each backend's budgets and balances. The
+//! verdict comes from a dry run of the request pipeline.
 
 use std::collections::BTreeMap;
+use std::net::{IpAddr, Ipv4Addr};
 use std::sync::Arc;
 
-use http::{HeaderMap, Method};
+use http::{HeaderMap, HeaderValue, Method, Uri, header};
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 use tollgate_cluster::wallet::clock;
-use tollgate_crds::{
-    Allowlist, BudgetRequest, CompiledBudget, Consumer, ConsumerTable, InboundPort, KeyRecord, KeyRejection,
-    ListenerId, RequestScope, Rule, Snapshot,
-};
-use tollgate_ledger::cluster::Cluster;
+use tollgate_crds::{BudgetRequest, CompiledBudget, ConsumerTable, KeyRejection, Rule, Snapshot};
 use tollgate_ledger::query::matches_name;
 use tollgate_ledger::survey::BucketUsage;
-use tollgate_ratelimit::budget::{BucketName, Enforcement, Key, OnExhausted};
+use tollgate_ratelimit::budget::{BucketName, Key, OnExhausted};
 use tollgate_ratelimit::unit::Unit;
-use tollgate_ratelimit::window::Window;
 
-use super::Admin;
 use super::forecast::{self, BucketForecast};
 use super::reply::{ApiError, Json, JsonResult};
 use super::route::Call;
-use crate::identity::consumer::ANONYMOUS;
+use crate::quota;
+use crate::request::accept::{self, Sample};
+use crate::request::dry_run::{DryRun, Named};
+use crate::request::gateway::Gateway;
+use crate::request::refusal::Refusal;
+use crate::request::refusal::budget::BudgetRefusal;
 
 /// The model request to explain. Sent with POST to keep API keys out of URLs.
 #[derive(Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
 pub(super) struct ExplainRequest {
     model: String,
-    /// The API key, or its name as `consumer/name`.
+    /// The API key or token, which is sent as a bearer token, or the name of a key as `consumer/name`.
     key: Option<String>,
     consumer: Option<String>,
     host: Option<String>,
+    /// The client's IP address. Defaults to 127.0.0.1.
+    #[schemars(with = "Option<String>")]
+    source: Option<IpAddr>,
     #[serde(default)]
     headers: BTreeMap<String, String>,
 }
@@ -49,6 +52,10 @@ pub(super) struct Explanation {
     backends: Vec<BackendVerdict>,
     /// Why the request would be refused. Null if it would be admitted.
     refused: Option<String>,
+    /// The HTTP status that the client would get. Null if the request would be admitted.
+    status: Option<u16>,
+    /// The reason code of the refusal, as in the access log.
+    reason: Option<&'static str>,
 }
 
 #[derive(Serialize, JsonSchema)]
@@ -85,217 +92,150 @@ struct BackendVerdict {
 /// Handles `/v1/explain`.
 pub(super) async fn explain(Call { admin, body, .. }: Call) -> JsonResult<Explanation> {
     let request: ExplainRequest = body.json().await?;
-    let headers = request.headers.iter().map(|(name, value)| Some((name.parse().ok()?, value.parse().ok()?)));
-    let mut headers = headers
-        .collect::<Option<HeaderMap>>()
-        .ok_or_else(|| ApiError::bad_request("headers: expected valid HTTP header names and values"))?;
-    if let Ok(model) = request.model.parse() {
-        headers.insert("x-ai-eg-model", model);
-    }
-    let _ignore_timeout = tokio::time::timeout(super::nodes::LEADER_TIMEOUT, wait_for_budgets(&admin)).await;
+    let (gateway, config) = (&admin.gateway, admin.gateway.config.latest());
     let mut explanation = Explanation { model: request.model.clone(), ..Explanation::default() };
-    explanation.refused = evaluate(&admin, &request, &headers, &mut explanation).err();
+    let named = match named_caller(&config.snapshot.quota.consumers, &request) {
+        Ok(named) => named,
+        Err(reason) => return Ok(Json(Explanation { refused: Some(reason), ..explanation })),
+    };
+    let sample = sample(&request, request.key.as_deref().filter(|_| named.is_none()))?;
+    let run = DryRun::of(gateway, &config, &sample, named.as_ref()).await;
+    explanation.route = run.rule.as_deref().map(|rule| matched_route(rule, &run, named.as_ref()));
+    explanation.caller = run.caller.as_ref().map(|(consumer, key)| Caller {
+        consumer: consumer.name().to_owned(),
+        team: consumer.authenticated().and_then(|one| one.team.clone()),
+        key: key.as_deref().map(str::to_owned),
+    });
+    explanation.backends = backends(gateway, &config.snapshot, &sample, &run);
+    if let Some(refusal) = run.refusal() {
+        explanation.refused = Some(describe(refusal));
+        (explanation.status, explanation.reason) = (Some(refusal.status().as_u16()), Some(refusal.name()));
+    }
     Ok(Json(explanation))
 }
 
-/// Waits until the ledger has every configured budget. A real request also waits for a new budget.
-async fn wait_for_budgets(admin: &Admin) {
-    let (config, cluster) = (admin.gateway.config.latest(), &admin.gateway.history.cluster);
-    for configured in config.snapshot.quota.budgets.all() {
-        while cluster.with_state(|state| state.quota().budget(&configured.budget.name).is_none()) {
-            tokio::time::sleep(super::nodes::POLL_INTERVAL).await;
-        }
+fn sample(request: &ExplainRequest, secret: Option<&str>) -> Result<Sample, ApiError> {
+    let bearer = secret.map(|secret| (header::AUTHORIZATION.to_string(), format!("Bearer {secret}")));
+    let host = request.host.clone().map(|host| (header::HOST.to_string(), host));
+    let mut headers = HeaderMap::new();
+    for (name, value) in request.headers.clone().into_iter().chain(bearer).chain(host) {
+        let (name, value) = header::HeaderName::try_from(name)
+            .ok()
+            .zip(HeaderValue::try_from(value).ok())
+            .ok_or_else(|| {
+                ApiError::bad_request("headers, key and host: expected valid HTTP header names and values")
+            })?;
+        headers.insert(name, value);
     }
-}
-
-/// Records each step in `explanation`. An error is the reason why the request would be refused.
-fn evaluate(
-    admin: &Admin,
-    request: &ExplainRequest,
-    headers: &HeaderMap,
-    explanation: &mut Explanation,
-) -> Result<(), String> {
-    let config = admin.gateway.config.latest();
-    let snapshot = &config.snapshot;
-    let (listener, rule) = rule(snapshot, request, headers).unzip();
-    let scope = RequestScope { listener, route: rule.map(|rule| &rule.route) };
-    let requires_auth = snapshot.requires_auth(scope);
-    explanation.route = rule.map(|rule| {
-        let guard = rule
-            .access
-            .as_ref()
-            .filter(|access| access.jwt.is_some() || access.api_keys.is_some() || access.external.is_some());
-        let note = guard
-            .map(|_| "a SecurityPolicy protects this route; its API keys and tokens are not checked here");
-        MatchedRoute {
-            route: rule.route.to_string(),
-            gateway: rule.gateway.to_string(),
-            tags: rule.tags.to_json(headers),
-            note,
-        }
-    });
-    let holder = if requires_auth { holder(&snapshot.quota.consumers, request)? } else { None };
-    let consumer = holder
-        .map_or_else(|| consumer(&snapshot.quota.consumers, request), |holder| Ok(Some(&holder.consumer)))?;
-    if requires_auth && consumer.is_none() {
-        return Err("authentication is required: specify a key or a consumer".to_owned());
-    }
-    let api_key = holder.map(|holder| &*holder.key);
-    explanation.caller = Some(Caller {
-        consumer: consumer.map_or(ANONYMOUS, |one| &one.full_name).to_owned(),
-        team: consumer.and_then(|one| one.team.clone()),
-        key: api_key.map(str::to_owned),
-    });
-    let rule = rule.ok_or_else(|| {
-        format!("no route serves the model `{}` for this host and these headers", request.model)
-    })?;
-    if consumer.is_some_and(|one| snapshot.tenants.check(one, scope).is_err()) {
-        return Err("the consumer belongs to a tenant that may not use this Gateway or route".to_owned());
-    }
-    let allowlists: [Option<&Allowlist>; 2] =
-        [consumer.map(|one| &one.allowlist), holder.and_then(|one| one.allowlist.as_deref())];
-    for allowlist in allowlists.into_iter().flatten() {
-        if let Err(denied) = allowlist.check(rule, &request.model) {
-            let denied = format!("{denied:?}").to_lowercase();
-            return Err(format!("limitedTo of the consumer or its key does not allow this {denied}"));
-        }
-    }
-    let backends = rule.candidates.iter().map(|candidate| {
-        let facts = BudgetRequest {
-            consumer,
-            api_key,
-            model: &request.model,
-            rule,
-            candidate,
-            headers,
-            method: &Method::POST,
-            path: "/v1/chat/completions",
-            source: None,
-        };
-        backend(&admin.gateway.history.cluster, snapshot, &facts)
-    });
-    explanation.backends = backends.collect();
-    let mut regular = explanation.backends.iter().filter(|one| !one.context_window_fallback);
-    let deciding = regular.find(|one| one.unpaid.is_none() || one.then == Some(OnExhausted::Refuse));
-    let deciding = deciding.or(explanation.backends.first()).ok_or("the route has no usable backend")?;
-    deciding.unpaid.clone().map_or(Ok(()), Err)
-}
-
-/// Returns the matching rule of the first listener that has one.
-fn rule<'s>(
-    snapshot: &'s Snapshot,
-    request: &ExplainRequest,
-    headers: &HeaderMap,
-) -> Option<(ListenerId, &'s Arc<Rule>)> {
-    let host = request.host.as_deref().unwrap_or("localhost").to_ascii_lowercase();
-    snapshot.listeners.iter().find_map(|listener| {
-        let listener_id = snapshot.find_listener(
-            InboundPort { port: listener.port, protocol: listener.protocol, is_node_address: false },
-            &host,
-        )?;
-        Some((
-            listener_id,
-            snapshot.routes.find_including_protected(listener_id, &host, &request.model, headers)?,
-        ))
+    headers.entry(header::HOST).or_insert(HeaderValue::from_static("localhost"));
+    Ok(Sample {
+        model: request.model.clone(),
+        host: accept::host_of(&Uri::default(), &headers),
+        headers,
+        source: request.source.unwrap_or(Ipv4Addr::LOCALHOST.into()),
     })
 }
 
-/// Finds the request's API key by its value or by its name.
-fn holder<'t>(table: &'t ConsumerTable, request: &ExplainRequest) -> Result<Option<&'t KeyRecord>, String> {
-    let Some(key) = &request.key else { return Ok(None) };
-    let now_s = clock::stamp().0 / 1_000;
-    let holder = match table.find(key.as_bytes(), now_s) {
-        Ok(holder) => holder,
-        Err(KeyRejection::Expired { key }) => return Err(format!("the key {key} has expired")),
-        Err(KeyRejection::Unknown) => {
-            exactly_one(table.keys().filter(|one| matches_name(key, &one.key)), "key")?
+/// The caller that the request names. `None` if it has a secret, which need not be valid, or no caller at all.
+fn named_caller(table: &ConsumerTable, request: &ExplainRequest) -> Result<Option<Named>, String> {
+    if let Some(key) = &request.key {
+        if table.find(key.as_bytes(), 0) != Err(KeyRejection::Unknown) {
+            return Ok(None);
         }
-    };
-    if holder.not_after_s.is_some_and(|end_s| end_s <= now_s) {
-        return Err(format!("the key {} has expired", holder.key));
+        let found = table.keys().chain(table.revoked_keys()).filter(|one| matches_name(key, &one.key));
+        return Ok(at_most_one(found, "key")?.cloned().map(Named::Key));
     }
-    Ok(Some(holder))
+    let Some(name) = &request.consumer else { return Ok(None) };
+    let found = at_most_one(table.all().iter().filter(|one| matches_name(name, &one.full_name)), "name")?;
+    Ok(Some(Named::Consumer(Arc::clone(found.ok_or("no Consumer has this name")?))))
 }
 
-fn consumer<'t>(
-    table: &'t ConsumerTable,
-    request: &ExplainRequest,
-) -> Result<Option<&'t Arc<Consumer>>, String> {
-    match &request.consumer {
-        Some(name) => {
-            exactly_one(table.all().iter().filter(|one| matches_name(name, &one.full_name)), "name").map(Some)
-        }
-        None => Ok(None),
-    }
-}
-
-fn exactly_one<T>(mut found: impl Iterator<Item = T>, what: &str) -> Result<T, String> {
+fn at_most_one<T>(mut found: impl Iterator<Item = T>, what: &str) -> Result<Option<T>, String> {
     match (found.next(), found.next()) {
-        (Some(one), None) => Ok(one),
-        (Some(_), Some(_)) => Err(format!("several Consumers have this {what}: add the namespace")),
-        (None, _) => Err(format!("no Consumer has this {what}")),
+        (first, None) => Ok(first),
+        (_, Some(_)) => Err(format!("several Consumers have this {what}: add the namespace")),
     }
 }
 
-fn backend(cluster: &Cluster, snapshot: &Snapshot, facts: &BudgetRequest<'_>) -> BackendVerdict {
-    let (quota, candidate) = (&snapshot.quota, facts.candidate);
-    let price = quota.prices.find(&candidate.backend, &facts.upstream_model(), clock::stamp().day());
-    let (mut budgets, mut verdicts) = (Vec::new(), Vec::new());
-    quota.budgets.for_request(facts, &mut String::new(), |configured, key| {
-        let counts_cost = configured.budget.unit == Unit::Cost;
-        if counts_cost && price.is_some_and(|price| crate::quota::is_free(price)) {
-            return;
-        }
-        let status = key.ok().and_then(|key| bucket_status(cluster, configured, key));
-        let reason = match &status {
-            None => Some("has no bucket for this request"),
-            Some(_) if configured.budget.enforcement == Enforcement::Shadow => None,
-            Some(_) if counts_cost && price.is_none() => Some("limits cost, but the model has no price"),
-            Some(status) => (status.spent >= status.allowed).then_some("has nothing left"),
-        };
-        let unpaid = reason
-            .map(|reason| (format!("{} {reason}", configured.resource), configured.budget.on_exhausted));
-        verdicts.push((configured.alternative_group, unpaid));
-        budgets.extend(status.map(|status| forecast::bucket_forecast(cluster, &status)));
-    });
-    let another_pays = |group: Option<u32>| {
-        group.is_some() && verdicts.iter().any(|(other, reason)| *other == group && reason.is_none())
-    };
-    let (unpaid, then) = verdicts
-        .iter()
-        .filter(|(group, _)| !another_pays(*group))
-        .find_map(|(_, reason)| reason.clone())
-        .unzip();
-    let unpaid = quota
-        .budgets
-        .find_invalid(facts)
-        .map(|budget| format!("{budget} is rejected because its configuration is invalid"))
-        .or(unpaid);
-    BackendVerdict {
-        backend: candidate.backend.name.to_string(),
-        served_model: facts.upstream_model().into_owned(),
-        priority: candidate.priority,
-        weight: candidate.weight,
-        priced: price.is_some(),
-        context_window_fallback: candidate.is_context_fallback,
-        budgets,
-        unpaid,
-        then,
+fn matched_route(rule: &Rule, run: &DryRun, named: Option<&Named>) -> MatchedRoute {
+    let checks_more =
+        rule.access.as_ref().is_some_and(|access| access.jwt.is_some() || access.external.is_some());
+    MatchedRoute {
+        route: rule.route.to_string(),
+        gateway: rule.gateway.to_string(),
+        tags: rule.tags.to_json(&run.headers),
+        note: (checks_more && named.is_some()).then_some(
+            "a SecurityPolicy protects this route; to check tokens and external authorization, give the secret instead of a name",
+        ),
     }
+}
+
+/// The client's error message, preceded by the cause where an operator may know more than the client.
+fn describe(refusal: &Refusal) -> String {
+    let cause = if let Refusal::Budget(BudgetRefusal::Exhausted(state)) = refusal {
+        let lack = if state.requested_and_left().1 == 0 { "nothing" } else { "too little" };
+        format!("{} has {lack} left", state.budget())
+    } else if let Refusal::UnknownModel { model } = refusal {
+        format!("no route serves the model `{model}` for this host and these headers")
+    } else if matches!(refusal, Refusal::UnknownKey) {
+        "no Consumer has this key, it is revoked, or the route's SecurityPolicy does not list it".to_owned()
+    } else {
+        return refusal.to_string();
+    };
+    format!("{cause} ({refusal})")
+}
+
+fn backends(gateway: &Gateway, snapshot: &Snapshot, sample: &Sample, run: &DryRun) -> Vec<BackendVerdict> {
+    let Some((rule, (consumer, api_key))) = run.rule.as_ref().zip(run.caller.as_ref()) else {
+        return Vec::new();
+    };
+    let verdicts = rule.candidates.iter().zip(&run.verdicts).map(|(candidate, verdict)| {
+        let facts = BudgetRequest {
+            consumer: consumer.authenticated(),
+            api_key: api_key.as_deref(),
+            model: &sample.model,
+            rule,
+            candidate,
+            headers: &run.headers,
+            method: &Method::POST,
+            path: "/v1/chat/completions",
+            source: Some(sample.source),
+        };
+        let price =
+            snapshot.quota.prices.find(&candidate.backend, &facts.upstream_model(), clock::stamp().day());
+        let mut budgets = Vec::new();
+        snapshot.quota.budgets.for_request(&facts, &mut String::new(), |configured, key| {
+            if configured.budget.unit != Unit::Cost || !price.is_some_and(|price| quota::is_free(price)) {
+                let status = key.ok().and_then(|key| bucket_status(gateway, configured, key));
+                budgets.extend(
+                    status.map(|status| forecast::bucket_forecast(&gateway.history.cluster, &status)),
+                );
+            }
+        });
+        let (unpaid, then) = verdict.as_ref().err().map(|(refusal, then)| (describe(refusal), *then)).unzip();
+        BackendVerdict {
+            backend: candidate.backend.name.to_string(),
+            served_model: facts.upstream_model().into_owned(),
+            priority: candidate.priority,
+            weight: candidate.weight,
+            priced: price.is_some(),
+            context_window_fallback: candidate.is_context_fallback,
+            budgets,
+            unpaid,
+            then,
+        }
+    });
+    verdicts.collect()
 }
 
 /// Returns a bucket's status. An unused bucket has its full allowance.
-fn bucket_status(cluster: &Cluster, configured: &CompiledBudget, key: &str) -> Option<BucketUsage> {
-    cluster.with_state(|state| {
+fn bucket_status(gateway: &Gateway, configured: &CompiledBudget, key: &str) -> Option<BucketUsage> {
+    let standing = quota::standing_of_key(&gateway.member, configured, key)?;
+    gateway.history.cluster.with_state(|state| {
         let (ledger, now) = (state.quota(), clock::stamp().max(state.quota().now()));
         let (id, budget) = ledger.budget(&configured.budget.name)?;
         let (name, window) = (BucketName { budget: id, key: Key(key.into()) }, budget.window.span_at(now)?);
-        let allowed =
-            if let Window::Rolling(rolling) = &budget.window { rolling.burst } else { budget.limit };
-        let budget = Arc::new(budget.clone());
-        Some(match ledger.bucket_at(&name, window.start, now) {
-            Some(view) => BucketUsage::from_view(&budget, &view),
-            None => BucketUsage { budget, bucket: (window.end, name), window, spent: 0, allowed },
-        })
+        let (budget, spent, allowed) = (Arc::new(budget.clone()), standing.spent, standing.limit);
+        Some(BucketUsage { budget, bucket: (window.end, name), window, spent, allowed })
     })
 }

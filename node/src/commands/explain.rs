@@ -16,11 +16,16 @@ pub(crate) fn run(args: &Explain) -> ExitCode {
 }
 
 fn explain(args: &Explain) -> Result<ExitCode, String> {
-    let Explain { query_args, times, consumer, team, at, request, kind, model, key, host, header } = args;
+    let Explain { query_args, times, consumer, team, at, request, kind, model, key, host, source, header } =
+        args;
     let text = if model.is_some() {
         let headers: Value = header.iter().cloned().collect();
-        let body =
+        let mut body =
             json!({"model": model, "key": key, "consumer": consumer, "host": host, "headers": headers});
+        // Older nodes reject this field.
+        if let Some(source) = source {
+            body["source"] = json!(source);
+        }
         let body = RequestBody { content_type: "application/json", body: body.to_string().into() };
         call_admin_with_body(&query_args.target, Method::POST, "/v1/explain", Some(body))?
     } else {
@@ -84,6 +89,9 @@ fn format_dry_run(response: &Value) -> Vec<String> {
         lines.extend(item["unpaid"].as_str().map(|reason| format!("  not paid: {reason}")));
     }
     lines.push(String::new());
+    if let Some(status) = response["status"].as_u64() {
+        lines.push(format!("status: {status} ({})", format_value(&response["reason"])));
+    }
     lines.push(match response["refused"].as_str() {
         Some(reason) => format!("Refused: {reason}."),
         None => "Admitted, if the remaining budget covers the request.".to_owned(),

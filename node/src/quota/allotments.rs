@@ -8,6 +8,7 @@ use hashbrown::HashMap;
 use tollgate_cluster::wallet::NodeWallet;
 use tollgate_crds::{BudgetRequest, BudgetTable, CompiledBudget};
 use tollgate_ratelimit::budget::{BucketName, Budget, BudgetId, Key};
+use tollgate_ratelimit::overrides::BucketLimit;
 use tollgate_ratelimit::time::NodeTime;
 use tollgate_ratelimit::unit::Amount;
 use tollgate_ratelimit::wallet::{Terms, WalletFull};
@@ -37,11 +38,6 @@ pub(crate) struct Remaining {
 }
 
 impl Remaining {
-    /// The balance in thousandths of `limit`.
-    pub(crate) fn thousandths_of(self, limit: Amount) -> u128 {
-        u128::from(self.amount.min(limit)) * 1_000 / u128::from(limit.max(1))
-    }
-
     /// Returns the same balance as seen `ms` later.
     fn after(self, ms: u64) -> Self {
         Self { until_ms: self.until_ms.map(|until_ms| until_ms.saturating_sub(ms)), ..self }
@@ -138,7 +134,7 @@ fn bypass_wallet(member: &Member, account: &Account) -> Option<NodeWallet> {
 
 /// Returns a bucket's balance: this node's available lease plus the unleased amount, which may be cached.
 pub(super) fn remaining(member: &Member, share: &Share, now: NodeTime) -> Remaining {
-    let mut cached = share.cached_balance.lock().unwrap_or_else(PoisonError::into_inner);
+    let mut cached = share.cache.balance.lock().unwrap_or_else(PoisonError::into_inner);
     loop {
         let leased = share.allotment.leased();
         let is_fresh = |entry: &&CachedBalance| {
@@ -289,14 +285,27 @@ fn share(
         return Ok(existing.clone());
     }
     let key = Key(key.into());
-    let terms = Terms::of(&compiled.budget);
     let bucket = BucketName { budget: cached_budget.id, key: key.clone() };
+    let mut budget = Arc::clone(&cached_budget.compiled);
+    if let Some(own) = compiled.overrides.get(&key) {
+        // Until the ledger has a lower override, it would grant the budget's limit.
+        if own.is_below(BucketLimit::of(&compiled.budget)) && !has_override(member, &bucket, compiled) {
+            return Err(AllotmentError::NotInLedger { budget: compiled.resource.clone() });
+        }
+        own.apply_to(&mut Arc::make_mut(&mut budget).budget);
+    }
+    let terms = Terms::of(&budget.budget);
     let allotment = wallet
         .allotment(&bucket, &terms)
         .map_err(|WalletFull { max }| AllotmentError::TooManyBuckets { max })?;
-    let share =
-        Share { budget: Arc::clone(&cached_budget.compiled), allotment, cached_balance: Arc::default() };
+    let share = Share { budget, allotment, cache: Arc::default() };
     cached_budget.allotments.insert(key, share.clone());
     *count += 1;
     Ok(share)
+}
+
+/// Whether the ledger limits a bucket to its configured override, or to less.
+fn has_override(member: &Member, bucket: &BucketName, compiled: &CompiledBudget) -> bool {
+    let enforced = member.node.replica().with_state(|state| state.quota().bucket_limit(bucket));
+    enforced.zip(compiled.overrides.get(&bucket.key)).is_some_and(|(enforced, own)| !own.is_below(enforced))
 }

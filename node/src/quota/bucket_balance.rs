@@ -4,7 +4,7 @@
 //! that moved in between, and a response would then get too low an output cap. So the bucket is read once.
 
 use tollgate_cluster::wallet::clock::stamp;
-use tollgate_ratelimit::budget::Budget;
+use tollgate_ratelimit::budget::{BucketName, Budget};
 use tollgate_ratelimit::time::Timestamp;
 use tollgate_ratelimit::unit::Amount;
 use tollgate_ratelimit::window::Window;
@@ -31,13 +31,17 @@ impl BucketBalance {
         member.node.replica().with_state(|state| {
             let (ledger, name) = (state.quota(), share.allotment.name());
             let now = stamp().max(ledger.now());
-            let budget = ledger.budget(&share.budget.budget.name).map(|(_, budget)| budget);
+            let budget = ledger.budget(&share.budget.budget.name);
+            let limit =
+                budget.and_then(|(budget, _)| ledger.bucket_limit(&BucketName { budget, ..name.clone() }));
+            let (capacity, budget) =
+                (limit.map_or(0, |limit| limit.capacity), budget.map(|(_, budget)| budget));
             let span = budget.and_then(|budget| budget.window.span_at(now));
             let bucket = span.and_then(|span| ledger.bucket_at(name, span.start, now));
             let (free, full_at) = match (&bucket, budget) {
                 (Some(bucket), _) => (Amount::try_from(bucket.free).unwrap_or(0), Some(bucket.full_at)),
-                (None, Some(Budget { window: Window::Rolling(rolling), .. })) => (rolling.burst, Some(now)),
-                (None, _) => (budget.map_or(0, |budget| budget.limit), span.map(|span| span.end)),
+                (None, Some(Budget { window: Window::Rolling(_), .. })) => (capacity, Some(now)),
+                (None, _) => (capacity, span.map(|span| span.end)),
             };
             let region = &member.node.member().region;
             Self {

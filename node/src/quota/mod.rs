@@ -7,10 +7,12 @@ mod allotments;
 mod bucket_balance;
 mod reporting;
 mod shares;
+mod standing;
 
 pub(crate) use account::{Account, RowContext, is_free};
 pub(crate) use allotments::{
     AllotmentError, Remaining, account, available, has_switched, invalidate, remaining_uncached, unspent,
 };
 pub(crate) use reporting::reported_budgets;
-pub(crate) use shares::Share;
+pub(crate) use shares::{Share, Shares};
+pub(crate) use standing::{Standing, standing_of_key};

@@ -8,8 +8,8 @@ use tollgate_crds::ReservationMode;
 use tollgate_ratelimit::budget::Enforcement;
 use tollgate_ratelimit::time::NodeTime;
 
-use super::allotments::{Remaining, remaining};
 use super::shares::Shares;
+use super::standing::Standing;
 use crate::member::Member;
 
 /// Inline capacity, enough for the budgets of most requests.
@@ -27,21 +27,21 @@ pub(super) struct Scarcest {
 pub(crate) fn reported_budgets(
     member: &Member,
     shares: &Shares,
-) -> SmallVec<[(usize, Remaining); INLINE_BUDGETS]> {
+) -> SmallVec<[(usize, Standing); INLINE_BUDGETS]> {
     let now = member.wallet.now();
     let mut scarcest = shares.scarcest.lock().unwrap_or_else(PoisonError::into_inner);
     if let Some(Scarcest { indices, .. }) = scarcest.as_ref().filter(|cached| now < cached.until) {
-        return indices.iter().map(|index| (*index, remaining(member, &shares[*index], now))).collect();
+        return indices.iter().map(|index| (*index, shares.standing(member, &shares[*index]))).collect();
     }
     let enforced = shares.iter().enumerate().filter(|(_, share)| {
         share.budget.budget.enforcement != Enforcement::Shadow
             && share.budget.reservation_mode != ReservationMode::Concurrency
     });
-    let mut all: SmallVec<[(usize, Remaining); INLINE_BUDGETS]> =
-        enforced.map(|(index, share)| (index, remaining(member, share, now))).collect();
+    let mut all: SmallVec<[(usize, Standing); INLINE_BUDGETS]> =
+        enforced.map(|(index, share)| (index, shares.standing(member, share))).collect();
     let budget = |index: usize| &shares[index].budget.budget;
-    let ttl_ms = all.iter().map(|(index, balance)| balance.ttl_ms(budget(*index))).min();
-    all.sort_by_key(|(index, balance)| std::cmp::Reverse(balance.thousandths_of(budget(*index).limit)));
+    let ttl_ms = all.iter().map(|(index, balance)| balance.remaining().ttl_ms(budget(*index))).min();
+    all.sort_by_key(|(_, balance)| std::cmp::Reverse(balance.thousandths_left()));
     let units: SmallVec<[_; INLINE_BUDGETS]> = all.iter().map(|(index, _)| &budget(*index).unit).collect();
     let mut at = 0;
     all.retain(|_| {

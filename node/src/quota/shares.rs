@@ -12,13 +12,23 @@ use tollgate_ratelimit::wallet::Allotment;
 
 use super::allotments::Remaining;
 use super::reporting::Scarcest;
+use super::standing::{CachedStanding, Standing, standing};
+use crate::member::Member;
 
 /// A budget that covers a request, and the allotment of the request's bucket.
 #[derive(Clone)]
 pub(crate) struct Share {
+    /// If the bucket has an override, this is a copy with its limit.
     pub(crate) budget: Arc<CompiledBudget>,
     pub(crate) allotment: Arc<Allotment>,
-    pub(super) cached_balance: Arc<Mutex<Option<CachedBalance>>>,
+    pub(super) cache: Arc<BucketCache>,
+}
+
+/// The latest reads of a bucket.
+#[derive(Default)]
+pub(super) struct BucketCache {
+    pub(super) balance: Mutex<Option<CachedBalance>>,
+    pub(super) standing: Mutex<Option<CachedStanding>>,
 }
 
 /// A cached read of a bucket's unleased amount. It is stale once this node's lease differs from `leased`.
@@ -46,6 +56,11 @@ impl Shares {
 
     pub(crate) fn allotments(&self) -> &Arc<[Arc<Allotment>]> {
         &self.allotments
+    }
+
+    /// The limit and spend of one of these shares' buckets.
+    pub(crate) fn standing(&self, member: &Member, share: &Share) -> Standing {
+        standing(member, share, || member.wallet.is_global(self.wallet()))
     }
 
     /// Returns the shares without those of cost budgets.

@@ -18,9 +18,11 @@
 
 pub(crate) mod accept;
 pub(crate) mod admit;
+pub(crate) mod dry_run;
 pub(crate) mod forward;
 pub(crate) mod gateway;
 mod identify;
+mod key_info;
 pub(crate) mod mcp;
 mod meter;
 pub(crate) mod objects;
@@ -59,6 +61,7 @@ pub(crate) async fn handle(gateway: &Arc<Gateway>, mut incoming: Incoming) -> Re
         Ok(Target::Models { model_id, .. }) => {
             route::models::list(ingress, incoming, dialect, model_id.as_deref()).await
         }
+        Ok(Target::KeyInfo) => Box::pin(key_info::serve(ingress, incoming, &mut context)).await,
         Ok(Target::Object(route)) => {
             Box::pin(objects::endpoint::serve(ingress, incoming, *route, &mut context)).await
         }

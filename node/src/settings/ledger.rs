@@ -1,5 +1,7 @@
 //! Arguments for the ledger, incidents and the audit log.
 
+use std::net::IpAddr;
+
 use clap::{Args, Subcommand};
 
 use super::QueryArgs;
@@ -136,12 +138,15 @@ pub(crate) struct Explain {
     /// Dry-run a request for this model. Exits with status 1 if it would be refused.
     #[arg(long, value_name = "NAME", conflicts_with_all = ["at", "since", "until", "request", "kind", "team"])]
     pub(crate) model: Option<String>,
-    /// API key for the dry run, or its name as CONSUMER/NAME.
+    /// API key or token for the dry run, or the name of a key as CONSUMER/NAME.
     #[arg(long, value_name = "KEY", requires = "model", conflicts_with = "consumer")]
     pub(crate) key: Option<String>,
     /// Host for the dry run [default: localhost].
     #[arg(long, value_name = "HOST", requires = "model")]
     pub(crate) host: Option<String>,
+    /// Client IP address for the dry run [default: 127.0.0.1].
+    #[arg(long, value_name = "ADDRESS", requires = "model")]
+    pub(crate) source: Option<IpAddr>,
     /// Request header for the dry run. Can be repeated.
     #[arg(long, value_name = "NAME=VALUE", value_parser = parse_pair, requires = "model")]
     pub(crate) header: Vec<(String, String)>,

@@ -43,6 +43,8 @@ pub(crate) enum Target {
         dialect: Option<Dialect>,
         model_id: Option<String>,
     },
+    /// The budgets of the caller.
+    KeyInfo,
     /// An endpoint for stored objects.
     Object(Box<Route>),
     /// The handshake of a model API over WebSocket.
@@ -73,6 +75,7 @@ impl Target {
         match self {
             Self::Object(route) => !objects::endpoint::has_gateway_id(route),
             Self::WebSocket(_)
+            | Self::KeyInfo
             | Self::Upstream(
                 UpstreamTarget {
                     kind: Kind::Model(Endpoint::Compact | Endpoint::Moderations | Endpoint::CreateCache),
@@ -205,6 +208,7 @@ fn model_endpoint<B>(request: &Request<B>) -> Result<Target, Refusal> {
         "/cachedContents" if method == Method::POST && !anthropic => post(Endpoint::CreateCache),
         "/messages" if !google => post(Endpoint::Messages),
         "/messages/count_tokens" if !google => post(Endpoint::CountTokens),
+        "/key/info" => (Method::GET, Target::KeyInfo),
         "/models" => (Method::GET, Target::Models { dialect, model_id: None }),
         _ => match rest.strip_prefix("/models/").filter(|model_id| !model_id.is_empty()) {
             Some(model_id) if model_id.ends_with(":batchGenerateContent") => {

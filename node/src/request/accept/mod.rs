@@ -10,6 +10,7 @@ mod cors;
 mod encoding;
 mod listener;
 pub(super) mod path;
+mod sample;
 mod turn;
 
 use std::net::{IpAddr, SocketAddr};
@@ -33,6 +34,7 @@ use crate::telemetry::context::RequestContext;
 use body_memory::MemoryPermit;
 use classify::UpstreamTarget;
 use encoding::Encoding;
+pub(crate) use sample::Sample;
 
 /// The header by which rules match the model. It is set from the body and replaces any value that the client sent.
 pub(crate) const MODEL_HEADER: HeaderName = HeaderName::from_static("x-ai-eg-model");

@@ -332,8 +332,8 @@ impl<'a> CostEstimate<'a> {
         let is_large =
             !self.is_stoppable() || self.prompt.is_uncertain() || !self.prompt.request.hosted.is_empty();
         // Record this before the reservation is granted. Otherwise streams admitted meanwhile would reserve too little.
-        // A request whose input exceeds the balance will reserve nothing, so it is not recorded.
-        if is_large && self.fits(&self.bound, 1) {
+        // A dry run, or a request whose input exceeds the balance, will reserve nothing, so it is not recorded.
+        if is_large && !self.routed.plan.is_dry_run && self.fits(&self.bound, 1) {
             large.record(self.enforced().filter(|budget| bill::counts_usage(budget)));
         }
         is_large || large.has_recent(self.enforced())

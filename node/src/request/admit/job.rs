@@ -151,8 +151,10 @@ impl JobCost {
         let Some((share, amount)) = self.parts.get(part) else {
             return BudgetRefusal::NoQuorum { budget: None, reason: "the cluster refused the reservation" };
         };
+        let standing = quota::standing_of_key(member, &share.budget, &share.allotment.name().key.0);
+        let remaining = quota::remaining_uncached(member, share);
         let state =
-            Box::new(BudgetState::new(&share.budget, *amount, quota::remaining_uncached(member, share)));
+            Box::new(BudgetState::new(&share.budget, *amount, remaining, standing.unwrap_or_default()));
         match wait {
             Some(wait) => BudgetRefusal::Contended { state, wait },
             None if *amount > share.budget.budget.limit => BudgetRefusal::OverBudget(state),

@@ -17,7 +17,9 @@ pub(crate) mod job;
 mod large_reservations;
 mod pinned;
 mod post_charge;
+pub(super) mod preview;
 mod prompt;
+mod report;
 mod reserve;
 mod usage_bound;
 
@@ -26,15 +28,14 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::task::{Context, Poll};
 use std::time::{Duration, Instant};
 
-use http::HeaderMap;
 use smallvec::SmallVec;
-use tollgate_api::endpoint::{Dialect, Schema};
+use tollgate_api::endpoint::Schema;
 use tollgate_api::exchange::ResponseStats;
 use tollgate_api::terms::BillingTerms;
 use tollgate_api::usage_details::UsageDetails;
 use tollgate_crds::catalog::OnDisconnect;
 use tollgate_crds::{CompiledBudget, Price, ReservationMode, Rule};
-use tollgate_ratelimit::budget::{BucketName, Budget, OnExhausted};
+use tollgate_ratelimit::budget::{BucketName, OnExhausted};
 use tollgate_ratelimit::time::{Span, Timestamp};
 use tollgate_ratelimit::unit::{Amount, Unit};
 use tollgate_ratelimit::{Certainty, Row, Slot};
@@ -43,10 +44,8 @@ use tollgate_runtime::clock;
 use super::accept::Kind;
 use super::forward;
 use super::forward::Tried;
-use super::gateway::Gateway;
 use super::meter::{self, MeteredUsage};
 use super::refusal::Refusal;
-use super::refusal::budget_state;
 use super::route::Routed;
 use super::translate::RequestOptions;
 use crate::config::ActiveConfig;
@@ -60,6 +59,7 @@ use bill::Bill;
 pub(crate) use grow::Funds;
 pub(crate) use large_reservations::LargeReservations;
 use post_charge::Charges;
+pub(crate) use report::{BudgetReport, Charged};
 use reserve::{Denial, OtherCandidates, covers, reserve_for};
 
 /// The reservation and concurrency slot of an admitted request. The reservation is always settled or released, at the
@@ -307,14 +307,9 @@ impl Admission {
         active.reached_cap(counted.usage.output).then(|| self.exhausted_budget())
     }
 
-    /// Writes the rate limit headers. For each unit, they describe the budget that is closest to exhaustion.
-    pub(crate) fn write_budget_headers(&self, gateway: &Gateway, dialect: Dialect, headers: &mut HeaderMap) {
-        let Some(ActiveReservation { account, .. }) = &self.active else { return };
-        let (shares, now_ms) = (&account.shares, clock::unix_ms());
-        for (index, remaining) in quota::reported_budgets(&gateway.member, shares) {
-            let Budget { unit, limit, .. } = &shares[index].budget.budget;
-            budget_state::write_headers((unit, *limit), remaining, (dialect, now_ms), headers);
-        }
+    /// The budgets that the response's headers report on. They can be kept until after the request is settled.
+    pub(crate) fn budget_report(&self) -> Option<BudgetReport> {
+        self.active.as_ref().map(|active| BudgetReport(Arc::clone(&active.account.shares)))
     }
 
     /// Updates the price for the model that the response names, if the requested model has no listed price, is an Azure

@@ -361,7 +361,8 @@ impl PendingReservation<'_> {
         let remaining = quota::remaining_uncached(&self.routed.gateway.member, share);
         let state = |until_ms: Option<u64>| {
             let until_ms = until_ms.or(remaining.until_ms);
-            Box::new(BudgetState::new(budget, amount, Remaining { until_ms, ..remaining }))
+            let standing = self.estimate.account.shares.standing(&self.routed.gateway.member, share);
+            Box::new(BudgetState::new(budget, amount, Remaining { until_ms, ..remaining }, standing))
         };
         let budget_name = || Some(budget.resource.clone());
         let inconclusive = |reason| Denial::from(BudgetRefusal::NoQuorum { budget: budget_name(), reason });

@@ -12,7 +12,7 @@ use tollgate_api::exchange::ResponseStats;
 
 use super::gather::{BodyEvent, poll_next};
 use super::{Attempt, AttemptError, Content, ModelResponse};
-use crate::request::admit::Admission;
+use crate::request::admit::{Admission, Charged};
 use crate::request::settle;
 use crate::request::stream::timeouts::Timeouts;
 
@@ -78,7 +78,14 @@ impl Attempt<'_> {
                         break;
                     }
                     let mut headers = settle::response_headers(headers, processor.mode());
-                    admission.write_budget_headers(self.gateway, self.endpoint.dialect(), &mut headers);
+                    if let Some(report) = admission.budget_report() {
+                        report.write(
+                            &self.gateway.member,
+                            self.endpoint.dialect(),
+                            Charged::No,
+                            &mut headers,
+                        );
+                    }
                     let _an_earlier_attempt_may_have_set_them =
                         self.failover.client.early_headers.set(headers);
                     grace = Timeouts::new(None, None, now);

@@ -41,6 +41,11 @@ impl Caller {
         Self { consumer, api_key, allowed, claims, token, rule, original: None }
     }
 
+    /// The caller of a dry run, who is named but has presented no credentials.
+    pub(in crate::request) fn assumed(identity: tollgate_crds::KeyRecord, rule: Option<Matched>) -> Self {
+        Self::new(Authentication { identity: Some(identity), ..Authentication::default() }, rule)
+    }
+
     /// Returns a copy that takes over the credentials. What admission needs stays here.
     pub(crate) fn split_off(&mut self) -> Self {
         Self {

@@ -17,19 +17,19 @@ use crate::request::refusal::Refusal;
 use crate::telemetry::context::RequestContext;
 
 /// A client that passed one way of authentication, and the rules that it may then use.
-pub(super) struct Grant {
-    pub(super) caller: Caller,
+pub(in crate::request) struct Grant {
+    pub(in crate::request) caller: Caller,
     /// The request's headers without the client's credentials.
-    pub(super) headers: HeaderMap,
+    pub(in crate::request) headers: HeaderMap,
     /// The query string without the client's credentials.
     pub(super) query: Vec<(String, String)>,
     /// In order of precedence. Never empty.
-    pub(super) rules: Vec<Arc<Rule>>,
+    pub(in crate::request) rules: Vec<Arc<Rule>>,
 }
 
 /// Authenticates the client for `rules`, once per SecurityPolicy and namespace. The result is empty if the client is
 /// known, but may use none of them.
-pub(super) async fn grants(
+pub(in crate::request) async fn grants(
     ingress @ Ingress { gateway, config, listener }: Ingress<'_>,
     (accepted, mut rules): (&Accepted, Vec<Arc<Rule>>),
     context: &mut RequestContext,
@@ -99,7 +99,7 @@ pub(super) async fn missing_backend(
 }
 
 /// The rules of the request's host that have a suitable candidate.
-pub(super) fn rules_with(
+pub(in crate::request) fn rules_with(
     Ingress { config, listener, .. }: Ingress<'_>,
     host: &str,
     is_suitable: impl Fn(&Candidate) -> bool,
@@ -112,7 +112,7 @@ pub(super) fn rules_with(
 
 /// Removes the rules of other tenants, whose backends and authorization services must not get a client's files or
 /// credentials unless the client chooses them: by a model, or by an object that is stored there.
-pub(super) async fn remove_other_tenants(
+pub(in crate::request) async fn remove_other_tenants(
     ingress @ Ingress { gateway, config, listener }: Ingress<'_>,
     (accepted, stored_at): (&Accepted, Option<BackendId>),
     rules: &mut Vec<Arc<Rule>>,
@@ -140,7 +140,7 @@ pub(super) async fn remove_other_tenants(
 }
 
 /// The model in the query string or in the routing header.
-pub(super) fn named_model(accepted: &Accepted) -> Option<Cow<'_, str>> {
+pub(in crate::request) fn named_model(accepted: &Accepted) -> Option<Cow<'_, str>> {
     let mut pairs = form_urlencoded::parse(accepted.uri.query().unwrap_or_default().as_bytes());
     let in_query = pairs.find(|(name, _)| name == "model").map(|(_, model)| model);
     in_query.or_else(|| accepted.headers.get(MODEL_HEADER)?.to_str().ok().map(Cow::Borrowed))

@@ -44,7 +44,7 @@ pub(super) struct Owner([u8; 8]);
 
 /// A backend's name.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) struct BackendId([u8; 6]);
+pub(in crate::request) struct BackendId([u8; 6]);
 
 /// Where an object is stored. A key's number survives the rotation of its secret.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

@@ -8,7 +8,7 @@
 //!
 //! An ID holds all that is needed, so any node serves any follow-up. The cluster stores only [`jobs`].
 
-mod access;
+pub(super) mod access;
 pub(super) mod affinity;
 pub(super) mod background;
 mod batch;

@@ -13,7 +13,8 @@ use tollgate_ratelimit::budget::Budget;
 use tollgate_ratelimit::money::format_usd;
 use tollgate_ratelimit::unit::{Amount, Unit};
 
-use crate::quota::Remaining;
+use super::budget_headers;
+use crate::quota::{Remaining, Standing};
 
 /// A reset later than this (100 years) means never. The ledger uses such times for budgets that do not reset.
 const NEVER_MS: u64 = 100 * 366 * 24 * 60 * 60 * 1_000;
@@ -57,20 +58,30 @@ const fn names([limit, remaining, reset]: [&'static str; 3]) -> HeaderNames {
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct BudgetState {
     budget: String,
+    /// The budget's name without its kind.
+    name: String,
     unit: Unit,
     limit: Amount,
     is_concurrency_limit: bool,
     /// The max amount that the request may use.
     requested: Amount,
     remaining: Remaining,
+    standing: Standing,
 }
 
 impl BudgetState {
-    pub(crate) fn new(budget: &CompiledBudget, requested: Amount, remaining: Remaining) -> Self {
-        let Budget { unit, limit, .. } = &budget.budget;
+    pub(crate) fn new(
+        budget: &CompiledBudget,
+        requested: Amount,
+        remaining: Remaining,
+        standing: Standing,
+    ) -> Self {
+        let Budget { name, unit, limit, .. } = &budget.budget;
         let is_concurrency_limit = budget.reservation_mode == ReservationMode::Concurrency;
         Self {
             budget: budget.resource.clone(),
+            name: name.clone(),
+            standing,
             unit: unit.clone(),
             limit: *limit,
             is_concurrency_limit,
@@ -82,6 +93,11 @@ impl BudgetState {
     /// The budget's kind and name, such as `Budget default/acme`.
     pub(crate) fn budget(&self) -> &str {
         &self.budget
+    }
+
+    /// The max amount that the request may use, and what the budget had not spent.
+    pub(crate) const fn requested_and_left(&self) -> (Amount, Amount) {
+        (self.requested, self.standing.left())
     }
 
     /// The requested amount with its unit, such as `51 tokens`.
@@ -97,6 +113,9 @@ impl BudgetState {
     /// Writes the rate limit headers.
     pub(crate) fn write_headers(&self, dialect: Dialect, now_ms: u64, headers: &mut HeaderMap) {
         write_headers((&self.unit, self.limit), self.remaining, (dialect, now_ms), headers);
+        if !self.is_concurrency_limit {
+            budget_headers::write(&self.name, &self.unit, self.standing, headers);
+        }
     }
 }
 
@@ -216,6 +235,8 @@ mod tests {
         BudgetState {
             is_concurrency_limit: false,
             budget: "Budget default/b".to_owned(),
+            name: "default/b".to_owned(),
+            standing: Standing { limit: 600, spent: 567, until_ms: until },
             unit,
             limit: 600,
             requested: 51,
@@ -240,6 +261,8 @@ mod tests {
             state.write_headers(dialect, 1_000, &mut headers);
             let mut got: Vec<String> =
                 headers.iter().map(|(name, value)| format!("{name}: {}", value.to_str().unwrap())).collect();
+            let own: Vec<_> = got.extract_if(.., |line| line.starts_with("x-tollgate-budget")).collect();
+            assert_eq!(own.len(), 4 + usize::from(state.standing.until_ms.is_some()), "{why}: {own:?}");
             got.sort();
             let mut want = want.to_vec();
             want.sort_unstable();

@@ -3,7 +3,8 @@
 //! Messages are for clients: they state what was expected and what was received. They never contain a secret, an
 //! upstream address or details of this machine.
 
-pub(super) mod budget;
+pub(crate) mod budget;
+pub(super) mod budget_headers;
 pub(super) mod budget_state;
 
 use std::time::{Duration, Instant};
@@ -240,6 +241,11 @@ impl Refusal {
             Self::Mcp(_) => "mcp_fault",
             Self::McpForbidden { .. } => "forbidden",
         }
+    }
+
+    /// The HTTP status of the response.
+    pub(crate) fn status(&self) -> StatusCode {
+        self.status_kind_and_retry().0
     }
 
     /// Converts the refusal to a dialect-independent error.

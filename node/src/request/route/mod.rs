@@ -30,6 +30,8 @@ pub(crate) struct Plan {
     pub(crate) is_free: bool,
     /// Set for the requests of a batch, which have their own prices.
     pub(crate) is_batch: bool,
+    /// Set for a dry run, which must not influence real requests.
+    pub(crate) is_dry_run: bool,
     pub(crate) affinity: Affinity,
     /// Set for a model call that may use or create stored objects.
     pub(crate) objects: Option<Box<(Scope, Involvement)>>,
@@ -39,7 +41,17 @@ impl Plan {
     /// A plan without billing terms, affinity or stored objects.
     pub(crate) fn new(config: Arc<ActiveConfig>, rule: Arc<Rule>, caller: Caller) -> Self {
         let (terms, affinity) = (BillingTerms::default(), Affinity::default());
-        Self { config, rule, caller, terms, is_free: false, is_batch: false, affinity, objects: None }
+        Self {
+            config,
+            rule,
+            caller,
+            terms,
+            is_free: false,
+            is_batch: false,
+            is_dry_run: false,
+            affinity,
+            objects: None,
+        }
     }
 }
 
@@ -78,7 +90,7 @@ impl Matched {
         &self.rule().route
     }
 
-    fn rule(&self) -> &Arc<Rule> {
+    pub(super) fn rule(&self) -> &Arc<Rule> {
         match self {
             Self::Model(_, rule) | Self::Object(rule) => rule,
             Self::Http(found) => &found.rule.rule,

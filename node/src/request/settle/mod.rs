@@ -10,7 +10,7 @@ use tollgate_ratelimit::money::format_usd;
 
 use super::accept::MAX_MODEL_BYTES;
 use super::admit::Funds;
-use super::admit::{Admission, AttemptState};
+use super::admit::{Admission, AttemptState, Charged};
 use super::forward::Content;
 use super::gateway::Gateway;
 use super::mcp::Charge;
@@ -27,7 +27,7 @@ const COST_HEADER: HeaderName = HeaderName::from_static("x-tollgate-cost-usd");
 /// The budget that truncated the response.
 const ENDED_BY_HEADER: HeaderName = HeaderName::from_static("x-tollgate-ended-by");
 /// Capacity for the headers that are added to the upstream's: those of one or two budgets, and of the connection.
-const EXTRA_HEADERS: usize = 8;
+const EXTRA_HEADERS: usize = 13;
 
 /// Settles a request when its response ends. It also settles on drop, so a client that disconnects is charged for the
 /// usage so far.
@@ -49,7 +49,7 @@ pub(crate) fn when_done(
     // Drop the upstream's headers early: each value keeps the whole read buffer alive.
     let upstream = std::mem::take(&mut metered.response.headers);
     let mut headers = response_headers(&upstream, metered.response.processor.mode());
-    admission.write_budget_headers(gateway, context.dialect(), &mut headers);
+    let (report, dialect, mut charged) = (admission.budget_report(), context.dialect(), Charged::No);
     drop(upstream);
     context.status = status;
     let mut settlement = SettlementGuard { admission: Some(admission), poller, context: context.take() };
@@ -63,12 +63,16 @@ pub(crate) fn when_done(
             settlement.context.reply_bytes = chunks.iter().map(|chunk| chunk.len() as u64).sum();
             settlement.finish(&metered);
             write_cost_headers(&settlement.context, &mut headers);
+            charged = Charged::Yes;
             ResponseBody::from_chunks(chunks)
         }
         Content::Streaming(chunks, upstream) => {
             ResponseBody::streaming(ModelStream::new(chunks, upstream, metered, settlement))
         }
     };
+    if let Some(report) = report {
+        report.write(&gateway.member, dialect, charged, &mut headers);
+    }
     let mut response = Response::new(body);
     *response.status_mut() = status;
     *response.headers_mut() = headers;

@@ -173,6 +173,12 @@ fn complete_headers(
         .map_err(|reason| no_credential(&candidate.backend, reason))
 }
 
+/// Fails if the backend forwards a credential of the client's, and `client` lacks it.
+pub(crate) fn check_credential(backend: &Backend, client: &HeaderMap) -> Result<(), Refusal> {
+    let injected = credentials::inject(backend, client, &mut HeaderMap::new());
+    injected.map(drop).map_err(|reason| no_credential(backend, reason))
+}
+
 pub(crate) fn no_credential(backend: &Backend, reason: NoCredential) -> Refusal {
     match reason {
         NoCredential::NotSent(header) => Refusal::MissingCredential { header },
