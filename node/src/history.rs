@@ -9,12 +9,14 @@ use tollgate_cluster::run::Node;
 use tollgate_cluster::state::State;
 use tollgate_ledger::archiver::{Archiver, ArchiverSetup};
 use tollgate_ledger::cluster::{Cluster, LedgerRequest};
+use tollgate_ledger::exhausted::ExhaustedBuckets;
 use tollgate_ledger::export::Export;
 use tollgate_ledger::folder::Folder;
 use tollgate_ledger::incidents::Incidents;
 use tollgate_ledger::outbound::JsonEndpoint;
 use tollgate_ledger::volume::Consumers;
-use tollgate_ledger::warn::{self, ExhaustedBuckets};
+use tollgate_ledger::warn;
+use tollgate_ledger::webhook::{Secrets, Webhook};
 
 use crate::config::Config;
 use crate::member::Member;
@@ -41,14 +43,14 @@ impl AsRef<Node> for Member {
 
 impl History {
     pub(crate) fn start(settings: &Run, member: &Arc<Member>, config: Config) -> Result<Self, String> {
-        let HistoryArgs { ledger_export, budget_webhook, keep_format: _ } = &settings.history;
-        let export = ledger_export.as_deref().filter(|destination| !destination.is_empty()).map(Export::open);
-        let export = export.transpose().map_err(|error| format!("--ledger-export: {error}"))?;
-        let webhook = budget_webhook
+        let export = settings
+            .history
+            .ledger_export
             .as_deref()
-            .filter(|url| !url.is_empty())
-            .map(|url| JsonEndpoint::new(url, HeaderMap::new()));
-        let webhook = webhook.transpose().map_err(|error| format!("--budget-webhook: {error}"))?;
+            .filter(|destination| !destination.is_empty())
+            .map(Export::open);
+        let export = export.transpose().map_err(|error| format!("--ledger-export: {error}"))?;
+        let webhook = webhook(&settings.history)?;
         let (data, cluster) =
             (settings.data()?, Cluster { member: member.clone(), runtime: member.runtime().clone() });
         let archiver = Archiver::start(ArchiverSetup {
@@ -85,6 +87,19 @@ impl History {
         };
         response.to_string().into_bytes()
     }
+}
+
+fn webhook(args: &HistoryArgs) -> Result<Option<Webhook>, String> {
+    let HistoryArgs {
+        budget_webhook, budget_webhook_secret: secret, budget_webhook_secret_file: file, ..
+    } = args;
+    let Some(url) = budget_webhook.as_deref().filter(|url| !url.is_empty()) else { return Ok(None) };
+    let endpoint =
+        JsonEndpoint::new(url, HeaderMap::new()).map_err(|error| format!("--budget-webhook: {error}"))?;
+    let secrets = file.clone().map(Secrets::File).or_else(|| secret.clone().map(Secrets::Text));
+    Webhook::new(endpoint, secrets)
+        .map(Some)
+        .map_err(|error| format!("the secret of --budget-webhook: {error}"))
 }
 
 fn follow_format(member: &Member) -> Arc<AtomicBool> {

@@ -34,10 +34,16 @@ impl JsonEndpoint {
 
     /// Sends a POST request and blocks until the response arrives. Must not be called on an async runtime thread.
     pub fn post(&self, json: String) -> Result<StatusCode, String> {
+        self.post_with(json, HeaderMap::new())
+    }
+
+    /// Like [`JsonEndpoint::post`], with further headers.
+    pub fn post_with(&self, json: String, headers: HeaderMap) -> Result<StatusCode, String> {
         let mut request = Request::new(Bytes::from(json));
         *request.method_mut() = Method::POST;
         *request.uri_mut() = self.uri.clone();
         *request.headers_mut() = self.headers.clone();
+        request.headers_mut().extend(headers);
         Ok(runtime()?.block_on(call(request, POST_TIMEOUT))?.status())
     }
 }

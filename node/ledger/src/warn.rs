@@ -1,70 +1,34 @@
 //! Budget warnings. The leader samples the fullest buckets, records threshold crossings in the replicated state and
 //! delivers them to the webhook.
 //!
-//! A strict budget rarely reaches 100%, because it refuses a request that exceeds the remaining balance. A bucket at
-//! 80% or more therefore also counts as exhausted once it has caused a refusal on any node.
+//! Any node reports a bucket at 80 % or more as exhausted if its refusals show that (see `exhausted`).
 
-use std::collections::BTreeMap;
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use serde_json::{Value, json};
 use tollgate_cluster::state::State;
 use tollgate_cluster::state::history::Record;
 use tollgate_cluster::state::warnings::{Level, THRESHOLDS, Warning};
-use tollgate_ratelimit::budget::BucketName;
 use tollgate_ratelimit::money::format_usd;
 use tollgate_ratelimit::time::Span;
 use tollgate_ratelimit::unit::Unit;
 
 use crate::cluster::Cluster;
-use crate::outbound::JsonEndpoint;
+use crate::exhausted::ExhaustedBuckets;
 use crate::survey::{self, BucketUsage};
 use crate::threads;
+use crate::webhook::Webhook;
 
 const TICK_INTERVAL: Duration = Duration::from_secs(1);
 const SAMPLE_INTERVAL: Duration = Duration::from_mins(1);
 /// After scanning all buckets, the thread sleeps this many times as long as the scan took.
 const SLEEP_FACTOR: u32 = 20;
-/// The limit on crossings per proposal, and on tracked buckets that caused a refusal.
+/// The limit on crossings per proposal.
 const MAX_BATCH: usize = 1_000;
-/// How long a refusal is tracked. Spending from before the refusal reaches the ledger within this time.
-const REFUSAL_TTL: Duration = Duration::from_secs(6);
-
-/// Buckets that recently caused a refusal on this node.
-#[derive(Default)]
-pub struct ExhaustedBuckets(Mutex<BTreeMap<BucketName, Instant>>);
-
-impl ExhaustedBuckets {
-    /// Records that a request was refused because the balance of `bucket` was insufficient.
-    pub fn record_refusal(&self, bucket: &BucketName) {
-        let mut all = self.0.lock().unwrap_or_else(PoisonError::into_inner);
-        if all.len() < MAX_BATCH && !all.contains_key(bucket) {
-            all.insert(bucket.clone(), Instant::now());
-        }
-    }
-
-    fn levels(&self, cluster: &Cluster) -> Vec<Level> {
-        let names: Vec<BucketName> = {
-            let mut all = self.0.lock().unwrap_or_else(PoisonError::into_inner);
-            let names = all.keys().cloned().collect();
-            all.retain(|_, at| at.elapsed() < REFUSAL_TTL);
-            names
-        };
-        let exhausted_level = |name: &BucketName, state: &State| {
-            let ledger = state.quota();
-            let budget = ledger.budget_by_id(name.budget)?;
-            let view = ledger.bucket(name, budget.window.span_at(ledger.now())?.start)?;
-            let level = level(&BucketUsage::from_view(&Arc::new(budget.clone()), &view))
-                .filter(|level| level.percent >= 80)?;
-            Some(Level { percent: 100, ..level }).filter(|level| state.history().warnings.is_change(level))
-        };
-        names.iter().filter_map(|name| cluster.with_state(|state| exhausted_level(name, state))).collect()
-    }
-}
 
 /// Starts the sampling thread and, if a webhook is set, the warning and delivery threads.
-pub fn start(cluster: Cluster, webhook: Option<JsonEndpoint>) -> Result<Arc<ExhaustedBuckets>, String> {
+pub fn start(cluster: Cluster, webhook: Option<Webhook>) -> Result<Arc<ExhaustedBuckets>, String> {
     let exhausted = Arc::new(ExhaustedBuckets::default());
     if let Some(webhook) = webhook {
         let (watching, delivering, exhausted) = (cluster.clone(), cluster.clone(), Arc::clone(&exhausted));
@@ -90,7 +54,8 @@ fn record_crossings(cluster: &Cluster, exhausted: &ExhaustedBuckets) -> Result<(
     if !cluster.with_state(State::keeps_history) {
         return Ok(());
     }
-    let (mut levels, started) = (exhausted.levels(cluster), Instant::now());
+    record_exhausted(cluster, exhausted)?;
+    let (mut levels, started) = (Vec::new(), Instant::now());
     if cluster.node().is_leader() {
         survey::most_used(cluster, |usage| {
             if levels.len() < MAX_BATCH
@@ -109,6 +74,32 @@ fn record_crossings(cluster: &Cluster, exhausted: &ExhaustedBuckets) -> Result<(
     Ok(())
 }
 
+fn record_exhausted(cluster: &Cluster, exhausted: &ExhaustedBuckets) -> Result<(), String> {
+    let mut levels = Vec::new();
+    for (name, refusals) in exhausted.recent() {
+        levels.extend(cluster.with_state(|state| {
+            let ledger = state.quota();
+            let budget = ledger.budget_by_id(name.budget)?;
+            let view = ledger.bucket(&name, budget.window.span_at(ledger.now())?.start)?;
+            let usage = BucketUsage::from_view(&Arc::new(budget.clone()), &view);
+            let level = level(&usage).filter(|level| level.percent >= THRESHOLDS[1])?;
+            let percent = u8::try_from(usage.spent_millionths() / 10_000 + 1).unwrap_or(100).min(100);
+            refusals.show_exhaustion(level.spent, level.allowed).then_some(Level { percent, ..level })
+        }));
+    }
+    let record = cluster.with_state(|state| {
+        let warnings = &state.history().warnings;
+        if state.supports_record(&Record::Exhausted(Vec::new())) {
+            levels.retain(|level| warnings.is_new_exhaustion(level));
+            return (!levels.is_empty()).then_some(Record::Exhausted(levels));
+        }
+        let mut levels: Vec<_> = levels.into_iter().map(|level| Level { percent: 100, ..level }).collect();
+        levels.retain(|level| warnings.is_change(level));
+        (!levels.is_empty()).then_some(Record::Levels(levels))
+    });
+    record.map_or(Ok(()), |record| cluster.record(record))
+}
+
 fn level(usage: &BucketUsage) -> Option<Level> {
     let BucketUsage { bucket, spent, allowed, .. } = usage;
     let reached =
@@ -123,7 +114,7 @@ fn level(usage: &BucketUsage) -> Option<Level> {
 
 /// Delivers warnings in order, retrying each until it is accepted. If the leader fails before recording a delivery, the
 /// next leader resends the warning with the same `id`.
-fn deliver(cluster: &Cluster, webhook: &JsonEndpoint) -> Result<(), String> {
+fn deliver(cluster: &Cluster, webhook: &Webhook) -> Result<(), String> {
     let next = || {
         cluster.with_state(|state| {
             state.history().warnings.pending.front().map(|warning| (warning.id, webhook_body(state, warning)))
@@ -132,7 +123,7 @@ fn deliver(cluster: &Cluster, webhook: &JsonEndpoint) -> Result<(), String> {
     while cluster.node().is_leader() && next().is_some() {
         cluster.catch_up()?;
         let Some((id, body)) = next().filter(|_| cluster.node().is_leader()) else { break };
-        let status = webhook.post(body.to_string())?;
+        let status = webhook.post(body["id"].as_str().unwrap_or_default(), body.to_string())?;
         match status.as_u16() {
             200..300 => {}
             // A retry would never succeed and would block all later warnings.
@@ -155,7 +146,8 @@ fn webhook_body(state: &State, Warning { id: (index, position), at, level }: &Wa
     let [used, of] =
         [spent, allowed].map(|amount| if is_money { format_usd(*amount) } else { amount.to_string() });
     // Chat applications parse `<…>` as a link or mention, and clients control some of these names.
-    let text = format!("Budget {name} for {subject} has reached {percent} %: {used} of {of}")
+    let remark = if *percent == 100 && spent < allowed { ", and refuses requests" } else { "" };
+    let text = format!("Budget {name} for {subject} has reached {percent} %: {used} of {of}{remark}")
         .replace('<', "‹")
         .replace('>', "›");
     json!({

@@ -1,6 +1,7 @@
 //! Arguments for the ledger, incidents and the audit log.
 
 use std::net::IpAddr;
+use std::path::PathBuf;
 
 use clap::{Args, Subcommand};
 
@@ -15,6 +16,18 @@ pub(crate) struct HistoryArgs {
     /// URL that receives a POST when a budget reaches 50%, 80% and 100% of its limit. Use the same URL on all nodes.
     #[arg(long, value_name = "URL", env = "TOLLGATE_BUDGET_WEBHOOK", hide_env_values = true)]
     pub(crate) budget_webhook: Option<String>,
+    /// Secret that signs the webhook's requests, as `whsec_` and base64 (Standard Webhooks). Separate several with
+    /// spaces. Prefer the environment variable or the file, because other users can read the command line.
+    #[arg(long, value_name = "SECRET", env = "TOLLGATE_BUDGET_WEBHOOK_SECRET", hide_env_values = true)]
+    pub(crate) budget_webhook_secret: Option<String>,
+    /// File that holds the webhook's secret. It is read again for each request.
+    #[arg(
+        long,
+        value_name = "FILE",
+        env = "TOLLGATE_BUDGET_WEBHOOK_SECRET_FILE",
+        conflicts_with = "budget_webhook_secret"
+    )]
+    pub(crate) budget_webhook_secret_file: Option<PathBuf>,
     /// Do not upgrade the cluster's data format, so that nodes can be rolled back to the previous version.
     #[arg(long)]
     pub(crate) keep_format: bool,

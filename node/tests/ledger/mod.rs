@@ -5,6 +5,7 @@ mod explain;
 mod monitoring;
 mod retention;
 mod volumes;
+mod warnings;
 
 use std::sync::{Arc, Mutex};
 

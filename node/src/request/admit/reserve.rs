@@ -61,8 +61,9 @@ impl From<Refusal> for Denial {
 impl Denial {
     /// Records the denial for the budget warnings and the readiness probe.
     pub(super) fn record(&self, gateway: &Gateway) {
-        if let (Refusal::Budget(BudgetRefusal::Exhausted(_)), Some(share)) = (&self.refusal, &self.share) {
-            gateway.history.exhausted.record_refusal(share.allotment.name());
+        if let (Refusal::Budget(BudgetRefusal::Exhausted(state)), Some(share)) = (&self.refusal, &self.share)
+        {
+            gateway.history.exhausted.record_refusal(share.allotment.name(), state.requested_and_left());
         } else if self.is_inconclusive() {
             gateway.member.wallet.record_unreachable();
         }
