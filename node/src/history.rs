@@ -14,6 +14,7 @@ use tollgate_ledger::export::Export;
 use tollgate_ledger::folder::Folder;
 use tollgate_ledger::incidents::Incidents;
 use tollgate_ledger::outbound::JsonEndpoint;
+use tollgate_ledger::pseudonym::{Person, Pseudonymizer};
 use tollgate_ledger::volume::Consumers;
 use tollgate_ledger::warn;
 use tollgate_ledger::webhook::{Secrets, Webhook};
@@ -77,6 +78,17 @@ impl History {
         self.is_detailed.load(Ordering::Relaxed)
     }
 
+    /// The pseudonyms of a person in this cluster.
+    pub(crate) fn pseudonymizer(&self, person: Person) -> Pseudonymizer {
+        Pseudonymizer::new(&self.cluster.node().object_key(), person)
+    }
+
+    /// Removes a person from this node's files, after the volumes were replaced. Returns the number of their incidents.
+    pub(crate) fn pseudonymize_files(&self, names: &Pseudonymizer) -> Result<u64, String> {
+        let changed = self.incidents.pseudonymize(names)?;
+        self.archiver.wait_for_deletion().map(|()| changed)
+    }
+
     /// Responds to another node's ledger query.
     pub(crate) fn respond(&self, query: LedgerRequest) -> Vec<u8> {
         let response = match query {
@@ -84,6 +96,9 @@ impl History {
             LedgerRequest::Has(digest) => json!(self.archiver.has_intact(digest)),
             LedgerRequest::Holds => json!(self.archiver.local_volume_count()),
             LedgerRequest::Incidents(search) => json!(self.incidents.search(&search)),
+            LedgerRequest::Pseudonymize(person) => {
+                json!(self.pseudonymize_files(&self.pseudonymizer(person)))
+            }
         };
         response.to_string().into_bytes()
     }

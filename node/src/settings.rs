@@ -25,7 +25,9 @@ pub(crate) use budget::{AdjustmentArgs, BudgetCommand};
 pub(crate) use import::{ImportCommand, LitellmArgs};
 pub(crate) use keys::{CreateKeyArgs, KeyCommand};
 pub(crate) use kubernetes::{KubernetesArgs, KubernetesCommand};
-pub(crate) use ledger::{AuditArgs, Explain, HistoryArgs, LedgerArgs, TimeRange, VolumeCommand};
+pub(crate) use ledger::{
+    AuditArgs, Explain, HistoryArgs, LedgerArgs, PseudonymizeArgs, TimeRange, VolumeCommand,
+};
 pub(crate) use login::{CreateTokenArgs, LoginArgs, TokenArgs, TokenCommand};
 pub(crate) use nodes::{NodeCommand, RegionCommand};
 pub(crate) use prices::{FallbackArgs, ImportArgs, PricesCommand};
@@ -104,6 +106,8 @@ pub(crate) enum Command {
     /// Manage ledger volumes, the Parquet files that hold older usage.
     #[command(subcommand)]
     Volume(VolumeCommand),
+    /// Replace a person's names in the ledger and in incidents, and keep the totals.
+    Pseudonymize(PseudonymizeArgs),
     /// Explain why requests were refused, truncated or failed over, or dry-run one with --model.
     Explain(Box<Explain>),
     /// Show the audit log of changes.

@@ -13,9 +13,12 @@ use tollgate_cluster::state::history::Record;
 use tollgate_cluster::state::{Applied, Proposal, State};
 
 use crate::incidents::Search;
+use crate::pseudonym::Person;
 
 /// The timeout of one call.
 const CALL_TIMEOUT: Duration = Duration::from_secs(5);
+/// The timeout of a call that rewrites files.
+const REWRITE_TIMEOUT: Duration = Duration::from_mins(1);
 /// Distinguishes ledger requests from other requests between nodes.
 pub const PREFIX: &str = "ledger:";
 
@@ -39,6 +42,9 @@ pub enum LedgerRequest {
     Piece(Digest, u64),
     /// Searches the peer's incidents.
     Incidents(Search),
+    /// Pseudonymizes the peer's incidents, and waits until it has deleted replaced volumes. The response is the number
+    /// of changed incidents, or an error.
+    Pseudonymize(Person),
 }
 
 /// A peer's response.
@@ -99,8 +105,9 @@ impl Cluster {
         &self,
         request: &LedgerRequest,
     ) -> Result<Vec<PeerResponse<T>>, String> {
-        let responses =
-            self.block_on(self.node().inquiry().clone().query_all(request.encode(), CALL_TIMEOUT))?;
+        let timeout =
+            if matches!(request, LedgerRequest::Pseudonymize(_)) { REWRITE_TIMEOUT } else { CALL_TIMEOUT };
+        let responses = self.block_on(self.node().inquiry().clone().query_all(request.encode(), timeout))?;
         let decode = |bytes: Bytes| {
             serde_json::from_slice(&bytes).map_err(|_| "the node runs another version".to_owned())
         };

@@ -1,5 +1,6 @@
 //! Copies volumes to a folder or an S3-compatible store. Files are named by digest, so any number of nodes can export
-//! to the same destination, and no state has to survive a restart.
+//! to the same destination, and no state has to survive a restart. A volume that has replaced another one overwrites
+//! it under the original name, so that its rows are never there twice.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -31,14 +32,16 @@ impl Export {
         let exported = Arc::new(AtomicUsize::new(0));
         let (count, mut done) = (Arc::clone(&exported), BTreeSet::<Digest>::new());
         threads::spawn_periodic("ledger export", EXPORT_INTERVAL, move || {
-            let (Archive { volumes, expired, .. }, folder) = (archiver.archive(), &archiver.setup.folder);
-            for digest in expired.iter() {
+            let (archive, folder) = (archiver.archive(), &archiver.setup.folder);
+            let Archive { volumes, expired, replaced, .. } = &archive;
+            for digest in expired.iter().chain(replaced.iter().map(|one| &one.old.digest)) {
                 done.remove(digest);
             }
             count.store(done.len(), Ordering::Relaxed);
             for volume in volumes.iter() {
                 if !done.contains(&volume.digest) && folder.volume(volume.digest).exists() {
-                    self.copy(folder, volume)?;
+                    let original = archive.predecessors(volume.digest).pop().unwrap_or(*volume);
+                    self.copy(folder, volume, original.digest)?;
                     done.insert(volume.digest);
                     count.store(done.len(), Ordering::Relaxed);
                 }
@@ -48,8 +51,8 @@ impl Export {
         Ok(exported)
     }
 
-    fn copy(&self, folder: &Folder, volume: &Volume) -> Result<(), String> {
-        let name = format!("{}.parquet", volume.digest);
+    fn copy(&self, folder: &Folder, volume: &Volume, original: Digest) -> Result<(), String> {
+        let name = format!("{original}.parquet");
         if self.0.has(&name, volume.bytes) {
             return Ok(());
         }

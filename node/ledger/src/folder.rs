@@ -32,7 +32,7 @@ const CHECKSUM: &str = "sha256";
 /// The temporary file of the thread that writes everything but rollups.
 const PARTIAL: &str = "partial";
 
-/// The ledger folder. One thread writes rollups, and another writes all other files.
+/// The ledger folder. One thread writes rollups, and one other at a time writes all other files.
 #[derive(Clone, Debug)]
 pub struct Folder {
     root: PathBuf,
@@ -137,14 +137,14 @@ impl Folder {
         rename(&self.damaged(digest), &self.path(OFFERED, digest))
     }
 
-    /// Deletes all files of an expired volume.
-    pub(crate) fn delete(&self, digest: Digest) -> io::Result<()> {
+    /// Deletes all files of a volume. `reason` is for the log.
+    pub(crate) fn delete(&self, digest: Digest, reason: &str) -> io::Result<()> {
         let summary = self.summary(digest);
         let checksum = summary.with_extension(CHECKSUM);
         for path in [self.path(OFFERED, digest), self.volume(digest), self.damaged(digest), checksum, summary]
         {
             match fs::remove_file(&path) {
-                Ok(()) => tracing::info!("ledger retention: deleted {}", path.display()),
+                Ok(()) => tracing::info!("{reason}: deleted {}", path.display()),
                 Err(error) if error.kind() == io::ErrorKind::NotFound => {}
                 Err(error) => return Err(error),
             }

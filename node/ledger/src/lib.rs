@@ -20,6 +20,7 @@ pub mod export;
 pub mod folder;
 pub mod incidents;
 pub mod outbound;
+pub mod pseudonym;
 pub mod query;
 mod rollup;
 mod store;

@@ -33,7 +33,7 @@ pub(super) struct MissingRegion {
     /// The time of the last report, in Unix milliseconds.
     since_ms: u64,
     /// The same in readable form.
-    message: String,
+    pub(super) message: String,
 }
 
 /// The registered nodes by ID.

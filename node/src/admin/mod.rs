@@ -20,6 +20,7 @@ mod nodes;
 mod openapi;
 mod params;
 mod principal;
+mod pseudonymize;
 pub(crate) mod refusals;
 mod regions;
 mod reply;

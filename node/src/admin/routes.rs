@@ -9,8 +9,8 @@ use super::route::Access::{Admins, AllRoles, Managers, Public, Readers, Writers}
 use super::route::{Kind, Route};
 use super::{
     adjustments, audit, backup, budgets, explain, forecast, incidents, keys, kubernetes, listing, nodes,
-    openapi, principal, refusals, regions, resources, retention, secrets, sign_in, spending, status, tokens,
-    volumes,
+    openapi, principal, pseudonymize, refusals, regions, resources, retention, secrets, sign_in, spending,
+    status, tokens, volumes,
 };
 
 pub(super) static ROUTES: LazyLock<Vec<Route>> = LazyLock::new(|| {
@@ -59,6 +59,8 @@ fn usage() -> Vec<Route> {
     vec![
         Route::new((Method::GET, "/v1/ledger"), AllRoles, spending::ledger, "Query usage and cost.")
             .kind(Kind::LedgerQuery).query(spending::parameters()),
+        Route::new((Method::POST, pseudonymize::PATH), Admins, pseudonymize::pseudonymize, "Replace a person's names in the ledger and in incidents.")
+            .kind(Kind::LedgerQuery).body([Content::of::<pseudonymize::PseudonymizeRequest>(JSON)]),
         Route::new((Method::GET, "/v1/volumes"), Readers, volumes::list, "List the files that hold older ledger rows."),
         Route::new((Method::POST, "/v1/volumes/close"), Admins, volumes::close, "Write all current ledger rows to a volume.")
             .audited(),

@@ -15,6 +15,7 @@ pub(crate) mod kubernetes;
 pub(crate) mod ledger;
 pub(crate) mod login;
 pub(crate) mod prices;
+pub(crate) mod pseudonymize;
 pub(crate) mod refusals;
 pub(crate) mod regions;
 pub(crate) mod resources;

@@ -165,6 +165,19 @@ pub(crate) struct Explain {
     pub(crate) header: Vec<(String, String)>,
 }
 
+/// Arguments of `tollgate pseudonymize`.
+#[derive(Debug, Args)]
+pub(crate) struct PseudonymizeArgs {
+    /// The person's exact names as a user, end user, consumer or API key.
+    #[arg(required = true, value_name = "NAME")]
+    pub(crate) names: Vec<String>,
+    /// Make the change, which cannot be undone. Without this flag, the command only reports what it would change.
+    #[arg(long)]
+    pub(crate) confirm: bool,
+    #[command(flatten)]
+    pub(crate) query_args: QueryArgs,
+}
+
 /// Arguments of `tollgate audit`.
 #[derive(Debug, Args)]
 pub(crate) struct AuditArgs {

@@ -3,6 +3,7 @@
 mod backup;
 mod explain;
 mod monitoring;
+mod pseudonymize;
 mod retention;
 mod volumes;
 mod warnings;

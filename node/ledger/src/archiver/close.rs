@@ -1,10 +1,10 @@
 //! Closes volumes on the leader by moving rows through the steps of [`tollgate_cluster::state::archive`]. A new leader
-//! resumes from the replicated state. The leader also expires old volumes.
+//! resumes from the replicated state. The leader also expires old volumes and commits replacements.
 
 use std::collections::BTreeSet;
 
 use tollgate_cluster::state::State;
-use tollgate_cluster::state::archive::{Step, Volume};
+use tollgate_cluster::state::archive::{Replacement, Step, Volume};
 use tollgate_cluster::state::history::Record;
 use tollgate_ratelimit::ledger::rows::Rows;
 use tollgate_ratelimit::time::Timestamp;
@@ -64,6 +64,22 @@ impl Closer {
         }
         is_due
     }
+}
+
+/// On the leader, commits the offered replacements that a quorum has.
+pub(super) fn commit_replacements(setup: &ArchiverSetup) -> Result<(), String> {
+    let ArchiverSetup { cluster, folder, .. } = setup;
+    if !cluster.node().is_leader() {
+        return Ok(());
+    }
+    let mut stored = Vec::new();
+    for Replacement { new, .. } in setup.archive().replacing {
+        if folder.verify(new.digest).is_err() || !is_on_quorum(cluster, &new)? {
+            break;
+        }
+        stored.push(new.digest);
+    }
+    if stored.is_empty() { Ok(()) } else { cluster.record(Record::Replace(stored)) }
 }
 
 /// Whether a majority of voters has the file. During a membership change, both the old and the new voter set need a

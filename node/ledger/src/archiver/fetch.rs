@@ -1,10 +1,11 @@
-//! Runs on every node: fetches missing volumes from peers, verifies the local ones and deletes the expired ones.
+//! Runs on every node: fetches missing volumes from peers, verifies the local ones and deletes the expired and
+//! replaced ones.
 
 use std::collections::BTreeSet;
 use std::time::{Duration, Instant};
 
 use rand::seq::SliceRandom as _;
-use tollgate_cluster::state::archive::{Digest, Volume};
+use tollgate_cluster::state::archive::{Archive, Digest, Volume};
 
 use super::ArchiverSetup;
 use crate::cluster::{Cluster, LedgerRequest};
@@ -28,8 +29,8 @@ pub(super) struct Fetcher {
     last_check: (usize, Instant),
     /// The folder's count of damaged files at the last tick.
     damaged_count: u64,
-    /// The number of expired volumes whose files were deleted.
-    deleted: usize,
+    /// The numbers of expired and of replaced volumes whose files were deleted.
+    deleted: (usize, usize),
 }
 
 impl Fetcher {
@@ -41,7 +42,7 @@ impl Fetcher {
             missing: BTreeSet::new(),
             last_check: checked,
             damaged_count: 0,
-            deleted: 0,
+            deleted: (0, 0),
         }
     }
 
@@ -51,12 +52,17 @@ impl Fetcher {
 
     pub(super) fn tick(&mut self, setup: &ArchiverSetup) -> Result<(), String> {
         let (archive, folder) = (setup.archive(), &setup.folder);
-        let deleted = self.delete_expired(folder, &archive.expired);
+        let deleted = self.delete_obsolete(folder, &archive);
         if self.is_lazy {
             return deleted;
         }
         let (volumes, started) = (&archive.volumes, Instant::now());
         let mut outcome = archive.offered().map_or(Ok(()), |volume| fetch(setup, &volume)).and(deleted);
+        for replacement in &archive.replacing {
+            if started.elapsed() < MAX_TICK_DURATION {
+                outcome = fetch(setup, &replacement.new).and(outcome);
+            }
+        }
         if self.last_check.1.elapsed() >= CHECK_INTERVAL && !volumes.is_empty() {
             (self.last_check, self.scanned) = (((self.last_check.0 + 1) % volumes.len(), started), 0);
             let digest = volumes[self.last_check.0].digest;
@@ -93,16 +99,19 @@ impl Fetcher {
         outcome
     }
 
-    /// Starts with the first expired volume after a restart, because this node may have been down when it expired.
-    fn delete_expired(&mut self, folder: &Folder, expired: &[Digest]) -> Result<(), String> {
-        for digest in expired.iter().skip(self.deleted) {
-            // The remaining volumes have new indexes.
+    /// Starts with the first such volume after a restart, because this node may have been down meanwhile.
+    fn delete_obsolete(&mut self, folder: &Folder, archive: &Archive) -> Result<(), String> {
+        let expired = archive.expired.iter().skip(self.deleted.0).map(|digest| (*digest, "ledger retention"));
+        let replaced =
+            archive.replaced.iter().skip(self.deleted.1).map(|one| (one.old.digest, "replaced volume"));
+        for (digest, reason) in expired.chain(replaced) {
+            // The list of volumes has changed.
             (self.missing, self.scanned) = (BTreeSet::new(), 0);
             folder
-                .delete(*digest)
-                .map_err(|error| format!("cannot delete expired volume {digest}: {error}"))?;
-            self.deleted += 1;
+                .delete(digest, reason)
+                .map_err(|error| format!("{reason}: cannot delete {digest}: {error}"))?;
         }
+        self.deleted = (archive.expired.len(), archive.replaced.len());
         Ok(())
     }
 }
@@ -117,6 +126,7 @@ fn remove_uncommitted(setup: &ArchiverSetup) {
     if setup.cluster.catch_up().is_ok() {
         let archive = setup.archive();
         if archive.closing.is_none()
+            && archive.replacing.is_empty()
             && archive.volumes.iter().all(|volume| setup.folder.volume(volume.digest).exists())
         {
             setup.folder.remove_uncommitted();

@@ -2,9 +2,10 @@
 
 mod close;
 mod fetch;
+mod replace;
 
-use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::{Arc, Mutex, PoisonError};
 use std::time::{Duration, Instant};
 
 use bytes::Bytes;
@@ -12,6 +13,7 @@ use tollgate_cluster::state::archive::{Archive, Digest, Step, Volume};
 use tollgate_cluster::state::history::Record;
 
 pub use self::close::VOLUME_ROWS;
+pub use self::replace::Findings;
 use crate::cluster::{Cluster, LedgerRequest};
 use crate::folder::Folder;
 use crate::store::{PART_BYTES, part_of};
@@ -45,13 +47,16 @@ pub struct Archiver {
     pub setup: ArchiverSetup,
     /// Set when a caller needs a missing file. Triggers a rescan of all files.
     needs_rescan: AtomicBool,
+    /// Locked by whoever writes or removes volume files.
+    writing: Mutex<()>,
 }
 
 impl Archiver {
     /// Starts the volume and rollup threads.
     pub fn start(setup: ArchiverSetup) -> Result<Arc<Self>, String> {
         let (mut closer, mut fetcher) = (close::Closer::default(), fetch::Fetcher::new(&setup));
-        let archiver = Arc::new(Self { setup, needs_rescan: AtomicBool::new(false) });
+        let archiver =
+            Arc::new(Self { setup, needs_rescan: AtomicBool::new(false), writing: Mutex::default() });
         let shared = Arc::clone(&archiver);
         let mut closing = None;
         threads::spawn_periodic("volumes", TICK_INTERVAL, move || {
@@ -60,7 +65,11 @@ impl Archiver {
             if shared.needs_rescan.swap(false, Ordering::Relaxed) {
                 fetcher.rescan();
             }
-            closer.tick(&shared.setup).and(fetcher.tick(&shared.setup))
+            let _writing = shared.writing.lock().unwrap_or_else(PoisonError::into_inner);
+            closer
+                .tick(&shared.setup)
+                .and(close::commit_replacements(&shared.setup))
+                .and(fetcher.tick(&shared.setup))
         })?;
         rollup::start(Arc::clone(&archiver))?;
         Ok(archiver)

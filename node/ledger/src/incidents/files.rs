@@ -38,6 +38,38 @@ impl IncidentFiles {
         Ok(())
     }
 
+    /// Atomically replaces an hour's file if `change` changes a record. Returns the number of changed records. Lines
+    /// that a crash has left incomplete are dropped, because it is unknown whom they name.
+    pub(super) fn rewrite(&self, hour: u64, change: impl Fn(&mut Incident) -> bool) -> io::Result<u64> {
+        let old = match fs::read(self.path(hour)) {
+            Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(0),
+            read => read?,
+        };
+        let (mut new, mut changed, mut has_dropped) = (Vec::with_capacity(old.len()), 0, false);
+        for line in old.split(|byte| *byte == b'\n').filter(|line| !line.is_empty()) {
+            let Ok(mut incident) = serde_json::from_slice(line) else {
+                has_dropped = true;
+                continue;
+            };
+            new.push(b'\n');
+            if change(&mut incident) {
+                changed += 1;
+                serde_json::to_writer(&mut new, &incident)?;
+            } else {
+                new.extend_from_slice(line);
+            }
+        }
+        if changed > 0 || has_dropped {
+            let partial = self.0.join("partial");
+            let mut file = File::create(&partial)?;
+            let written = file.write_all(&new).and_then(|()| file.sync_all());
+            written.inspect_err(|_| drop(fs::remove_file(&partial)))?;
+            fs::rename(&partial, self.path(hour))?;
+            File::open(&self.0)?.sync_all()?;
+        }
+        Ok(changed)
+    }
+
     pub(super) fn prune(&self, now_ms: u64) {
         let mut total = 0;
         for (hour, bytes) in self.hours() {

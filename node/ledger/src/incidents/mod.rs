@@ -15,6 +15,7 @@ use tollgate_ratelimit::selector::matches;
 use tollgate_runtime::clock;
 
 use self::files::IncidentFiles;
+use crate::pseudonym::Pseudonymizer;
 use crate::query::matches_name;
 use crate::threads;
 
@@ -190,6 +191,18 @@ impl Incidents {
             (all.filter(|incident| search.matches(incident)).take(MAX_RESULTS).cloned().collect(), hours)
         };
         self.files.search(search, hours, unwritten)
+    }
+
+    /// Replaces a person's names in all records. Returns the number of records that named them.
+    pub fn pseudonymize(&self, names: &Pseudonymizer) -> Result<u64, String> {
+        self.write(clock::unix_ms() + MINUTE_MS)?;
+        let mut changed = 0;
+        for (hour, _) in self.files.hours() {
+            let _write_guard = self.writing.lock().unwrap_or_else(PoisonError::into_inner);
+            let rewritten = self.files.rewrite(hour, |incident| names.incident(incident));
+            changed += rewritten.map_err(|error| format!("cannot rewrite an incident file: {error}"))?;
+        }
+        Ok(changed)
     }
 
     fn write(&self, now_ms: u64) -> Result<(), String> {

@@ -5,6 +5,7 @@
 //! empty. The summary serves all queries that do not use those columns.
 
 mod read;
+mod rewrite;
 mod write;
 
 use std::collections::HashMap;
@@ -14,6 +15,7 @@ use tollgate_crds::Consumer;
 use tollgate_ratelimit::ledger::rows::{Column, ColumnValues, Entry};
 
 pub(crate) use self::read::scan;
+pub(crate) use self::rewrite::{count_changes, rewrite};
 pub use self::write::write;
 pub(crate) use self::write::{rollup, summary};
 use crate::counters::{Counters, PROVISIONAL, REQUESTS};

@@ -155,12 +155,12 @@ fn add_provisional(
     Ok(())
 }
 
-fn text(value: &ByteArray) -> &str {
+pub(super) fn text(value: &ByteArray) -> &str {
     std::str::from_utf8(value.data()).unwrap_or_default()
 }
 
 /// Reads a column of a row group, one value per row.
-fn read_column<T: DataType>(group: &dyn RowGroupReader, index: usize) -> Result<Vec<T::T>> {
+pub(super) fn read_column<T: DataType>(group: &dyn RowGroupReader, index: usize) -> Result<Vec<T::T>> {
     let schema_error = || ParquetError::General(format!("column {index} does not match the volume schema"));
     let (rows, mut values) = (usize::try_from(group.metadata().num_rows())?, Vec::new());
     let mut reader = T::get_column_reader(group.get_column_reader(index)?).ok_or_else(schema_error)?;

@@ -22,7 +22,7 @@ use crate::query::{Field, MAX_LINES, Period, Query};
 use crate::verify::{VerifiedFile, digest};
 
 /// The row group size. A query for one caller decodes this many rows per volume.
-const GROUP_ROWS: usize = 8_192;
+pub(super) const GROUP_ROWS: usize = 8_192;
 /// The false positive rate of the Bloom filters on the user columns.
 const BLOOM_FALSE_POSITIVE_RATE: f64 = 0.01;
 
@@ -32,7 +32,7 @@ pub fn write(rows: &Rows, number: usize, consumers: &Consumers) -> Result<(Volum
     let mut sorted: Vec<_> =
         entries.iter().map(|entry| (entry.values()[Column::Consumer as usize], entry)).collect();
     sorted.sort_by_key(|(consumer, _)| *consumer);
-    let mut file = new_writer(Vec::new(), Some(number))?;
+    let mut file = new_writer(Vec::new(), Some(("tollgate.volume", number.to_string())))?;
     for batch in sorted.chunks(GROUP_ROWS) {
         let flat: Vec<_> = batch.iter().map(|(_, entry)| consumers.flatten(entry)).collect();
         write_row_group(&mut file, &flat, batch.iter().map(|(_, entry)| entry.row.prices.into()))?;
@@ -112,7 +112,11 @@ fn write_lines<W: Write + Send>(
     Ok(())
 }
 
-fn new_writer<W: Write + Send>(output: W, number: Option<usize>) -> Result<SerializedFileWriter<W>> {
+/// `label` is a key and a value for the file's metadata.
+pub(super) fn new_writer<W: Write + Send>(
+    output: W,
+    label: Option<(&str, String)>,
+) -> Result<SerializedFileWriter<W>> {
     let texts = Column::ALL.map(|column| format!("required binary {} (STRING);", column.name())).concat();
     let times =
         ["start", "until"].map(|name| format!("required int64 {name} (TIMESTAMP(MILLIS,true));")).concat();
@@ -123,9 +127,7 @@ fn new_writer<W: Write + Send>(output: W, number: Option<usize>) -> Result<Seria
     let mut properties = WriterProperties::builder()
         .set_compression(Compression::ZSTD(ZstdLevel::default()))
         .set_statistics_enabled(EnabledStatistics::Chunk)
-        .set_key_value_metadata(
-            number.map(|number| vec![KeyValue::new("tollgate.volume".to_owned(), number.to_string())]),
-        );
+        .set_key_value_metadata(label.map(|(key, value)| vec![KeyValue::new(key.to_owned(), value)]));
     for column in [Column::User, Column::EndUser] {
         properties = properties
             .set_column_bloom_filter_fpp(column.name().into(), BLOOM_FALSE_POSITIVE_RATE)
@@ -160,7 +162,7 @@ fn write_row_group(
     group.close().map(drop)
 }
 
-fn write_column<T: DataType>(
+pub(super) fn write_column<T: DataType>(
     group: &mut SerializedRowGroupWriter<'_, impl Write + Send>,
     values: impl Iterator<Item = T::T>,
 ) -> Result<()> {

@@ -1,0 +1,150 @@
+//! Replaces the volumes that name a person. This node writes and offers the copies, the other nodes fetch them, and the
+//! leader commits them once a quorum has them. An interruption leaves each volume either old or new.
+
+use std::sync::PoisonError;
+use std::time::{Duration, Instant};
+
+use tollgate_cluster::state::archive::{Digest, MAX_REPLACING, Replacement, Volume};
+use tollgate_cluster::state::history::Record;
+use tollgate_ratelimit::ledger::rows::{Column, Cursor, Entry};
+
+use super::{Archiver, CLOSE_TIMEOUT, POLL_INTERVAL};
+use crate::pseudonym::Pseudonymizer;
+use crate::threads::run_low_priority;
+use crate::volume;
+
+/// Copies are kept in memory until they are offered together, up to this size.
+const MAX_OFFER_BYTES: usize = 64 << 20;
+/// The number of rows that are read each time the state is locked.
+const PAGE_ROWS: usize = 2_000;
+/// How long a node waits for its replaced files to be deleted.
+const DELETE_TIMEOUT: Duration = Duration::from_secs(10);
+
+/// The rows that name a person.
+#[derive(Debug, Default)]
+pub struct Findings {
+    /// The number of rows.
+    pub rows: u64,
+    /// The number of volumes that have some of them.
+    pub volumes: usize,
+    /// The volumes that could not be read, each with the reason.
+    pub unreadable: Vec<(Digest, String)>,
+}
+
+impl Archiver {
+    /// Counts the rows that [`Archiver::pseudonymize`] would change.
+    pub fn find_person(&self, names: &mut Pseudonymizer) -> Result<Findings, String> {
+        let cluster = &self.setup.cluster;
+        cluster.catch_up()?;
+        let (archive, mut findings) = (self.archive(), Findings::default());
+        let (mut open, mut closing) = (Cursor::default(), Cursor::default());
+        loop {
+            let mut page = cluster.with_state(|state| state.quota().rows().entries(&mut open, PAGE_ROWS));
+            page.extend(archive.closing.iter().flat_map(|one| one.rows.entries(&mut closing, PAGE_ROWS)));
+            if page.is_empty() {
+                break;
+            }
+            for values in page.iter().map(Entry::values) {
+                let caller = [Column::Consumer, Column::Key, Column::User, Column::EndUser];
+                findings.rows += u64::from(names.row(caller.map(|column| values[column as usize])).is_some());
+            }
+        }
+        self.scan(&archive.volumes, names, &mut findings);
+        Ok(findings)
+    }
+
+    /// Moves the rows in memory to a volume, and then replaces every volume that names the person.
+    pub fn pseudonymize(&self, names: &mut Pseudonymizer) -> Result<Findings, String> {
+        self.close()?;
+        let (archive, mut findings) = (self.archive(), Findings::default());
+        let (mut copies, mut bytes) = (Vec::new(), 0);
+        for old in self.scan(&archive.volumes, names, &mut findings) {
+            let sizes: Vec<u64> =
+                archive.predecessors(old.digest).iter().chain([&old]).map(|one| one.bytes).collect();
+            let (new, content) = run_low_priority(|| {
+                self.setup
+                    .folder
+                    .read_volume(old.digest, |file| Ok(volume::rewrite((&old, file), names, &sizes)?))
+            })?;
+            bytes += content.len();
+            copies.push((Replacement { old, new }, content));
+            if copies.len() == MAX_REPLACING || bytes >= MAX_OFFER_BYTES {
+                self.replace(&std::mem::take(&mut copies))?;
+                bytes = 0;
+            }
+        }
+        if !copies.is_empty() {
+            self.replace(&copies)?;
+        }
+        Ok(findings)
+    }
+
+    /// Waits until this node has deleted the files of all replaced volumes.
+    pub fn wait_for_deletion(&self) -> Result<(), String> {
+        self.setup.cluster.catch_up()?;
+        let (replaced, deadline) = (self.archive().replaced, Instant::now() + DELETE_TIMEOUT);
+        let folder = &self.setup.folder;
+        while replaced
+            .iter()
+            .any(|one| folder.find(one.old.digest).is_some() || folder.is_damaged(one.old.digest))
+        {
+            if Instant::now() >= deadline {
+                return Err("it has not deleted its old volumes yet".to_owned());
+            }
+            std::thread::sleep(POLL_INTERVAL);
+        }
+        Ok(())
+    }
+
+    /// Returns the volumes that name the person.
+    fn scan(&self, volumes: &[Volume], names: &mut Pseudonymizer, findings: &mut Findings) -> Vec<Volume> {
+        self.wait_for_volumes(volumes.to_vec());
+        let mut found = Vec::new();
+        for one in volumes {
+            let count =
+                || self.setup.folder.read_volume(one.digest, |file| Ok(volume::count_changes(file, names)?));
+            match run_low_priority(count) {
+                Ok(0) => {}
+                Ok(rows) => {
+                    findings.rows += rows;
+                    found.push(*one);
+                }
+                Err(reason) => findings.unreadable.push((one.digest, reason)),
+            }
+        }
+        findings.volumes = found.len();
+        found
+    }
+
+    fn replace(&self, copies: &[(Replacement, Vec<u8>)]) -> Result<(), String> {
+        let (cluster, offered) =
+            (&self.setup.cluster, copies.iter().map(|(one, _)| *one).collect::<Vec<_>>());
+        {
+            // Until the replica has the offer, the background thread would take the files for leftovers.
+            let _writing = self.writing.lock().unwrap_or_else(PoisonError::into_inner);
+            for (one, content) in copies {
+                self.setup
+                    .folder
+                    .offer(one.new.digest, content)
+                    .map_err(|error| format!("cannot write volume: {error}"))?;
+            }
+            cluster.record(Record::OfferReplacements(offered.clone()))?;
+            cluster.catch_up()?;
+        }
+        let deadline = Instant::now() + CLOSE_TIMEOUT;
+        while offered.iter().any(|one| self.archive().replacing.contains(one)) {
+            if Instant::now() >= deadline {
+                return Err("the new volumes are not on a majority of the voters yet".to_owned());
+            }
+            std::thread::sleep(POLL_INTERVAL);
+        }
+        let archive = self.archive();
+        let is_done =
+            |one: &Replacement| archive.replaced.contains(one) || archive.expired.contains(&one.old.digest);
+        if offered.iter().all(is_done) {
+            Ok(())
+        } else {
+            Err("another operation changed the same volumes".to_owned())
+        }
+    }
+}

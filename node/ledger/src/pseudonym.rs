@@ -1,0 +1,217 @@
+//! Replaces a person's names with pseudonyms.
+//!
+//! A pseudonym is a keyed hash of the name. Every node and every run therefore chooses the same one, and a later run
+//! recognizes the rows that an earlier one has changed.
+
+use std::collections::BTreeSet;
+
+use ring::hmac;
+use serde::{Deserialize, Serialize};
+use tollgate_ratelimit::ledger::rows::Rows;
+
+use crate::incidents::Incident;
+
+const PREFIX: &str = "pseudonym-";
+const HASH_BYTES: usize = 8;
+/// The namespace of a consumer that is named without one.
+const DEFAULT_NAMESPACE: &str = "default";
+
+/// What identifies a person.
+#[derive(Clone, Debug, Default, Serialize, Deserialize)]
+pub struct Person {
+    /// Exact values of the columns `user`, `end_user`, `consumer` and `key`.
+    pub names: BTreeSet<String>,
+    /// The pseudonyms of the consumers whose user the person is or was. Incidents have no user.
+    pub consumers: BTreeSet<String>,
+}
+
+/// The names in a row that can be a person's: consumer, key, user and end user, in the order of the columns.
+pub(crate) type CallerNames = [String; 4];
+
+/// Applies one person's pseudonyms.
+pub struct Pseudonymizer {
+    key: hmac::Key,
+    /// The person. Their consumers are added as rows reveal them.
+    pub person: Person,
+    /// The consumers that were found under their real names.
+    pub found_consumers: BTreeSet<String>,
+    /// The pseudonyms of `person.names`.
+    aliases: BTreeSet<String>,
+}
+
+impl Pseudonymizer {
+    /// `secret` is the same on all nodes, and is kept by backups.
+    pub fn new(secret: &[u8], person: Person) -> Self {
+        let derived = hmac::sign(&hmac::Key::new(hmac::HMAC_SHA256, secret), b"tollgate pseudonyms");
+        let key = hmac::Key::new(hmac::HMAC_SHA256, derived.as_ref());
+        let mut new = Self { key, person, found_consumers: BTreeSet::new(), aliases: BTreeSet::new() };
+        new.aliases = new.person.names.iter().map(|name| new.pseudonym(name)).collect();
+        new
+    }
+
+    /// The pseudonym of a name. Placeholders and pseudonyms stay as they are.
+    pub fn pseudonym(&self, name: &str) -> String {
+        if name.is_empty() || name == Rows::OTHER || is_pseudonym(name) {
+            return name.to_owned();
+        }
+        format!("{PREFIX}{}", hex::encode(&hmac::sign(&self.key, name.as_bytes()).as_ref()[..HASH_BYTES]))
+    }
+
+    /// Whether a consumer with this user is the person's. If so, it is remembered for the incidents.
+    pub fn claim_consumer(&mut self, consumer: &str, user: &str) -> bool {
+        let is_own =
+            self.person.names.contains(user) || self.aliases.contains(user) || self.is_named(consumer);
+        if is_own && !self.found_consumers.contains(consumer) {
+            let pseudonym = self.consumer_pseudonym(consumer);
+            if pseudonym != consumer {
+                self.found_consumers.insert(consumer.to_owned());
+            }
+            self.person.consumers.insert(pseudonym);
+        }
+        is_own
+    }
+
+    /// Returns a row's new names, or `None` if they stay.
+    pub(crate) fn row(&mut self, old @ [consumer, key, user, end_user]: [&str; 4]) -> Option<CallerNames> {
+        let is_own = self.claim_consumer(consumer, user);
+        let (is_key, is_end_user) = (self.is_named_key(consumer, key), self.person.names.contains(end_user));
+        if !(is_own || is_key || is_end_user) {
+            return None;
+        }
+        let replace =
+            |name: &str, is_personal| if is_personal { self.pseudonym(name) } else { name.to_owned() };
+        let new = [
+            if is_own { self.consumer_pseudonym(consumer) } else { consumer.to_owned() },
+            replace(key, is_own || is_key),
+            replace(user, is_own),
+            replace(end_user, is_end_user),
+        ];
+        (new != old).then_some(new)
+    }
+
+    /// Changes an incident. Returns whether it named the person.
+    pub(crate) fn incident(&self, incident: &mut Incident) -> bool {
+        let is_own = self.owns(&incident.consumer);
+        let is_key = is_own || self.is_named_key(&incident.consumer, &incident.key);
+        let new = [
+            is_own.then(|| self.consumer_pseudonym(&incident.consumer)),
+            is_key.then(|| self.pseudonym(&incident.key)),
+            Some(self.text(&incident.message)),
+            Some(self.text(&incident.budget)),
+        ];
+        let Incident { consumer, key, message, budget, .. } = incident;
+        let mut is_changed = false;
+        for (field, new) in [consumer, key, message, budget].into_iter().zip(new) {
+            if let Some(new) = new.filter(|new| new != field) {
+                (*field, is_changed) = (new, true);
+            }
+        }
+        is_changed
+    }
+
+    /// Replaces the full names of the person's consumers and keys in a message.
+    fn text(&self, text: &str) -> String {
+        let word = |word: &str| {
+            let name = word.trim_matches(['`', '(', ')', ',', ';', ':', '.']);
+            let (parent, last) = name.rsplit_once('/')?;
+            let new = if self.owns(name) {
+                self.consumer_pseudonym(name)
+            } else if self.owns(parent) {
+                format!("{}/{}", self.consumer_pseudonym(parent), self.pseudonym(last))
+            } else if parent.contains('/') && self.is_named_key(parent, last) {
+                format!("{parent}/{}", self.pseudonym(last))
+            } else {
+                return None;
+            };
+            Some(word.replacen(name, &new, 1))
+        };
+        text.split(' ').map(|old| word(old).unwrap_or_else(|| old.to_owned())).collect::<Vec<_>>().join(" ")
+    }
+
+    fn owns(&self, consumer: &str) -> bool {
+        self.is_named(consumer) || self.person.consumers.contains(&self.consumer_pseudonym(consumer))
+    }
+
+    fn is_named(&self, consumer: &str) -> bool {
+        match consumer.split_once('/') {
+            Some((DEFAULT_NAMESPACE, name)) if self.person.names.contains(name) => true,
+            Some(_) => self.person.names.contains(consumer),
+            None => false, // Anonymous requests, and overflow rows.
+        }
+    }
+
+    fn is_named_key(&self, consumer: &str, key: &str) -> bool {
+        let is_full_name = |name: &String| {
+            let owner = name.strip_suffix(key).and_then(|rest| rest.strip_suffix('/'));
+            owner.is_some_and(|owner| {
+                owner == consumer || consumer.split_once('/') == Some((DEFAULT_NAMESPACE, owner))
+            })
+        };
+        !key.is_empty() && self.person.names.iter().any(|name| name == key || is_full_name(name))
+    }
+
+    /// Keeps the namespace, so that totals by tenant stay.
+    fn consumer_pseudonym(&self, consumer: &str) -> String {
+        match consumer.split_once('/') {
+            Some((namespace, name)) if !is_pseudonym(name) => {
+                format!("{namespace}/{}", self.pseudonym(consumer))
+            }
+            Some(_) | None => consumer.to_owned(),
+        }
+    }
+}
+
+fn is_pseudonym(name: &str) -> bool {
+    name.strip_prefix(PREFIX)
+        .is_some_and(|hash| hash.len() == 2 * HASH_BYTES && hash.bytes().all(|byte| byte.is_ascii_hexdigit()))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn of(names: &[&str]) -> Pseudonymizer {
+        let names = names.iter().map(|name| (*name).to_owned()).collect();
+        Pseudonymizer::new(b"secret", Person { names, ..Person::default() })
+    }
+
+    #[test]
+    fn only_the_persons_names_change_and_only_once() {
+        #[rustfmt::skip]
+        let rows = [
+            // consumer, key, user, end user          changed
+            (["default/a1", "pc", "ann", ""],         "cku-", "her consumer"),
+            (["default/ann", "pc", "a@x", "joe"],     "cku-", "named like her"),
+            (["default/app", "pc", "", "ann"],        "---e", "an application acts for her"),
+            (["default/app", "ann", "", ""],          "-k--", "her key of a shared consumer"),
+            (["default/ci", "k1", "", ""],            "-k--", "a key by its full name"),
+            (["default/app", "k1", "", ""],           "----", "the same key name elsewhere"),
+            (["other/ann", "pc", "other/ann", ""],    "----", "another tenant's Ann"),
+            (["default/a1", "pc", "anna", "joann"],   "----", "the consumer's next user"),
+        ];
+        for (old, want, why) in rows {
+            let mut names = of(&["ann", "ci/k1"]);
+            let new = names.row(old).unwrap_or(old.map(str::to_owned));
+            let changed = old
+                .iter()
+                .zip(&new)
+                .zip("ckue".chars())
+                .map(|((old, new), mark)| if old == new { '-' } else { mark });
+            assert_eq!(changed.collect::<String>(), want, "{why}");
+            assert_eq!(names.row(new.each_ref().map(String::as_str)), None, "{why}");
+        }
+    }
+
+    #[test]
+    fn a_later_run_finds_the_consumer_of_an_incident_in_changed_rows() {
+        let row = of(&["ann"]).row(["default/a1", "pc", "ann", ""]).unwrap();
+        let mut later = of(&["ann"]);
+        later.row(row.each_ref().map(String::as_str));
+        let message = "the key `default/a1/pc` has expired; Budget default/a12 is fine".to_owned();
+        let mut incident = Incident { consumer: "default/a1".to_owned(), message, ..Incident::default() };
+        assert!(later.incident(&mut incident));
+        let want = format!("the key `{}/{}` has expired; Budget default/a12 is fine", row[0], row[1]);
+        assert_eq!((&incident.consumer, &incident.message), (&row[0], &want));
+        assert!(!later.incident(&mut incident));
+    }
+}
