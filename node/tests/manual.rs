@@ -42,7 +42,7 @@ fn commands(block: &str) -> String {
     for command in block.split_inclusive('\n') {
         let status = command.trim_end().rsplit_once("  # ").map(|(_, comment)| comment);
         match status.filter(|comment| comment.len() == 3 && comment.parse::<u16>().is_ok()) {
-            Some(status) => writeln!(script, "expected={status}\n{command}expected=").unwrap(),
+            Some(status) => writeln!(script, "expected={status}\n{command}\nexpected=").unwrap(),
             None => script.push_str(command),
         }
     }

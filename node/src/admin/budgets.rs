@@ -5,8 +5,9 @@ use std::collections::BTreeMap;
 use schemars::JsonSchema;
 use serde::Serialize;
 use tollgate_cluster::wallet::clock;
-use tollgate_ratelimit::budget::{Budget, Enforcement, OnExhausted};
+use tollgate_ratelimit::budget::{BucketName, Budget, Enforcement, OnExhausted};
 use tollgate_ratelimit::ledger::BucketView;
+use tollgate_ratelimit::overrides::BucketLimit;
 use tollgate_ratelimit::time::Timestamp;
 use tollgate_ratelimit::unit::Unit;
 use tollgate_ratelimit::window::Window;
@@ -114,14 +115,19 @@ pub(super) async fn list(Call { admin, principal, .. }: Call) -> Json<BudgetList
     let selection = principal.scope().map(|_| Selection::new(&admin, &principal, Vec::new()));
     let all = budgets.iter().filter_map(|(id, budget)| {
         let mut buckets = buckets.remove(id).unwrap_or_default();
+        let mut capacity = BucketLimit::of(budget).capacity;
         if let Some(selection) = &selection {
             buckets.retain(|bucket| selection.has_bucket(budget, &bucket.name.key));
-            if buckets.is_empty() && selection.expected_keys(budget).is_empty() {
-                return None;
+            if buckets.is_empty() {
+                let names =
+                    selection.expected_keys(budget).into_iter().map(|key| BucketName { budget: *id, key });
+                capacity = replica.with_state(|state| {
+                    names.filter_map(|name| Some(state.quota().bucket_limit(&name)?.capacity)).min()
+                })?;
             }
         }
         let reserved = replica.with_state(|state| state.quota().reserved(*id).cloned().unwrap_or_default());
-        Some(budget_status(budget, &buckets, reserved, now))
+        Some(budget_status((budget, capacity), &buckets, reserved, now))
     });
     Json(BudgetList {
         budgets: all.collect(),
@@ -129,9 +135,10 @@ pub(super) async fn list(Call { admin, principal, .. }: Call) -> Json<BudgetList
     })
 }
 
-/// Summarizes a budget. `remaining` and `left_for` describe the bucket with the lowest balance.
+/// Summarizes a budget. `remaining` and `left_for` describe the bucket with the lowest balance. Without buckets,
+/// `capacity` remains.
 fn budget_status(
-    budget: &Budget,
+    (budget, capacity): (&Budget, u64),
     buckets: &[BucketView],
     reserved: BTreeMap<String, u64>,
     now: Timestamp,
@@ -139,10 +146,7 @@ fn budget_status(
     let current = || buckets.iter().filter(|bucket| bucket.window.start <= now && now < bucket.window.end);
     let lowest = current().min_by_key(|bucket| remaining(bucket));
     let least_free = current().map(|bucket| bucket.free).min();
-    let (capacity, is_rolling) = match &budget.window {
-        Window::Rolling(rolling) => (rolling.burst, true),
-        Window::Fixed(_) | Window::Lifetime => (budget.limit, false),
-    };
+    let is_rolling = matches!(budget.window, Window::Rolling(_));
     let full_at = match (lowest, &budget.window) {
         (Some(bucket), _) => Some(bucket.full_at),
         (None, Window::Rolling(_)) => Some(now),

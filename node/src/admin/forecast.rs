@@ -109,8 +109,8 @@ fn unused(cluster: &Cluster, selection: &Selection, used: &[BucketUsage]) -> Vec
         let Some(window) = budget.window.span_at(clock::stamp()) else { continue };
         let names = selection.expected_keys(&budget).into_iter().map(|key| BucketName { budget: id, key });
         for name in names.filter(|name| !used.contains(name)) {
-            let allowed =
-                if let Window::Rolling(rolling) = &budget.window { rolling.burst } else { budget.limit };
+            let Some(limit) = cluster.with_state(|state| state.quota().bucket_limit(&name)) else { continue };
+            let allowed = limit.capacity;
             unused.push(BucketUsage {
                 budget: Arc::clone(&budget),
                 bucket: (window.end, name),

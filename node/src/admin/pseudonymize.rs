@@ -16,6 +16,7 @@ use super::missing_regions;
 use super::reply::{ApiError, Json, JsonResult};
 use super::route::Call;
 use crate::history::History;
+use crate::identity::person::full_consumer_name;
 
 pub(super) const PATH: &str = "/v1/ledger/pseudonymize";
 const MAX_NAMES: usize = 20;
@@ -26,7 +27,7 @@ const OUT_OF_SCOPE: [&str; 9] = [
     "exports: nodes with --ledger-export overwrite their files, but not older versions or copies of them",
     "access logs, traces, metrics, and alerts that were sent",
     "the audit log, and the log of budget adjustments",
-    "Consumer resources, and Budgets that name the person",
+    "Consumer resources, and Budgets and AdminTokens that name the person",
     "live budget buckets until their window ends, and batches that are running",
     "the Raft log, snapshots and journals, until the nodes replace them",
     "other ledger columns, such as team and tags",
@@ -78,6 +79,10 @@ pub(super) async fn pseudonymize(Call { admin, operator, body, .. }: Call) -> Js
     let mut person = history.pseudonymizer(Person { names: names.clone(), ..Person::default() });
     let pseudonyms: BTreeMap<_, _> =
         names.into_iter().map(|name| (name.clone(), person.pseudonym(&name))).collect();
+    // People who sign in have no Consumer, and may have incidents but no ledger rows.
+    for name in pseudonyms.keys().filter(|_| config.snapshot.sign_in.is_some()) {
+        person.claim_consumer(&full_consumer_name(name), name);
+    }
     let consumers = config.snapshot.quota.consumers.all().iter();
     let own = consumers
         .filter(|one| person.claim_consumer(&one.full_name, one.user.as_deref().unwrap_or_default()));

@@ -71,10 +71,7 @@ impl Selection {
             consumer: one.full_name.clone(),
         });
         let grant = &principal.grant;
-        let consumer = grant
-            .user
-            .as_deref()
-            .map(|user| format!("{}/{}", person::NAMESPACE, person::consumer_name(user)));
+        let consumer = grant.user.as_deref().map(person::full_consumer_name);
         let own = Caller {
             organization: text(&grant.organization),
             team: text(&grant.team),

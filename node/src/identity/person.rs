@@ -57,6 +57,11 @@ pub(crate) fn consumer_name(user: &str) -> String {
     if is_unambiguous && name.split('.').all(is_label) { name } else { with_hash(&name, user) }
 }
 
+/// Like `consumer_name`, as `namespace/name`.
+pub(crate) fn full_consumer_name(user: &str) -> String {
+    format!("{NAMESPACE}/{}", consumer_name(user))
+}
+
 /// A DNS label that stands for a team. It is the team's name if that is a valid label.
 pub(crate) fn label(team: &str) -> String {
     if is_label(team) { team.to_owned() } else { with_hash(team, team) }

@@ -123,8 +123,8 @@ pub(super) fn connect(
     let is_openai = provider.name() == "openai";
     if is_openai && let Some(name) = model.strip_prefix("responses/") {
         *model = name.to_owned();
-    } else if provider.name() == "fireworks_ai" && !model.starts_with("accounts/") && model != "*" {
-        model.insert_str(0, "accounts/fireworks/models/"); // llms/fireworks_ai/chat/transformation.py
+    } else if provider.name() == "fireworks_ai" {
+        model.insert_str(0, fireworks_prefix(model));
     }
     let has_own_url = params.peek("api_base").is_some() || params.peek("base_url").is_some();
     let base = base_url(import, provider, params)?;
@@ -216,4 +216,21 @@ pub(super) fn address(
     let url = if prefix.is_some() { import.variables.fix(&url).unwrap_or(url) } else { url };
     let name = (schema != "OpenAI").then_some(schema);
     Ok(json!({"url": url, "schema": {"name": name, "prefix": prefix}}))
+}
+
+/// What completes a short model name (`resolve_fireworks_resource_name` in `llms/fireworks_ai/common_utils.py`).
+pub(super) fn fireworks_prefix(model: &str) -> &'static str {
+    let starts_with = |prefixes: &[&str]| prefixes.iter().any(|prefix| model.starts_with(prefix));
+    if model == "*" || model.contains('#') || starts_with(&["accounts/", "FW-"]) {
+        ""
+    } else if starts_with(&["routers/", "models/"]) {
+        "accounts/fireworks/"
+    } else if model.ends_with("-fast")
+        || ["firerouter", "auto", "auto-instant"].contains(&model)
+        || starts_with(&["firerouter/"])
+    {
+        "accounts/fireworks/routers/"
+    } else {
+        "accounts/fireworks/models/"
+    }
 }

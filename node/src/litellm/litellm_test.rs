@@ -397,3 +397,15 @@ fn limits_of_keys_and_their_owners_become_budgets() {
         "organizations[Acme].budget.soft_budget",
     ]);
 }
+
+#[test]
+fn short_fireworks_names_are_completed() {
+    for (model, prefix) in [
+        ("qwen3", "accounts/fireworks/models/"),
+        ("qwen3-fast", "accounts/fireworks/routers/"),
+        ("models/qwen3", "accounts/fireworks/"),
+        ("accounts/acme/models/tuned", ""),
+    ] {
+        assert_eq!(super::backends::fireworks_prefix(model), prefix, "{model}");
+    }
+}

@@ -77,3 +77,21 @@ async fn grants_work_before_a_first_request_and_stay_within_the_team() {
     assert!(output.contains("user:lena@example.com") && !output.contains("boss"), "{output}");
     assert_eq!(world.get(&member, "/v1/budgets/forecast?search=people").await["buckets"][0]["allowed"], 124);
 }
+
+#[tokio::test]
+async fn a_team_sees_its_own_standing_limit_before_its_first_request() {
+    let limits = "limit: 100, overrides: [{for: {team: search}, limit: 7}, {for: {team: zebra}, limit: 9}],";
+    let world = World::with(|manifest| manifest.replace("limit: 100,", limits)).await;
+    let (lead, token) = world.sign_in("lena", &["lead-search"]).await;
+    world.wait_for(&lead, "/v1/budgets/forecast?unused=true&search=teams", r#""allowed":7"#).await;
+    world.wait_for(&lead, "/v1/budgets", r#""remaining":7"#).await;
+    world.run(ADMIN, "key create mia@example.com --team search", 0).await;
+    until("mia in the team", async || {
+        let output = world.run(&lead, "budget give people 8 --for mia@example.com --reason r", 1).await;
+        output.contains("your team has left: 7").then_some(())
+    })
+    .await;
+    let request = tollgate_harness::TestRequest::get("/key/info").header("x-api-key", &token);
+    let info = world.gateway.send(&request).await.expect(200).text().to_owned();
+    assert!(info.contains("team=search") && !info.contains("zebra"), "{info}");
+}

@@ -59,7 +59,7 @@ async fn a_key_for_an_email_address_is_that_persons_key() {
     let (session, token) = world.sign_in("mia+ai", &["team-search"]).await;
     assert_eq!(world.chat(&token, "small").await, 200);
     until("one row for the key and the token", async || {
-        let row = world.get(&session, "/v1/ledger?group_by=team,user,consumer").await["rows"][0].take();
+        let row = world.get(&session, "/v1/ledger?group_by=team,user,consumer").await["rows"][0].clone();
         (json!([row["team"], row["user"], row["requests"]]) == json!(["search", "mia+ai@example.com", 2]))
             .then_some(())
     })

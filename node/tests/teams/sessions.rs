@@ -80,6 +80,11 @@ async fn claims_select_budgets_and_tokens_stay_in_their_place() {
     world.wait_for(ADMIN, "/v1/ledger?group_by=organization&user=max@example.com", "acme").await;
 
     assert_eq!(world.chat("sk-zebra", "small").await, 200, "API keys work beside JWTs");
+    let by_name = json!({"model": "small", "key": "zebra-bot/zebra-key"});
+    assert_eq!(
+        world.send(ADMIN, "POST /v1/explain", &by_name).await.expect(200).json()["refused"],
+        Value::Null
+    );
     assert_eq!((world.chat("sk-unknown", "small").await, world.chat(&session, "small").await), (401, 401));
     world.send(&token, "GET /v1/me", &Value::Null).await.expect(401);
     assert_eq!(world.sign_in("fin", &["finance"]).await.1, "", "read-only people get no model token");
@@ -156,4 +161,33 @@ async fn a_sign_in_closes_both_ports_of_a_node_without_an_admin_token() {
     };
     gateway.admin.send(&delete.header("authorization", &token)).await.expect(200);
     gateway.send(&TestRequest::chat("tollgate-demo")).await.expect(401);
+}
+
+#[tokio::test]
+async fn a_person_who_signs_in_is_explained_and_can_be_pseudonymized() {
+    let world = World::with(|manifest| manifest.replace("limit: 20,", "limit: 1,")).await;
+    let ((_, served), (_, refused)) =
+        (world.sign_in("mia", &["team-search"]).await, world.sign_in("noa", &["team-search"]).await);
+    let statuses = [
+        world.chat(&served, "small").await,
+        world.chat(&served, "small").await,
+        world.chat(&refused, "unknown").await,
+    ];
+    assert_eq!(statuses, [200, 429, 404]);
+    let explanation =
+        world.send(ADMIN, "POST /v1/explain", &json!({"model": "small", "key": served})).await.json();
+    assert_eq!(json!([explanation["status"], explanation["team"]]), json!([429, "search"]));
+
+    let paths = ["/v1/ledger?group_by=user,consumer,end_user", "/v1/incidents"];
+    world.wait_for(ADMIN, paths[0], "mia").await;
+    world.wait_for(ADMIN, paths[1], "noa").await;
+    until("data format 7", async || {
+        (world.get(ADMIN, "/v1/volumes").await["format"].as_u64()? >= 7).then_some(())
+    })
+    .await;
+    world.run(ADMIN, "pseudonymize mia@example.com noa@example.com --confirm", 0).await;
+    for path in paths {
+        let text = world.get(ADMIN, path).await.to_string();
+        assert!(!text.contains("example.com"), "{text}");
+    }
 }

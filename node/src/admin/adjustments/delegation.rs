@@ -31,11 +31,7 @@ pub(super) fn check(context: BudgetContext<'_>, key: &Key, amount: Amount) -> Re
     if user.is_none() && consumer.is_none() {
         return Err(ApiError::forbidden("you cannot raise your own team's limit; ask an admin"));
     }
-    let own_name = principal
-        .grant
-        .user
-        .as_deref()
-        .map(|user| format!("{}/{}", person::NAMESPACE, person::consumer_name(user)));
+    let own_name = principal.grant.user.as_deref().map(person::full_consumer_name);
     let consumer_user =
         consumer.as_deref().and_then(|name| snapshot.quota.consumers.by_name(name)?.user.as_deref());
     if principal.is_user(user.as_deref())
@@ -81,9 +77,11 @@ fn team_remaining(
     let balances = budgets.flat_map(|(id, budget)| {
         let keys = operator.selection.expected_keys(budget).into_iter();
         keys.filter(|key| Owner::of(budget, key).team.is_some()).filter_map(move |key| {
-            let bucket =
-                ledger.bucket_at(&BucketName { budget: id, key }, budget.window.span_at(now)?.start, now);
-            Some(bucket.map_or(budget.limit.into(), |bucket| bucket.free + i128::from(bucket.outstanding)))
+            let name = BucketName { budget: id, key };
+            Some(match ledger.bucket_at(&name, budget.window.span_at(now)?.start, now) {
+                Some(bucket) => bucket.free + i128::from(bucket.outstanding),
+                None => ledger.bucket_limit(&name)?.capacity.into(),
+            })
         })
     });
     balances.min().map(|balance| Amount::try_from(balance.max(0)).unwrap_or(Amount::MAX))

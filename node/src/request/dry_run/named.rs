@@ -38,7 +38,10 @@ pub(super) async fn caller(
     let (rule, consumers) = (route::find(config, accepted), &config.snapshot.quota.consumers);
     let policy_keys = rule.as_ref().and_then(Matched::access).and_then(|access| access.api_keys.as_ref());
     let check = |key| check_key(key, consumers, policy_keys.map(|keys| &keys.clients));
-    let looks_up_keys = matches!(refusal, Refusal::UnknownKey);
+    // An optional JWT policy refuses the placeholder, but lets a real key pass.
+    let jwt = rule.as_ref().and_then(Matched::access).and_then(|access| access.jwt.as_ref());
+    let skips_jwt = matches!(refusal, Refusal::BadToken { .. }) && jwt.is_some_and(|jwt| jwt.optional);
+    let looks_up_keys = skips_jwt || matches!(refusal, Refusal::UnknownKey);
     let takes_tokens =
         policy_keys.is_none() && (looks_up_keys || matches!(refusal, Refusal::BadToken { .. }));
     let identity = match named {
