@@ -144,11 +144,14 @@ pub(super) fn base_url(
 ) -> Result<String, &'static str> {
     let (variables, names) = (import.variables, &provider.url_variables);
     let own = params.template("api_base").or_else(|| params.template("base_url"));
+    // Prompts for a private server must not go to the provider whose API it has.
+    let default =
+        provider.default_url.filter(|_| own.is_none() || provider.api == Api::Local).unwrap_or(UNSET_URL);
     let implied = || provider.default_url.map(|default| variables.first_or(names, default));
     let url = own.or_else(implied).or_else(|| variables.first_set(names));
     let url =
         url.or_else(|| names.first().map(|name| variables.reference(name))).ok_or("It has no api_base")?;
-    Ok(variables.or_default(&url, provider.default_url.unwrap_or(UNSET_URL), &mut import.report))
+    Ok(variables.or_default(&url, default, &mut import.report))
 }
 
 /// The template of the deployment's key. A backend always gets one, so that it never receives a client's key.

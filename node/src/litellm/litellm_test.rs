@@ -409,3 +409,17 @@ fn short_fireworks_names_are_completed() {
         assert_eq!(super::backends::fireworks_prefix(model), prefix, "{model}");
     }
 }
+
+#[test]
+fn unset_variables_and_base_models_do_not_misdirect_or_misprice_requests() {
+    let text = "
+model_list:
+- {model_name: a, litellm_params: {model: openai/q, api_base: os.environ/NONE, organization: os.environ/NONE}}
+- {model_name: b, litellm_params: {model: azure/d, api_base: 'https://h'}, model_info: {base_model: azure/gpt-4o-mini}}
+general_settings: {max_budget: 0}";
+    let imported = config(text, &[]);
+    assert!(imported.backend("a").contains("unset.invalid"), "{}", imported.manifests);
+    assert!(!imported.manifests.contains("openai-organization"), "{}", imported.manifests);
+    assert_eq!(imported.spec("PriceList", "litellm")["prices"][0]["perMillionTokens"]["input"], "0.15");
+    assert_eq!(imported.report.lines().nth(2).map(str::trim), Some("general_settings.max_budget"));
+}

@@ -6,7 +6,8 @@ use serde_json::{Value, json};
 use super::Import;
 use super::fields::{Fields, scalar, texts};
 use super::providers::{Api, Provider};
-use super::variables::{UNSET, Variables, escape, map_strings};
+use super::report::Kind;
+use super::variables::{Variables, escape, map_strings};
 
 /// The limit of each list in a header or body mutation.
 const MAX_MUTATIONS: usize = 16;
@@ -34,7 +35,20 @@ pub(super) fn read(import: &mut Import<'_>, provider: &Provider, params: &mut Fi
         }
         given.finish(&mut import.report);
     }
-    let header = |(name, value): (String, String)| json!({"name": name, "value": variables.or_default(&value, UNSET, &mut import.report)});
+    // A placeholder would make the provider refuse every request.
+    headers.retain(|(name, value)| {
+        let is_set = variables.evaluate(value).is_some();
+        if !is_set {
+            let path = format!("{} ({name})", params.path);
+            import.report.add(
+                Kind::Unset,
+                path,
+                "These headers are left out. Set their variables and import again",
+            );
+        }
+        is_set
+    });
+    let header = |(name, value): (String, String)| json!({"name": name, "value": value});
     let headers: Vec<Value> = headers.into_iter().map(header).collect();
     let (mut set, mut remove) = (Vec::new(), Vec::new());
     // Mutations apply to the translated body, so names from OpenAI's API are right only for backends with that API.
@@ -55,7 +69,7 @@ pub(super) fn read(import: &mut Import<'_>, provider: &Provider, params: &mut Fi
     json!({"headerMutation": {"set": headers}, "bodyMutation": {"set": set, "remove": remove}})
 }
 
-/// A template whose variable is not set gets a valid default.
+/// True for a template whose variable is not set.
 pub(super) fn is_header_value(variables: &Variables<'_>, template: &str) -> bool {
     variables
         .evaluate(template)

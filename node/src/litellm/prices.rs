@@ -1,6 +1,12 @@
 //! Converts custom prices, which LiteLLM gives per token, into a PriceList.
 
+use std::cmp::Reverse;
+use std::sync::LazyLock;
+
 use serde_json::{Map, Value, json};
+use tollgate_crds::catalog::Catalog;
+use tollgate_ratelimit::selector::matches;
+use tollgate_runtime::clock;
 
 use super::Import;
 use super::backends::Backend;
@@ -35,7 +41,8 @@ pub(super) fn read(params: &mut Fields<'_>, info: &mut Fields<'_>) -> Option<Val
         })
         .collect();
     let mut entry = Map::new();
-    if !tokens.is_empty() {
+    let is_custom = !tokens.is_empty();
+    if is_custom {
         tokens.entry("input").or_insert_with(|| "0".into());
         entry.insert("perMillionTokens".to_owned(), tokens.into());
     }
@@ -45,7 +52,31 @@ pub(super) fn read(params: &mut Fields<'_>, info: &mut Fields<'_>) -> Option<Val
             .filter(|count| *count > 0);
         entry.extend(count.map(|count| (to.to_owned(), count.into())));
     }
+    let prices = |name: &Value| built_in(name.as_str()?);
+    let base = [params.take_if("base_model", prices), info.take_if("base_model", prices)];
+    for (field, value) in base.into_iter().flatten().flatten().filter(|_| !is_custom) {
+        entry.entry(field).or_insert(value);
+    }
     (!entry.is_empty()).then(|| entry.into())
+}
+
+/// The built-in prices and limits of a `base_model`, which names the model behind an Azure deployment.
+fn built_in(model: &str) -> Option<Map<String, Value>> {
+    static ENTRIES: LazyLock<Vec<Value>> = LazyLock::new(|| {
+        let models = Catalog::built_in(&clock::now().strftime("%Y-%m-%d").to_string()).to_entries();
+        models.iter().filter_map(|entries| serde_json::from_str(entries.first()?).ok()).collect()
+    });
+    let name = model.rsplit('/').next()?;
+    let length = |entry: &Value| {
+        let patterns = entry["models"].as_array()?.iter().filter_map(Value::as_str);
+        patterns.filter(|pattern| matches(pattern, name)).map(|pattern| pattern.replace('*', "").len()).max()
+    };
+    let (_, found) = ENTRIES
+        .iter()
+        .filter_map(|entry| Some((length(entry)?, entry)))
+        .min_by_key(|(length, _)| Reverse(*length))?;
+    let fields = ["perMillionTokens", "tiers", "contextWindow", "maxOutputTokens"].into_iter();
+    Some(fields.filter_map(|field| Some((field.to_owned(), found.get(field)?.clone()))).collect())
 }
 
 pub(super) fn write(import: &mut Import<'_>, backends: &[Backend]) {

@@ -12,7 +12,8 @@ const REASONS: [(Kind, &str, &str); 13] = [
         "Only imported API keys are accepted. For tokens, add a SecurityPolicy with jwt or extAuth"),
     (Kind::Unenforced, "allowed_routes admin_only_routes allowed_model_region blocked_user_list enforce enable_tag_filtering \
         max_parallel_requests global_max_parallel default_max_parallel max_request_size max_response_size tag_budget tag_rpm \
-        reject_clientside object_permission_id max_end_user max_internal_user max_user_budget max_input_tokens_per",
+        reject_clientside object_permission_id max_end_user max_internal_user max_user_budget max_input_tokens_per \
+        max_budget upperbound_ rpm_limit tpm_limit",
         "Tollgate does not apply this restriction"),
     (Kind::Dropped, "temperature top_ max_tokens max_completion_tokens stop seed reasoning_effort thinking frequency_penalty \
         presence_penalty repetition_penalty repeat_penalty response_format num_ctx keep_alive dimensions encoding_format",
