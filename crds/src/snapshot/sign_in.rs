@@ -81,12 +81,12 @@ pub struct Authorization {
 }
 
 impl SignIn {
-    /// Whether a configured claim is missing, so that the provider's userinfo endpoint should be asked.
-    pub fn lacks_claims(&self, claims: &Value) -> bool {
+    /// The names of the configured claims that are missing.
+    pub fn missing_claims(&self, claims: &Value) -> Vec<&str> {
         let groups = self.rules.iter().any(|rule| rule.group.is_some()).then_some(&self.groups_claim);
         let names =
             [Some(&self.user_claim), self.team_claim.as_ref(), self.organization_claim.as_ref(), groups];
-        names.into_iter().flatten().any(|name| claim(claims, name).is_null())
+        names.into_iter().flatten().map(String::as_str).filter(|name| claim(claims, name).is_null()).collect()
     }
 
     /// Reads a person from verified claims. An error is a message for that person.

@@ -211,6 +211,11 @@ fn top_up(
         .and_then(|amount| if amount > 0 { Ok(amount) } else { Err("a positive amount".to_owned()) })
         .map_err(|expected| ApiError::bad_request(format!("amount: expected {expected}, got `{text}`")))?;
     let window = budget.window.span_at(now).map(|span| span.start);
+    let hint = context
+        .operator
+        .principal
+        .scope()
+        .map_or("", |_| "; people count as part of your team after their first key or request");
     let key = match (budget.per.is_empty(), selector) {
         (true, None) => Key::default(),
         (_, selector) => match select_buckets(context, selector).as_deref() {
@@ -218,7 +223,7 @@ fn top_up(
             Ok(several) => return Err(selector_error(budget, selector, several)),
             Err(unknown) => selector
                 .and_then(|selector| new_bucket::key(context, selector))
-                .ok_or_else(|| ApiError::bad_request(unknown.message.clone()))?,
+                .ok_or_else(|| ApiError::bad_request(unknown.message.clone() + hint))?,
         },
     };
     delegation::check(context, &key, amount)?;

@@ -40,7 +40,8 @@ impl Listing {
     fn set(&mut self, name: &str, value: &str) -> Result<(), String> {
         match name {
             "search" => {
-                self.words = params::pattern(name, value)?.split_whitespace().map(str::to_lowercase).collect()
+                self.words =
+                    params::pattern(name, value)?.split_whitespace().map(str::to_lowercase).collect();
             }
             "limit" => self.limit = params::count(name, value)?,
             "page" => self.page = params::count(name, value)?,

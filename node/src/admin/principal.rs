@@ -11,6 +11,7 @@ use tollgate_runtime::clock;
 use super::Admin;
 use super::reply::{ApiError, Json};
 use super::route::Call;
+use crate::config::ActiveConfig;
 use crate::identity::extract::CredentialFinder;
 use crate::identity::session::{InvalidToken, TokenCipher, TokenKind};
 
@@ -38,7 +39,7 @@ pub(super) enum Credential {
     /// The AdminToken with this name.
     Token(String),
     Session {
-        subject: String,
+        person: Box<Person>,
         teams: Vec<String>,
         expires_ms: u64,
     },
@@ -74,7 +75,7 @@ pub(super) fn authenticate<B>(admin: &Admin, request: &Request<B>) -> Result<Pri
     if shared.is_some() && super::authorized(shared, request.headers()) {
         return Ok(Principal::admin(Credential::SharedToken));
     }
-    if let Some(principal) = bearer.and_then(|text| authenticate_bearer(admin, &config.snapshot, text)) {
+    if let Some(principal) = bearer.and_then(|text| authenticate_bearer(admin, &config, text)) {
         return principal;
     }
     let cookie = finder.find(&KeySource::Cookie(SESSION_COOKIE.to_owned()));
@@ -99,18 +100,24 @@ pub(super) fn authenticate<B>(admin: &Admin, request: &Request<B>) -> Result<Pri
 /// Returns `None` if the text is not a session or an AdminToken.
 fn authenticate_bearer(
     admin: &Admin,
-    snapshot: &Snapshot,
+    config: &ActiveConfig,
     text: &str,
 ) -> Option<Result<Principal, ApiError>> {
+    let snapshot = &config.snapshot;
     if text.starts_with(TokenKind::Session.prefix()) {
         return Some(authenticate_session(admin, snapshot, text));
     }
     let message = match snapshot.admin_tokens.find(text) {
-        Some(token) if token.not_after_s.is_none_or(|end_s| clock::unix_ms() / 1_000 < end_s) => {
+        Some(token) if token.not_after_s.is_some_and(|end_s| end_s <= clock::unix_ms() / 1_000) => {
+            "the token has expired"
+        }
+        Some(token) if super::tokens::exceeds_creator(config, token) => {
+            "the token's creator no longer has its role"
+        }
+        Some(token) => {
             let credential = Credential::Token(super::tokens::short_name(&token.name));
             return Some(Ok(Principal { grant: token.grant.clone(), credential }));
         }
-        Some(_) => "the token has expired",
         None if text.starts_with(TOKEN_PREFIX) => "the token is unknown or was deleted",
         None if text.starts_with(TokenKind::Model.prefix()) => "this token is valid only for model requests",
         None => return None,
@@ -131,7 +138,7 @@ fn authenticate_session(admin: &Admin, snapshot: &Snapshot, token: &str) -> Resu
         }
     })?;
     let Authorization { grant, teams, .. } = sign_in.authorize(&person).map_err(ApiError::unauthorized)?;
-    Ok(Principal { grant, credential: Credential::Session { subject: person.subject, teams, expires_ms } })
+    Ok(Principal { grant, credential: Credential::Session { person: Box::new(person), teams, expires_ms } })
 }
 
 /// The latest expiry of a key or token that a team admin or member creates for themselves now.

@@ -79,8 +79,8 @@ pub(super) async fn pseudonymize(Call { admin, operator, body, .. }: Call) -> Js
     let mut person = history.pseudonymizer(Person { names: names.clone(), ..Person::default() });
     let pseudonyms: BTreeMap<_, _> =
         names.into_iter().map(|name| (name.clone(), person.pseudonym(&name))).collect();
-    // People who sign in have no Consumer, and may have incidents but no ledger rows.
-    for name in pseudonyms.keys().filter(|_| config.snapshot.sign_in.is_some()) {
+    // A person may have incidents, but neither a Consumer nor ledger rows.
+    for name in pseudonyms.keys().filter(|name| name.contains('@') || config.snapshot.sign_in.is_some()) {
         person.claim_consumer(&full_consumer_name(name), name);
     }
     let consumers = config.snapshot.quota.consumers.all().iter();

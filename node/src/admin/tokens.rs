@@ -11,10 +11,13 @@ use super::principal::{Credential, Principal, TOKEN_PREFIX, max_expiry};
 use super::reply::{ApiError, Json, JsonResult};
 use super::resources::{ChangeOptions, ChangeRequest, ChangeResult, change};
 use super::route::Call;
+use crate::config::ActiveConfig;
 use crate::config::entry::ResourceMap;
 use crate::identity::{person, secret};
 
 const KIND: &str = "AdminToken";
+/// The annotation with the claims of the team admin or member who has created a token.
+const CREATOR: &str = "tollgate.dev/creator";
 /// The same as the max number of keys of a Consumer.
 const MAX_TOKENS_PER_USER: usize = 32;
 
@@ -77,14 +80,21 @@ pub(super) async fn create(Call { admin, principal, operator, body, .. }: Call) 
             spec[field] = json!(value);
         }
     }
-    let object = json!({"apiVersion": "tollgate.dev/v1alpha1", "kind": KIND, "metadata": {"name": name}, "spec": spec});
+    let mut object = json!({"apiVersion": "tollgate.dev/v1alpha1", "kind": KIND, "metadata": {"name": name}, "spec": spec});
+    if let Credential::Session { person, .. } = &principal.credential
+        && principal.scope().is_some()
+    {
+        object["metadata"]["annotations"][CREATOR] = json!(person).to_string().into();
+    }
     let edit = |resources: &ResourceMap, _: &Snapshot| {
         if resources.contains_key(&key(&ResourceName::new(person::NAMESPACE, &*name))) {
             return Err(ApiError::conflict(format!("there is already a token named {name}")));
         }
         Ok(vec![ResourceSource::plain("api", &object.to_string())])
     };
-    change(&admin, &ChangeRequest::Edit(&edit), ChangeOptions::DEFAULT, &operator).await?;
+    let Json(created) =
+        change(&admin, &ChangeRequest::Edit(&edit), ChangeOptions::DEFAULT, &operator).await?;
+    super::revocation::confirm(&admin, created.revision).await;
     Ok(Json(NewToken { name, token, not_after }))
 }
 
@@ -97,6 +107,18 @@ pub(super) async fn delete(Call { admin, principal, operator, path, .. }: Call) 
     let token = found
         .ok_or_else(|| ApiError::not_found(format!("there is no token {name}; see `tollgate token list`")))?;
     change(&admin, &ChangeRequest::Delete(vec![key(&token.name)]), ChangeOptions::DEFAULT, &operator).await
+}
+
+/// Whether the SignIn's current rules no longer give the token's creator its role.
+pub(super) fn exceeds_creator(config: &ActiveConfig, token: &AdminToken) -> bool {
+    let loaded = config.view.resources.get(&key(&token.name)).and_then(|stored| stored.written.as_ref());
+    let Some(claims) = loaded.and_then(|loaded| loaded.json["metadata"]["annotations"][CREATOR].as_str())
+    else {
+        return false;
+    };
+    let current = || config.snapshot.sign_in.as_ref()?.authorize(&serde_json::from_str(claims).ok()?).ok();
+    current()
+        .is_none_or(|current| current.grant.role < token.grant.role || current.grant.team != token.grant.team)
 }
 
 /// A token's name, without the default namespace.
@@ -157,8 +179,9 @@ fn personal_name(principal: &Principal, name: &str) -> String {
 
 fn visible<'a>(snapshot: &'a Snapshot, principal: &'a Principal) -> impl Iterator<Item = &'a AdminToken> {
     snapshot.admin_tokens.all().filter(|AdminToken { grant, .. }| {
-        let is_within_role = principal.scope().is_none() || grant.role <= principal.grant.role;
-        is_within_role && principal.sees(grant.team.as_deref(), grant.user.as_deref())
+        let user = grant.user.as_deref();
+        let is_in_scope = principal.is_user(user) || principal.sees(grant.team.as_deref(), user);
+        principal.scope().is_none() || is_in_scope && grant.role <= Role::TeamAdmin
     })
 }
 

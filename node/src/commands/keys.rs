@@ -51,9 +51,7 @@ fn create(
         spec["limitedTo"]["requestsAtOnce"] = json!(max);
     }
     let added = add_key(target, &request)?;
-    eprintln!(
-        "{added} is created, and is valid on each node that has received the change. The key is not shown again:"
-    );
+    eprintln!("{added} is created, and is valid on all reachable nodes. The key is not shown again:");
     Ok(key)
 }
 
@@ -86,6 +84,7 @@ fn delete(target: &AdminArgs, key: &str) -> Result<ExitCode, String> {
         let failure = fail(&message);
         return Ok(if body["error"]["revocation"].is_null() { failure } else { PARTLY_REVOKED.into() });
     }
+    let key = body["removed"].as_str().map_or(key, |full| full.strip_prefix("default/").unwrap_or(full));
     let unconfirmed = &body["revocation"]["unconfirmed"];
     match unconfirmed.as_array().map(Vec::len) {
         None => eprintln!("{key} is revoked"), // An older node does not ask for confirmations.

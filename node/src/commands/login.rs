@@ -116,10 +116,12 @@ fn describe(target: &AdminArgs) -> Result<String, String> {
     let [user, role, team] = format_fields(&me, ["user", "role", "team"]);
     let team = if me["team"].is_null() { String::new() } else { format!(", team {team}") };
     let mut lines = vec![format!("Signed in as {user}: {role}{team}.")];
-    let others: Vec<&str> =
-        items(&me["teams"]).filter(|team| **team != me["team"]).filter_map(|team| team.as_str()).collect();
+    let others: Vec<&str> = items(&me["teams"])
+        .filter(|team| **team != me["team"] || role == "read-only")
+        .filter_map(|team| team.as_str())
+        .collect();
     lines.extend(
-        (!others.is_empty()).then(|| format!("Use --team to act for another team: {}.", others.join(", "))),
+        (!others.is_empty()).then(|| format!("Use --team to act for a team: {}.", others.join(", "))),
     );
     let is_overridden = target.admin_token.is_some() || target.admin_token_file.is_some();
     lines.extend(

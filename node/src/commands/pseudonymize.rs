@@ -30,6 +30,11 @@ fn pseudonymize(
     if *confirm && items(&report["unreached"]).next().is_some() {
         return Err("some data was not reached; repeat the command when it is available".to_owned());
     }
+    if *confirm && report["rows"] == 0 && report["incidents"] == 0 {
+        eprintln!(
+            "tollgate: warning: nothing has these names; check their spelling and case, unless this is a repeat"
+        );
+    }
     Ok(printed)
 }
 

@@ -64,7 +64,15 @@ pub(crate) fn full_consumer_name(user: &str) -> String {
 
 /// A DNS label that stands for a team. It is the team's name if that is a valid label.
 pub(crate) fn label(team: &str) -> String {
-    if is_label(team) { team.to_owned() } else { with_hash(team, team) }
+    if is_label(team) && !is_personal(team) {
+        return team.to_owned();
+    }
+    with_hash(team, team).split('-').filter(|word| !["", "at"].contains(word)).collect::<Vec<_>>().join("-")
+}
+
+/// Whether a Consumer's name may be that of an e-mail address.
+pub(crate) fn is_personal(name: &str) -> bool {
+    name.contains("-at-")
 }
 
 /// Whether the text is a DNS label (RFC 1123).
@@ -99,7 +107,10 @@ mod tests {
             let user: String =
                 (0..random.random_range(1..6)).map(|_| parts[random.random_range(0..parts.len())]).collect();
             let name = consumer_name(&user);
-            assert!(name.split('.').all(is_label) && is_label(&label(&user)), "{user}: {name}");
+            assert!(
+                name.split('.').all(is_label) && is_label(&label(&user)) && !is_personal(&label(&user)),
+                "{user}: {name}"
+            );
             assert_eq!(*users.entry(name).or_insert_with(|| user.clone()), user);
         }
     }

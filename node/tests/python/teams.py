@@ -190,6 +190,10 @@ def admin_pages_and_filters(page):
     screenshots(page, "admin")
     page.locator("#keys-pager").get_by_role("link", name="next").click()
     expect(page.locator("#keys-pager")).to_contain_text("16–30 of 40")
+    page.select_option("[name=by]", "team")
+    for label in ["16–30", "31–41"]:
+        page.locator("#spenders-pager").get_by_role("link", name="next").click()
+        expect(page.locator("#spenders-pager")).to_contain_text(label)
     page.fill("[name=budgets_search]", "zebra-39")
     expect(page.locator("#budgets td.text")).to_have_text(["default/teams, team=zebra-39"])
     page.fill("[name=budgets_search]", "")

@@ -76,6 +76,8 @@ async fn grants_work_before_a_first_request_and_stay_within_the_team() {
         world.run(&lead, "budget give people 104 --for mia@example.com --reason r --by boss", 0).await;
     assert!(output.contains("user:lena@example.com") && !output.contains("boss"), "{output}");
     assert_eq!(world.get(&member, "/v1/budgets/forecast?search=people").await["buckets"][0]["allowed"], 124);
+    let again = world.run(&lead, "budget give people 1 --for user=Mia@Example.com --reason r", 1).await;
+    assert!(again.contains("has left: 0"), "{again}");
 }
 
 #[tokio::test]

@@ -77,6 +77,7 @@ async fn nobody_creates_a_key_beyond_their_own_access() {
     let world = World::start().await;
     let restricted = "kind: Consumer\nmetadata: {name: lena-at-example.com}\nspec: {user: lena@example.com, team: search, limitedTo: {models: ['sm*']}}";
     world.apply(restricted, 0).await;
+    world.run(ADMIN, "key create managed --team search --until 2098-01-01", 0).await;
     let ((lead, lead_token), (member, _)) =
         (world.sign_in("lena", &["lead-search"]).await, world.sign_in("mia", &["team-search"]).await);
     let own = world.create_key(&member, &json!({"add": {"name": "own"}})).await;
@@ -104,12 +105,22 @@ async fn nobody_creates_a_key_beyond_their_own_access() {
         (&lead,   json!({"consumer": "default/zebra-bot", "add": {}}),                  403, "another team's consumer"),
         (&lead,   json!({"consumer": "ci", "add": {"limitedTo": {"models": ["*"]}}}),   403, "more models than the lead"),
         (&lead,   json!({"consumer": "ci", "add": {"limitedTo": {"models": "large"}}}), 422, "no list"),
+        (&lead,   json!({"consumer": "eng-at-example.com", "add": {}}),                 400, "search.eng@example.com is a person"),
+        (&lead,   json!({"consumer": "managed", "add": {}}),                            403, "an admin's consumer"),
         (&lead,   json!({"consumer": "Not Valid", "add": {}}),                          422, "no resource name"),
     ];
     for (session, change, status, why) in rows {
         let response = world.send(session, "POST /v1/keys", &change).await;
         assert_eq!(response.status, status, "{why}: {}", response.text());
     }
+
+    assert!(world.run(&lead, "key replace managed/key-1", 0).await.contains("key-2 (valid until 2098-01-01"));
+    assert!(
+        world
+            .run(&lead, "key delete zebra-bot/key-1", 0)
+            .await
+            .starts_with("search.zebra-bot/key-1 is revoked")
+    );
 
     let expiry = async || world.get(&member, "/v1/keys").await["keys"][0]["not_after_ms"].as_u64().unwrap();
     let before = expiry().await;

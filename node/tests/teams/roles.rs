@@ -121,9 +121,9 @@ async fn every_route_has_a_rule_that_holds_for_every_role() {
     assert_eq!(world.chat("sk-zebra", "small").await, 200);
 }
 
-async fn check_scope(world: &World, (route, rule): (&str, &Rule), (role, session): (&str, &str)) {
+async fn check_scope(world: &World, (route, expected): (&str, &Rule), (role, session): (&str, &str)) {
     let sees_all = ["admin", "read-only"].contains(&role);
-    match rule {
+    match expected {
         Rule::Public | Rule::Only(_) => {}
         Rule::ScopedRead(own, query) => {
             let path = route.trim_start_matches("GET ");

@@ -20,6 +20,7 @@ async fn only_a_valid_response_of_the_provider_signs_a_person_in() {
         ("exp",            json!(2),                      502, "xpired"),
         ("email_verified", json!(false),                  403, "has not verified"),
         ("groups",         json!(["guests"]),             403, "matches no rule"),
+        ("groups",         Value::Null,                   403, "sent no claim `groups`"),
     ];
     for (claim, value, status, message) in rows {
         let mut claims = person("mia", &["team-search"]);
@@ -89,6 +90,8 @@ async fn claims_select_budgets_and_tokens_stay_in_their_place() {
     world.send(&token, "GET /v1/me", &Value::Null).await.expect(401);
     assert_eq!(world.sign_in("fin", &["finance"]).await.1, "", "read-only people get no model token");
 
+    let script = super::secret(&world.run(&session, "token create script --role member", 0).await);
+    world.get(&script, "/v1/me").await;
     let without_members = std::fs::read_to_string(world.gateway.file()).unwrap().replace("team-*", "other-*");
     std::fs::write(world.gateway.file(), without_members).unwrap();
     until("the session to lose its role", async || {
@@ -96,6 +99,7 @@ async fn claims_select_budgets_and_tokens_stay_in_their_place() {
     })
     .await;
     assert_eq!(world.chat(&token, "small").await, 401);
+    world.send(&script, "GET /v1/me", &Value::Null).await.expect(401);
 }
 
 #[tokio::test]

@@ -46,6 +46,13 @@ pub(super) fn check(context: BudgetContext<'_>, key: &Key, amount: Amount) -> Re
             "your team has no enforced budget of {unit} to give from; ask an admin"
         )));
     };
+    let name = BucketName { budget: context.budget_id, key: key.clone() };
+    let bucket =
+        budget.window.span_at(context.now).and_then(|window| context.ledger.bucket(&name, window.start));
+    // What the bucket has received and not spent yet is promised already.
+    let promised = bucket
+        .map_or(0, |bucket| i128::from(bucket.adjusted).min(bucket.free + i128::from(bucket.outstanding)));
+    let remaining = remaining.saturating_sub(Amount::try_from(promised).unwrap_or(0));
     if amount > remaining {
         let remaining = if budget.unit == Unit::Cost { format_usd(remaining) } else { remaining.to_string() };
         return Err(ApiError::forbidden(format!(

@@ -15,8 +15,13 @@ pub(super) fn key(BudgetContext { operator, budget, .. }: BudgetContext<'_>, sel
         parts.into_iter().find(|(name, _)| *name == dimension.to_string()).map(|(_, value)| value)
     };
     let value = |dimension: &Dimension| match named(dimension) {
-        Some(value) => known(operator, dimension, value)
-            .or_else(|| is_open(operator, dimension).then(|| value.to_owned())),
+        Some(value) => known(operator, dimension, value).or_else(|| {
+            // Sign-in converts e-mail addresses to lower case.
+            let is_address =
+                *dimension == Dimension::User && value.contains('@') && operator.snapshot.sign_in.is_some();
+            is_open(operator, dimension)
+                .then(|| if is_address { value.to_lowercase() } else { value.to_owned() })
+        }),
         None => known(operator, dimension, selector).filter(|_| budget.per.len() == 1),
     };
     let values: Vec<String> = budget.per.iter().map(value).collect::<Option<_>>()?;

@@ -30,15 +30,19 @@ const fetchJson = async (path, query) => {
 };
 const post = async (path, body) => (await send(path, {}, body)).json();
 
-// Fetches the page of the list `name` that the URL selects, and draws its pager.
-const fetchPage = async (name, path, query = {}) => {
-  const page = Math.max(1, Math.floor(chosen(name + "_page")) || 1);
-  const found = await fetchJson(path, { ...query, ...filters(FILTERS), search: chosen(name + "_search"), limit: MAX_ROWS, page });
-  const last = Math.max(1, Math.ceil(found.total / MAX_ROWS));
+// The page of the list `name` that the URL selects. The first is 1.
+const pageOf = name => Math.max(1, Math.floor(chosen(name + "_page")) || 1);
+const pager = (name, last, label) => {
+  const page = pageOf(name);
   const step = (text, to) => to >= 1 && to <= last ? link(text, { [name + "_page"]: to > 1 ? to : "" }) : cell("span", [text, "faint"]);
+  const steps = [step("previous", Math.min(page - 1, last)), cell("span", page > last ? "" : label), step("next", page + 1)];
+  at(name + "-pager").replaceChildren(...last > 1 || page > 1 ? steps : []);
+};
+const fetchPage = async (name, path, query = {}) => {
+  const page = pageOf(name);
+  const found = await fetchJson(path, { ...query, ...filters(FILTERS), search: chosen(name + "_search"), limit: MAX_ROWS, page });
   const shown = `${count((page - 1) * MAX_ROWS + 1)}–${count(Math.min(found.total, page * MAX_ROWS))} of ${count(found.total)}`;
-  const pager = [step("previous", Math.min(page - 1, last)), cell("span", page > last ? "" : shown), step("next", page + 1)];
-  at(name + "-pager").replaceChildren(...last > 1 || page > 1 ? pager : []);
+  pager(name, Math.max(1, Math.ceil(found.total / MAX_ROWS)), shown);
   return found;
 };
 

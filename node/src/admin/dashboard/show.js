@@ -37,9 +37,11 @@ const identify = async () => {
   at("node").textContent = at("state").textContent = "";
   if (!me) return;
   at("who").textContent = [me.user ?? me.name, me.role, me.teams.length < 2 && me.team].filter(Boolean).join(" · ");
-  at("teams").hidden = me.teams.length < 2;
-  at("teams").replaceChildren(...me.teams.map(team => new Option(team, team, false, team === me.team)));
-  at("new-key").hidden = me.role === "read-only";
+  const isReader = me.role === "read-only";
+  at("teams").hidden = me.teams.length < (isReader ? 1 : 2);
+  at("teams").replaceChildren(...isReader ? [new Option("act for a team", "")] : [],
+    ...me.teams.map(team => new Option(team, team, false, !isReader && team === me.team)));
+  at("new-key").hidden = isReader;
   for (const section of document.querySelectorAll(".cluster")) section.hidden = !seesAll();
   show();
 };
@@ -50,15 +52,15 @@ const start = () => identify().catch(error => {
 
 // A session that has expired is renewed at the provider, which usually needs no input.
 addEventListener("signed-out", () => {
-  if (at("created").open) return;
-  const { expires_ms, team, teams } = me;
+  if (document.querySelector("dialog[open]")) return;
+  const { expires_ms, team, role } = me;
   me = null;
-  if (expires_ms && expires_ms < Date.now() + 6e4) location.href = signInUrl(teams.length > 1 && team); else start();
+  if (expires_ms && expires_ms < Date.now() + 6e4) location.href = signInUrl(role !== "read-only" && team); else start();
 });
 addEventListener("changed", show);
 addEventListener("popstate", show);
 for (const field of fields) {
-  const select = () => address({ [field.name]: field.value.trim(), budgets_page: "", keys_page: "" });
+  const select = () => address({ [field.name]: field.value.trim(), spenders_page: "", budgets_page: "", keys_page: "" });
   if (field.type === "search") field.oninput = () => { history.replaceState(null, "", select()); show(); };
   else field.onchange = () => go(select());
 }

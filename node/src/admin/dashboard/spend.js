@@ -25,17 +25,20 @@ const cost = rows => {
 const spend = async () => {
   const { query, period, slots, slotOf } = range(), by = chosen("by"), unit = chosen("show");
   const common = { ...query, ...filters(FILTERS), freshness: "replica" };
-  const top = await fetchJson("/v1/ledger", { ...common, group_by: by + "," + period, top: MAX_ROWS });
+  // One more than the page needs shows whether there is a next page.
+  const end = pageOf("spenders") * MAX_ROWS;
+  const top = await fetchJson("/v1/ledger", { ...common, group_by: by + "," + period, top: end + 1 });
   const groups = [...new Set(top.rows.map(row => row[by]))].map((name, rank) =>
     ({ name, kind: rank < MAX_SERIES ? "c" + rank : "rest", rows: top.rows.filter(row => row[by] === name) }));
-  const all = groups.length < MAX_ROWS ? top : await fetchJson("/v1/ledger", { ...common, group_by: period });
+  const all = groups.length <= end ? top : await fetchJson("/v1/ledger", { ...common, group_by: period });
   const values = rows => slots.map(slot => sum(rows.filter(row => slotOf(row) === slot), MEASURES[unit]));
   const series = groups.slice(0, MAX_SERIES).map(({ name, kind, rows }) => ({ name: name || "none", kind, values: values(rows) }));
   const rest = values(all.rows).map((value, slot) => value - sum(series, one => one.values[slot]));
   columns("spend", unit, slots, [...series, { name: "all others", kind: "rest", values: rest }]);
-  fill("spenders", ["", by.replace("_", " "), right("requests"), right("tokens"), right("cost")], groups.map(({ name, kind, rows }) => [
+  fill("spenders", ["", by.replace("_", " "), right("requests"), right("tokens"), right("cost")], groups.slice(end - MAX_ROWS, end).map(({ name, kind, rows }) => [
     ["■", kind], [name && FILTERS.includes(by) ? link(name, { [by]: name }) : name || "none", name ? "name" : "faint"],
     right(short.format(sum(rows, MEASURES.requests))), right(short.format(sum(rows, MEASURES.tokens))), right(cost(rows))]), "no usage recorded");
+  pager("spenders", Math.max(1, Math.ceil(groups.length / MAX_ROWS)), `${count(end - MAX_ROWS + 1)}–${count(Math.min(end, groups.length))}`);
   at("total").textContent = `${cost(all.rows)}, ${count(sum(all.rows, MEASURES.requests))} requests`;
   at("notes").textContent = [...top.unmatched, ...top.notes, ...(top.missing_regions ?? []).map(one => one.message)].join("; ");
 };

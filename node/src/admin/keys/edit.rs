@@ -16,6 +16,7 @@ use crate::admin::tokens::bounded_expiry;
 use crate::config::created_keys::ConsumerManifest;
 use crate::config::entry::{ResourceMap, Source, StoredResource};
 use crate::config::revoked_keys;
+use crate::identity::person;
 
 /// The fields of a new key that callers other than admins may set. A `secretRef` would read a Secret.
 const SELF_SERVICE_FIELDS: [&str; 5] = ["name", "hash", "notAfter", "limitedTo", "like"];
@@ -77,6 +78,13 @@ impl Editor<'_> {
         self.principal.grant.role == Role::Admin
     }
 
+    /// Whether a team admin is changing a Consumer whose keys may have restrictions that an admin has set.
+    fn is_managed_by_admin(&self) -> bool {
+        let prefix = self.principal.grant.team.as_deref().map(|team| format!("{}.", person::label(team)));
+        let is_self_service = prefix.is_some_and(|prefix| self.target.name.name.starts_with(&prefix));
+        !self.is_admin() && self.target.user.is_none() && !is_self_service
+    }
+
     fn stored(&self, ResourceName { namespace, name }: &ResourceName) -> Option<&StoredResource> {
         let (group, kind) = ("tollgate.dev".to_owned(), "Consumer".to_owned());
         self.resources
@@ -110,6 +118,13 @@ impl Editor<'_> {
             return Err(ApiError::unprocessable(format!(
                 "a team admin can create {MAX_CONSUMERS_PER_TEAM} Consumers"
             )));
+        }
+        if !name
+            .name
+            .bytes()
+            .all(|byte| byte.is_ascii_lowercase() || byte.is_ascii_digit() || b"-.".contains(&byte))
+        {
+            return Err(invalid_name("consumer", &name.name));
         }
         let mut manifest = ConsumerManifest::new(&name.namespace, &name.name);
         for (field, value) in [("organization", organization), ("team", team), ("user", user)] {
@@ -153,6 +168,17 @@ impl Editor<'_> {
         if let Some(limits) = like.and_then(|name| manifest.key(name)?.get("limitedTo")) {
             key["limitedTo"] = limits.clone();
         }
+        if self.is_managed_by_admin() {
+            let old = like.and_then(|name| manifest.key(name)).ok_or_else(|| {
+                ApiError::forbidden(format!(
+                    "an admin manages {}, so you can only replace or delete its keys",
+                    self.target.name
+                ))
+            })?;
+            if let Some(end) = old["notAfter"].as_str() {
+                key["notAfter"] = end.into();
+            }
+        }
         if key["name"].is_null() {
             let stem = like.unwrap_or_default().trim_end_matches(|c: char| c.is_ascii_digit() || c == '-');
             let mut names = (1..=u32::MAX)
@@ -161,6 +187,9 @@ impl Editor<'_> {
                 json!(names.find(|name| !used_names.contains(name) && manifest.key(name).is_none()));
         }
         let name = key["name"].as_str().unwrap_or_default().to_owned();
+        if !person::is_label(&name) {
+            return Err(invalid_name("name", &name));
+        }
         if manifest.key(&name).is_some() {
             return Err(ApiError::unprocessable(format!(
                 "{} already has a key with that name",
@@ -243,4 +272,10 @@ fn check_self_service(key: &Map<String, Value>) -> Result<(), ApiError> {
         return Err(ApiError::bad_request("add: expected no `$`"));
     }
     Ok(())
+}
+
+fn invalid_name(field: &str, name: &str) -> ApiError {
+    ApiError::unprocessable(format!(
+        "{field}: expected a name of lowercase letters, digits and `-`, got `{name}`"
+    ))
 }

@@ -62,6 +62,9 @@ pub(super) struct KeyChangeResult {
     /// Set if a key was added.
     #[serde(skip_serializing_if = "Option::is_none")]
     added: Option<AddedKey>,
+    /// The key's full name, if the change has only removed a key.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    removed: Option<String>,
     /// Set if a key was removed.
     #[serde(skip_serializing_if = "Option::is_none")]
     revocation: Option<RevocationReport>,
@@ -104,16 +107,14 @@ pub(super) async fn edit(Call { admin, principal, operator, body, .. }: Call) ->
         return Err(revocation::revoke_locally(&admin, local).await);
     }
     let Json(change) = result?;
-    let revocation = if request.remove.is_some() {
-        Some(revocation::confirm(&admin, change.revision).await)
-    } else {
-        None
-    };
+    // Waiting for the other nodes also makes a new key work on all of them at once.
+    let report = revocation::confirm(&admin, change.revision).await;
+    let revocation = request.remove.is_some().then_some(report);
     let added = added
         .into_inner()
         .unwrap_or_else(PoisonError::into_inner)
         .map(|added| AddedKey { key: generated, ..added });
-    Ok(Json(KeyChangeResult { change, added, revocation }))
+    Ok(Json(KeyChangeResult { change, added, removed: removal.map(|(key, _)| key), revocation }))
 }
 
 /// Deletes a key, if the configuration still has this revision.

@@ -96,6 +96,9 @@ impl Target {
                 let prefix = format!("{}.", person::label(own_team));
                 let name =
                     format!("{prefix}{}", self.name.name.strip_prefix(&prefix).unwrap_or(&self.name.name));
+                if person::is_personal(&name) {
+                    return Err(ApiError::bad_request("consumer: names with `-at-` are reserved for people"));
+                }
                 let target = Self::named(ResourceName::new(person::NAMESPACE, name), snapshot);
                 if target.existing.as_ref().is_some_and(|existing| !is_visible(&existing)) {
                     return Err(ApiError::forbidden(format!("the name {} is taken", target.name)));
@@ -128,11 +131,11 @@ pub(super) fn own_consumer(principal: &Principal, snapshot: &Snapshot) -> Option
 
 /// The Consumer whose `jwt` names the caller.
 fn bound_consumer<'s>(principal: &Principal, snapshot: &'s Snapshot) -> Option<&'s Arc<Consumer>> {
-    let Credential::Session { subject, .. } = &principal.credential else { return None };
+    let Credential::Session { person, .. } = &principal.credential else { return None };
     snapshot
         .quota
         .consumers
-        .by_subject(&snapshot.sign_in.as_ref()?.issuer, subject)
+        .by_subject(&snapshot.sign_in.as_ref()?.issuer, &person.subject)
         .filter(|bound| !bound.is_tenant)
 }
 

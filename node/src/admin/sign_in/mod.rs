@@ -97,8 +97,15 @@ async fn finish(
         })?;
     let identity = Provider::discover(sign_in).await?.redeem(code, verifier, state.nonce).await?;
     let person = sign_in.person(&identity.claims, state.team).map_err(ApiError::forbidden)?;
-    let grant = sign_in.authorize(&person).map_err(ApiError::forbidden)?.grant;
-    tracing::info!(user = %person.user, role = %grant.role, team = grant.team, "signed in");
+    let missing = sign_in.missing_claims(&identity.claims).join("`, `");
+    let note =
+        if missing.is_empty() { String::new() } else { format!(" (the provider sent no claim `{missing}`)") };
+    let refuse = |reason| {
+        tracing::warn!("sign-in refused: {reason}{note}");
+        ApiError::forbidden(format!("{reason}{note}"))
+    };
+    let grant = sign_in.authorize(&person).map_err(refuse)?.grant;
+    tracing::info!(user = %person.user, role = %grant.role, team = grant.team, "signed in{note}");
     Ok((person, identity.refresh_token))
 }
 

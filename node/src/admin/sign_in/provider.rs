@@ -189,7 +189,7 @@ impl<'a> Provider<'a> {
         response: &CoreTokenResponse,
     ) -> Result<VerifiedIdentity, ApiError> {
         let subject = SubjectIdentifier::new(claims["sub"].as_str().unwrap_or_default().to_owned());
-        if self.sign_in.lacks_claims(&claims)
+        if !self.sign_in.missing_claims(&claims).is_empty()
             && let Ok(request) = self.client.user_info(response.access_token().clone(), Some(subject))
         {
             let info: UserInfoClaims<OtherClaims, CoreGenderClaim> = request
