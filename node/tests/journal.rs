@@ -38,7 +38,7 @@ struct Received {
     tokens: AtomicU64,
 }
 
-/// Sends requests to the running nodes until the task is aborted.
+/// Sends requests to the running nodes until there are none.
 async fn client(
     nodes: Arc<std::sync::Mutex<Vec<tollgate_harness::Client>>>,
     first: u64,
@@ -47,6 +47,9 @@ async fn client(
     for turn in first.. {
         let node = {
             let nodes = nodes.lock().expect("nobody panics with it");
+            if nodes.is_empty() {
+                return;
+            }
             nodes[usize::try_from(turn).expect("few") % nodes.len()]
         };
         let tokens = 20 + turn * 7_919 % 180;
@@ -90,7 +93,9 @@ async fn repeatedly_killed_nodes_report_all_usage() {
         cluster.restart(index).await;
         *nodes.lock().expect("nobody panics with it") = clients_of(&cluster);
     }
-    clients.shutdown().await;
+    // Aborted clients would be charged estimates, which can exceed what the provider has produced.
+    nodes.lock().expect("nobody panics with it").clear();
+    clients.join_all().await;
 
     let produced = simulator.total().await;
     let produced = number(&produced["input_tokens"]) + number(&produced["output_tokens"]);
