@@ -143,7 +143,7 @@ def lead_uses_the_dashboard(page, nodes):
     assert page.url == f"{URL}/?by=consumer", page.url
 
     page.click("#new-key")
-    page.fill("#create [name=consumer]", "indexer")
+    page.fill("#create [name=owner]", "indexer")
     page.screenshot(path=WORK / "new-key.png")
     page.get_by_role("button", name="Create", exact=True).click()
     expect(page.locator("#created-name")).to_have_text("search.indexer/key-1")

@@ -18,11 +18,11 @@ const keys = async () => {
 
 at("new-key").onclick = () => {
   const fields = at("create").querySelector("form").elements;
-  fields.consumer.parentElement.hidden = me.role === "member";
-  fields.consumer.placeholder = me.user ? "yourself" : "";
-  fields.consumer.required = !me.user;
-  fields.team.parentElement.hidden = me.role !== "admin";
-  ask("create", "", async ({ consumer, team, name, days, models }) => {
+  fields.owner.parentElement.hidden = me.role === "member";
+  fields.owner.placeholder = me.user ? "yourself" : "";
+  fields.owner.required = !me.user;
+  fields.owner_team.parentElement.hidden = me.role !== "admin";
+  ask("create", "", async ({ owner: consumer, owner_team: team, name, days, models }) => {
     const { added } = await post("/v1/keys", { consumer, ...team && { team }, add: {
       ...name && { name },
       ...days && { notAfter: new Date(Date.now() + days * DAY_MS).toISOString().slice(0, 19) + "Z" },
