@@ -8,6 +8,7 @@
 mod attachments;
 pub mod classes;
 mod content;
+mod count_cache;
 mod counter;
 mod gemini;
 pub(crate) mod media;
@@ -29,6 +30,7 @@ use crate::tokenizer;
 pub use attachments::{Attachments, ImageRule};
 use classes::FieldClass;
 use content::PromptLevel;
+pub use count_cache::{CacheScope, CountCache};
 use counter::{Measure, Template, TextCounter};
 use media::MediaRequest;
 pub(crate) use tools::DEFAULT_IMAGE_MODEL;
@@ -112,9 +114,19 @@ pub fn bound(endpoint: Endpoint, body: &[u8], images: ImageRule) -> Bound {
 }
 
 /// Like [`bound`], but runs the tokenizer and counts the pages of documents. Text counts are exact for OpenAI models
-/// and approximate for others. Takes a few milliseconds per megabyte.
+/// and approximate for others. Takes tens of milliseconds per megabyte.
 pub fn count(endpoint: Endpoint, body: &[u8], model: &str, images: ImageRule) -> Bound {
-    let mut counter = TextCounter::new(Measure::Tokens(model), images);
+    count_cached((endpoint, body), model, images, None)
+}
+
+/// Like [`count`], but long texts that are in `cache` are not tokenized again.
+pub fn count_cached(
+    (endpoint, body): (Endpoint, &[u8]),
+    model: &str,
+    images: ImageRule,
+    cache: Option<CacheScope<'_>>,
+) -> Bound {
+    let mut counter = TextCounter { cache, ..TextCounter::new(Measure::Tokens(model), images) };
     if endpoint == Endpoint::ChatCompletions && is_exact(model) {
         counter.template = Template::OPENAI_CHAT;
     }
@@ -156,6 +168,11 @@ pub fn may_have_attachments(body: &[u8]) -> bool {
     !is_prose && WORDS.iter().any(|word| word.find(body).is_some())
 }
 
+/// Unpacks the tokenizers' vocabularies, which the first [`count`] would otherwise wait for. Later calls do nothing.
+pub fn load_tokenizers() {
+    tokenizer::load();
+}
+
 /// Whether the built-in tokenizer matches the provider's tokenizer for this model.
 pub fn is_exact(model: &str) -> bool {
     tokenizer::is_openai_model(model)
@@ -168,7 +185,7 @@ fn bound_with(endpoint: Endpoint, body: &[u8], mut counter: TextCounter<'_>) -> 
     if let Some(contents) = MediaRequest::from_json(endpoint, body) {
         return contents.bound();
     }
-    let mut cursor = JsonCursor::new(std::str::from_utf8(body).unwrap_or_default());
+    let mut cursor = JsonCursor::new(simdutf8::basic::from_utf8(body).unwrap_or_default());
     if cursor.peek_byte() != Some(b'{') {
         return Bound::from_input(REQUEST_TOKENS + length(body));
     }

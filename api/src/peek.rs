@@ -19,6 +19,7 @@ use crate::borrowed::Text;
 use crate::endpoint::Endpoint;
 use crate::error::Malformed;
 use crate::form::{self, Form};
+use crate::scan;
 use crate::terms::{BillingTerms, TermValue};
 
 /// The model of a moderation request that names none, according to the `openai` package.
@@ -108,10 +109,7 @@ fn peek_form(endpoint: Endpoint, form: Form, body: &[u8]) -> Result<Peek, Malfor
 /// Validates that `body` is one complete JSON object and extracts the fields. Duplicates of these fields are refused.
 pub fn peek(endpoint: Endpoint, body: &[u8]) -> Result<Peek, Malformed> {
     let text = utf8(body)?;
-    let fields: Fields<'_> = serde_json::from_str(text).map_err(|error| {
-        let expected = if error.is_data() { "a JSON object" } else { "valid JSON" };
-        Malformed::new(format!("the body is not {expected}: {error}"))
-    })?;
+    let fields = Fields::of(text)?;
     if let Some((param, message)) = fields.ambiguous {
         return Err(Malformed::at(param, message));
     }
@@ -128,7 +126,7 @@ pub fn peek(endpoint: Endpoint, body: &[u8]) -> Result<Peek, Malformed> {
     }
     let only_max_completion_tokens = endpoint == Endpoint::ChatCompletions
         && output_cap.is_some()
-        && fields.value("max_tokens").is_none_or(|value| value.get() == "null");
+        && fields.value("max_tokens").is_none_or(|value| value == "null");
     let background =
         endpoint == Endpoint::Responses && fields.read("background", "a boolean")?.unwrap_or(false);
     let wants_usage = fields.wants_usage(endpoint)?;
@@ -210,7 +208,7 @@ pub(crate) const fn output_cap_fields(endpoint: Endpoint) -> &'static [&'static 
 }
 
 fn utf8(body: &[u8]) -> Result<&str, Malformed> {
-    std::str::from_utf8(body).map_err(|error| {
+    simdutf8::compat::from_utf8(body).map_err(|error| {
         Malformed::new(format!("the body must be JSON in UTF-8; byte {} is not UTF-8", error.valid_up_to()))
     })
 }
@@ -236,7 +234,7 @@ const FIELDS: [&str; 14] = [
 /// The raw values of `FIELDS`.
 #[derive(Default)]
 struct Fields<'a> {
-    values: [Option<&'a RawValue>; FIELDS.len()],
+    values: [Option<&'a str>; FIELDS.len()],
     /// The first ambiguous field and its error message.
     ambiguous: Option<(&'static str, String)>,
 }
@@ -246,7 +244,29 @@ struct StreamOptions {
     include_usage: Option<bool>,
 }
 
+fn index_of(key: &str) -> Option<usize> {
+    FIELDS.iter().position(|field| key.eq_ignore_ascii_case(field))
+}
+
 impl<'a> Fields<'a> {
+    fn of(text: &'a str) -> Result<Self, Malformed> {
+        let mut fields = Self::default();
+        let is_usual = scan::validate::object(text, |key, value| {
+            let key = Some(&key[1..key.len() - 1]).filter(|key| !key.contains('\\'))?;
+            if let Some(index) = index_of(key) {
+                fields.insert(key, index, value);
+            }
+            Some(())
+        });
+        if is_usual.is_some() {
+            return Ok(fields);
+        }
+        serde_json::from_str(text).map_err(|error| {
+            let expected = if error.is_data() { "a JSON object" } else { "valid JSON" };
+            Malformed::new(format!("the body is not {expected}: {error}"))
+        })
+    }
+
     fn model(&self) -> Result<String, Malformed> {
         match self.read::<String>("model", "a string")? {
             Some(model) if !model.is_empty() => Ok(model),
@@ -268,7 +288,7 @@ impl<'a> Fields<'a> {
     fn terms(&self, endpoint: Endpoint) -> BillingTerms {
         let term = |field| {
             let value: Option<TermValue> =
-                self.value(field).and_then(|value| serde_json::from_str(value.get()).ok());
+                self.value(field).and_then(|value| serde_json::from_str(value).ok());
             value.unwrap_or_default()
         };
         if endpoint == Endpoint::Messages {
@@ -278,19 +298,19 @@ impl<'a> Fields<'a> {
     }
 
     /// The raw value of `field`.
-    fn value(&self, field: &str) -> Option<&'a RawValue> {
+    fn value(&self, field: &str) -> Option<&'a str> {
         FIELDS.iter().position(|known| *known == field).and_then(|index| self.values[index])
     }
 
     /// The value of `field`, where null counts as absent.
     fn read<T: Deserialize<'a>>(&self, field: &'static str, expected: &str) -> Result<Option<T>, Malformed> {
         let Some(value) = self.value(field) else { return Ok(None) };
-        serde_json::from_str(value.get()).map_err(|_| {
-            Malformed::at(field, format!("`{field}` must be {expected}, not `{}`", excerpt(value.get())))
+        serde_json::from_str(value).map_err(|_| {
+            Malformed::at(field, format!("`{field}` must be {expected}, not `{}`", excerpt(value)))
         })
     }
 
-    fn insert(&mut self, key: &str, index: usize, value: &'a RawValue) {
+    fn insert(&mut self, key: &str, index: usize, value: &'a str) {
         let field = FIELDS[index];
         let problem = if key != field {
             Some(format!("`{key}` differs from the field `{field}` in letter case only"))
@@ -324,8 +344,8 @@ impl<'de> Visitor<'de> for FieldsVisitor {
     fn visit_map<A: MapAccess<'de>>(self, mut map: A) -> Result<Fields<'de>, A::Error> {
         let mut fields = Fields::default();
         while let Some(key) = map.next_key::<Text<'de>>()? {
-            match FIELDS.iter().position(|field| key.eq_ignore_ascii_case(field)) {
-                Some(index) => fields.insert(&key, index, map.next_value()?),
+            match index_of(&key) {
+                Some(index) => fields.insert(&key, index, map.next_value::<&RawValue>()?.get()),
                 None => drop(map.next_value::<IgnoredAny>()?),
             }
         }

@@ -1,9 +1,12 @@
 //! Locates the members of a JSON object. The text should already be validated. On invalid JSON the scan stops, and
 //! never panics.
 
+mod string;
+pub(crate) mod validate;
+
 use std::ops::Range;
 
-use memchr::memchr2;
+pub(crate) use string::{backslashes, string_end, to_escape};
 
 /// The byte offsets of an object's parts.
 #[derive(Debug, PartialEq, Eq)]
@@ -69,18 +72,6 @@ pub(crate) fn value_end(text: &[u8], start: usize) -> Option<usize> {
             let end = |byte: &u8| matches!(byte, b',' | b'}' | b']' | b' ' | b'\t' | b'\n' | b'\r');
             Some(text[start..].iter().position(end).map_or(text.len(), |length| start + length))
         }
-    }
-}
-
-/// The offset after the string whose opening quote is at `start`.
-pub(crate) fn string_end(text: &[u8], start: usize) -> Option<usize> {
-    let mut at = after(text, start, b'"')?;
-    loop {
-        at += memchr2(b'"', b'\\', text.get(at..)?)?;
-        if text[at] == b'"' {
-            return Some(at + 1);
-        }
-        at += 2;
     }
 }
 

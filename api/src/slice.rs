@@ -5,11 +5,10 @@ use std::borrow::Cow;
 use std::iter;
 use std::rc::Rc;
 
-use memchr::memchr;
 use smallvec::SmallVec;
 
 use crate::canonical::JsonPath;
-use crate::scan::{after, skip_space, string_end, value_end};
+use crate::scan::{after, backslashes, skip_space, string_end, value_end};
 
 /// The max depth and size of one tree. The depth covers the fixed structure of requests. Values beyond the limits are
 /// indexed on demand in their own tree, so that no input can exhaust the stack or memory. Objects with more than
@@ -346,36 +345,36 @@ impl<'a> Reader<'a> {
 /// Decodes a JSON string, borrowing it if it has no escapes. Returns `None` if it is not a string or has an unpaired
 /// surrogate.
 pub(crate) fn string(json: &str) -> Option<Cow<'_, str>> {
-    let mut rest = json.strip_prefix('"')?.strip_suffix('"')?;
-    let Some(mut escape) = memchr(b'\\', rest.as_bytes()) else { return Some(Cow::Borrowed(rest)) };
-    let mut decoded = String::with_capacity(rest.len());
-    loop {
-        decoded.push_str(&rest[..escape]);
-        let (char, length) = escaped(&rest[escape..])?;
+    let text = json.strip_prefix('"')?.strip_suffix('"')?;
+    let (mut decoded, mut done) = (String::new(), 0);
+    for escape in backslashes(text.as_bytes()) {
+        // An earlier escape may contain this backslash.
+        let Some(plain) = text.get(done..escape) else { continue };
+        let (char, length) = escaped(&text[escape..])?;
+        decoded.reserve(text.len() - done);
+        decoded.push_str(plain);
         decoded.push(char);
-        rest = &rest[escape + length..];
-        match memchr(b'\\', rest.as_bytes()) {
-            Some(next) => escape = next,
-            None => break,
-        }
+        done = escape + length;
     }
-    decoded.push_str(rest);
-    Some(Cow::Owned(decoded))
+    Some(if done == 0 { Cow::Borrowed(text) } else { Cow::Owned(decoded + &text[done..]) })
 }
 
 /// The decoded length of a JSON string in bytes. Returns `None` in the same cases as [`string`].
 pub(crate) fn text_bytes(json: &str) -> Option<u64> {
-    let mut rest = json.strip_prefix('"')?.strip_suffix('"')?;
-    let mut bytes = rest.len();
-    while let Some(escape) = memchr(b'\\', rest.as_bytes()) {
-        let (char, length) = escaped(&rest[escape..])?;
-        bytes -= length - char.len_utf8();
-        rest = &rest[escape + length..];
+    let text = json.strip_prefix('"')?.strip_suffix('"')?;
+    let (mut bytes, mut done) = (text.len(), 0);
+    for escape in backslashes(text.as_bytes()) {
+        if escape >= done {
+            let (char, length) = escaped(&text[escape..])?;
+            bytes -= length - char.len_utf8();
+            done = escape + length;
+        }
     }
     u64::try_from(bytes).ok()
 }
 
 /// Decodes the escape at the start of `text`. Returns the character and the escape's length (RFC 8259, section 7).
+#[inline]
 fn escaped(text: &str) -> Option<(char, usize)> {
     let char = match text.as_bytes().get(1)? {
         b'n' => '\n',

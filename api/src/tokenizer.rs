@@ -15,6 +15,13 @@ const CL100K_PREFIXES: [&str; 4] = ["gpt-3.5", "gpt-4-", "text-embedding-3", "te
 const OPENAI_PREFIXES: [&str; 9] =
     ["gpt-3", "gpt-4", "gpt-5", "gpt-6", "chatgpt-", "codex-", "computer-use", "o1", "text-embedding-"];
 
+/// Unpacks both vocabularies.
+pub(crate) fn load() {
+    for model in ["gpt-4", "gpt-5"] {
+        encoding_for(model);
+    }
+}
+
 /// Counts the tokens of `text`. The count is exact only for OpenAI's models.
 pub(crate) fn count(model: &str, text: &str) -> u64 {
     encoding_for(model).count(text) as u64

@@ -126,7 +126,11 @@ pub(crate) fn record(wire: Wire, data: &[u8], stats: &mut ResponseStats) {
         let lookahead = *value;
         match name {
             "usage" | "usageMetadata" => {
-                find_unknown(value, &mut String::new(), &mut stats.details.unknown_fields);
+                find_unknown(
+                    value,
+                    &mut String::with_capacity(MAX_PATH_BYTES),
+                    &mut stats.details.unknown_fields,
+                );
             }
             "tool_usage" => find_unknown(value, &mut name.to_owned(), &mut stats.details.unknown_fields),
             _ => _ = value.take_raw(),
@@ -157,10 +161,11 @@ fn find_unknown(value: &mut JsonCursor<'_>, path: &mut String, unknown: &mut Vec
             _ => find_unknown(element, path, unknown),
         }),
         _ => {
-            let is_count = value.take_raw().parse::<f64>().is_ok_and(|number| number > 0.0);
+            let number = value.take_raw();
             let path = &path[..path.floor_char_boundary(MAX_PATH_BYTES)];
-            if is_count
+            if number != "0"
                 && classify(path).is_none()
+                && number.parse::<f64>().is_ok_and(|number| number > 0.0)
                 && unknown.len() < MAX_UNKNOWN_FIELDS
                 && !unknown.iter().any(|known| known == path)
             {

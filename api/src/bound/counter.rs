@@ -1,6 +1,6 @@
 //! Measures text in bytes, or in tokens when the slower exact count is requested.
 
-use super::{Bound, ImageRule, MESSAGE_TOKENS, REQUEST_TOKENS, length};
+use super::{Bound, CacheScope, ImageRule, MESSAGE_TOKENS, REQUEST_TOKENS, length};
 use crate::cursor::JsonCursor;
 use crate::slice;
 use crate::tokenizer;
@@ -11,6 +11,13 @@ pub(super) enum Measure<'a> {
     Bytes,
     /// Tokens of the given model.
     Tokens(&'a str),
+}
+
+/// Whether a text is counted as it is, or decoded as a JSON string first.
+#[derive(Clone, Copy, Hash)]
+enum Form {
+    Plain,
+    Escaped,
 }
 
 /// The tokens that a chat template adds.
@@ -30,6 +37,7 @@ impl Template {
 /// Measures the text of a request, and collects the request's other costs, such as attachments and hosted tools.
 pub(super) struct TextCounter<'a> {
     pub(super) measure: Measure<'a>,
+    pub(super) cache: Option<CacheScope<'a>>,
     pub(super) images: ImageRule,
     /// The chat template of the model.
     pub(super) template: Template,
@@ -39,14 +47,16 @@ pub(super) struct TextCounter<'a> {
 
 impl<'a> TextCounter<'a> {
     pub(super) fn new(measure: Measure<'a>, images: ImageRule) -> Self {
-        Self { measure, images, template: Template::ANY, found: Bound::default() }
+        Self { measure, cache: None, images, template: Template::ANY, found: Bound::default() }
     }
 
     /// Measures plain text or raw JSON.
     pub(super) fn text(&self, text: &str) -> u64 {
         match self.measure {
             Measure::Bytes => length(text.as_bytes()),
-            Measure::Tokens(model) => tokenizer::count(model, text),
+            Measure::Tokens(model) => {
+                self.cached(text, (model, Form::Plain), || tokenizer::count(model, text))
+            }
         }
     }
 
@@ -63,9 +73,16 @@ impl<'a> TextCounter<'a> {
         let json = string.take_raw();
         match self.measure {
             Measure::Bytes => slice::text_bytes(json).unwrap_or(length(json.as_bytes())),
-            Measure::Tokens(_) => {
-                slice::string(json).map_or_else(|| self.text(json), |text| self.text(&text))
-            }
+            Measure::Tokens(model) => self.cached(json, (model, Form::Escaped), || {
+                tokenizer::count(model, slice::string(json).as_deref().unwrap_or(json))
+            }),
+        }
+    }
+
+    fn cached(&self, text: &str, method: (&str, Form), count: impl FnOnce() -> u64) -> u64 {
+        match self.cache {
+            Some(cache) => cache.count(text, method, count),
+            None => count(),
         }
     }
 }

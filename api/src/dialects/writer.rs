@@ -7,6 +7,8 @@ use std::io::{self, Write};
 use serde::{Serialize, Serializer};
 use serde_json::ser::{CharEscape, Formatter};
 
+use crate::scan::to_escape;
+
 /// Most requests fit in this size, which avoids reallocation.
 const INITIAL_CAPACITY: usize = 8 * 1024;
 
@@ -53,34 +55,18 @@ pub(super) fn optional_long_string<S: Serializer>(
 /// Formats byte arrays as JSON strings.
 struct LongStringFormatter;
 
-/// The number of bytes that are scanned together.
-const CHUNK_BYTES: usize = 32;
-
 impl Formatter for LongStringFormatter {
     fn write_byte_array<W: ?Sized + Write>(&mut self, writer: &mut W, text: &[u8]) -> io::Result<()> {
         writer.write_all(b"\"")?;
         let mut written = 0;
-        let (chunks, rest) = text.as_chunks::<CHUNK_BYTES>();
-        let chunks = chunks.iter().map(<[u8; CHUNK_BYTES]>::as_slice).chain([rest]);
-        for (start, chunk) in (0..).step_by(CHUNK_BYTES).zip(chunks) {
-            // No early exit, so that the compiler can vectorize the comparison.
-            if !chunk.iter().fold(false, |found, byte| found | must_be_escaped(*byte)) {
-                continue;
-            }
-            for (at, byte) in (start..).zip(chunk).filter(|(_, byte)| must_be_escaped(**byte)) {
-                writer.write_all(&text[written..at])?;
-                self.write_char_escape(writer, escape(*byte))?;
-                written = at + 1;
-            }
+        for at in to_escape(text) {
+            writer.write_all(&text[written..at])?;
+            self.write_char_escape(writer, escape(text[at]))?;
+            written = at + 1;
         }
         writer.write_all(&text[written..])?;
         writer.write_all(b"\"")
     }
-}
-
-/// RFC 8259, section 7.
-const fn must_be_escaped(byte: u8) -> bool {
-    matches!(byte, 0..0x20 | b'"' | b'\\')
 }
 
 const fn escape(byte: u8) -> CharEscape {

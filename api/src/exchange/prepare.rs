@@ -4,6 +4,7 @@
 //! that metering and budgets need, so that no edit can undo them.
 
 use std::borrow::Cow;
+use std::cell::LazyCell;
 
 use bytes::Bytes;
 use http::header::CONTENT_TYPE;
@@ -125,7 +126,7 @@ pub fn prepare(
     let upstream_peek =
         if gathers { Cow::Owned(Peek { stream: true, ..peek.clone() }) } else { Cow::Borrowed(peek) };
     let (wants_usage, peek) = (peek.wants_usage, &*upstream_peek);
-    let fields = target.chat_fields();
+    let fields = LazyCell::new(|| target.chat_fields()); // A request that is forwarded unchanged needs none.
 
     let (mut draft, echo, encoding) = if translated || wire == Wire::CountContents {
         let encoded = encode_body((client, wire), body, peek, target);
@@ -153,7 +154,7 @@ pub fn prepare(
         draft.mutate(target.edits);
     }
     // A translated body already requests usage and has the cap, unless it was edited afterwards.
-    let mut added = if translated { added_by_translation(wire, peek, fields) } else { Additions::default() };
+    let mut added = if translated { added_by_translation(wire, peek, *fields) } else { Additions::default() };
     if !translated || draft.is_changed() {
         if peek.stream && fields.include_usage {
             added.stream_options |= request_usage(&mut draft, wire);
@@ -163,12 +164,12 @@ pub fn prepare(
         if let Some(cap) = target.output_cap.filter(|cap| draft.is_changed() || !is_within(*cap)) {
             // Messages requests skip the fast path, because the thinking budget must stay below the cap.
             let is_only_edit = !draft.is_changed() && !peek.has_output_cap_field && wire != Wire::Messages;
-            let field = if is_only_edit { default_cap_field(wire, fields) } else { None };
+            let field = if is_only_edit { default_cap_field(wire, *fields) } else { None };
             match field {
                 Some(field) => draft.add(field, cap),
-                None => cap_output(&mut draft, (wire, fields), cap),
+                None => cap_output(&mut draft, (wire, *fields), cap),
             }
-            added = added.union(caps_added(wire, fields));
+            added = added.union(caps_added(wire, *fields));
         }
     }
 

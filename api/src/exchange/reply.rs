@@ -5,7 +5,7 @@ mod collected;
 use std::sync::Arc;
 
 use bytes::Bytes;
-use http::{HeaderMap, StatusCode};
+use http::{HeaderMap, HeaderName, StatusCode};
 
 use super::body_buffer::BodyBuffer;
 use super::client_stream::ClientStream;
@@ -136,7 +136,8 @@ impl ResponseContext {
     /// Reads the response headers. For some models, Bedrock reports input tokens only there.
     #[must_use]
     pub fn with_headers(self, headers: &HeaderMap) -> Self {
-        let count = headers.get("x-amzn-bedrock-input-token-count").and_then(|count| count.to_str().ok());
+        static COUNT: HeaderName = HeaderName::from_static("x-amzn-bedrock-input-token-count");
+        let count = headers.get(&COUNT).and_then(|count| count.to_str().ok());
         Self { input_tokens: count.and_then(|count| count.parse().ok()), ..self }
     }
 

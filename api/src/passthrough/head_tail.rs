@@ -4,14 +4,13 @@
 //! This is correct because an unescaped `"usage"` cannot occur inside a string, and an object that closes at the body's
 //! last byte is the top-level object. Other layouts fall back to a full parse.
 
-use std::fmt;
+use std::sync::LazyLock;
 
-use memchr::memmem;
-use serde::Deserializer as _;
-use serde::de::{IgnoredAny, MapAccess, Visitor};
+use memchr::memmem::{self, FinderRev};
 
 use super::choices::Chunk;
 use crate::borrowed::Text;
+use crate::scan::{after, key_is, skip_space, string_end, value_end};
 use crate::stats::ResponseStats;
 use crate::usage_details;
 use crate::wire::Wire;
@@ -49,42 +48,28 @@ pub(crate) fn record_tail(wire: Wire, tail: &[u8], stats: &mut ResponseStats) {
 /// Builds an object from the last `usage` or `usageMetadata` member and the members that follow it. The result is valid
 /// JSON only if these are top-level members.
 fn usage_object(body: &[u8]) -> Option<Vec<u8>> {
+    static USAGE: LazyLock<FinderRev<'_>> = LazyLock::new(|| FinderRev::new("\"usage\""));
     let tail = &body[body.len().saturating_sub(MAX_TAIL_BYTES)..];
-    let at = memmem::rfind(tail, b"\"usage\"").or_else(|| memmem::rfind(tail, b"\"usageMetadata\""))?;
+    let at = USAGE.rfind(tail).or_else(|| memmem::rfind(tail, b"\"usageMetadata\""))?;
     Some([b"{", &tail[at..]].concat())
 }
 
 /// Returns the model if it precedes `choices` or `data`.
-fn model(body: &[u8]) -> Option<String> {
-    let mut visitor = ModelVisitor { model: None };
-    // The visitor stops early on purpose, which makes the deserializer return an error.
-    let _stopped_early = serde_json::Deserializer::from_slice(body).deserialize_map(&mut visitor);
-    visitor.model
-}
-
-struct ModelVisitor {
-    model: Option<String>,
-}
-
-impl<'de> Visitor<'de> for &mut ModelVisitor {
-    type Value = ();
-
-    fn expecting(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str("an object")
-    }
-
-    fn visit_map<A: MapAccess<'de>>(self, mut map: A) -> Result<(), A::Error> {
-        while let Some(key) = map.next_key::<Text<'de>>()? {
-            match &*key {
-                "model" => {
-                    self.model = Some(map.next_value::<Text<'de>>()?.0.into_owned());
-                    break;
-                }
-                "choices" | "data" => break,
-                _ => drop(map.next_value::<IgnoredAny>()?),
-            }
+fn model(body: &[u8]) -> Option<Text<'_>> {
+    let mut at = after(body, skip_space(body, 0), b'{')?;
+    loop {
+        let key = skip_space(body, at);
+        let key_end = string_end(body, key)?;
+        let is = |field| key_is(&body[key..key_end], field);
+        if is("choices") || is("data") {
+            return None;
         }
-        Ok(())
+        let value = skip_space(body, after(body, skip_space(body, key_end), b':')?);
+        let end = value_end(body, value)?;
+        if is("model") {
+            return serde_json::from_slice(&body[value..end]).ok();
+        }
+        at = after(body, skip_space(body, end), b',')?;
     }
 }
 

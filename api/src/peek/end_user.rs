@@ -5,7 +5,6 @@ use std::borrow::Cow;
 use std::ops::Range;
 
 use serde::Deserialize;
-use serde_json::value::RawValue;
 
 use super::{Fields, Peek};
 use crate::borrowed::Text;
@@ -55,7 +54,7 @@ impl Fields<'_> {
     pub(super) fn end_user(&self, endpoint: Endpoint, body: &str) -> Option<Range<usize>> {
         let fields: &[&str] =
             if endpoint == Endpoint::Messages { &["metadata"] } else { &["safety_identifier", "user"] };
-        let values = fields.iter().filter_map(|field| self.value(field)).map(RawValue::get);
+        let values = fields.iter().filter_map(|field| self.value(field));
         let value = values.into_iter().find(|value| *value != "null")?;
         let start = value.as_ptr().addr().checked_sub(body.as_ptr().addr())?;
         Some(start..start + value.len())

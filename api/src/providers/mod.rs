@@ -81,14 +81,18 @@ pub struct Project<'a> {
 impl Address<'_> {
     /// The endpoint's path under the configured prefix, or under `default_prefix`.
     fn prefixed_path(&self, default_prefix: &str) -> String {
-        self.root(default_prefix) + self.wire.path()
+        self.under_root(default_prefix, self.wire.path())
     }
 
     /// The prefix with a leading slash and no trailing slash, or an empty string.
     fn root(&self, default_prefix: &str) -> String {
+        self.under_root(default_prefix, "")
+    }
+
+    fn under_root(&self, default_prefix: &str, path: &str) -> String {
         let prefix = self.prefix.unwrap_or(default_prefix).trim_matches('/');
         let slash = if prefix.is_empty() { "" } else { "/" };
-        [slash, prefix].concat()
+        [slash, prefix, path].concat()
     }
 }
 

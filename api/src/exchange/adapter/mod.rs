@@ -82,8 +82,8 @@ impl Adapter {
             };
             (model, client, endpoint, operation.ends_with("stream"))
         } else {
-            let (parent, rest) = path.split_once("/models/")?;
-            let (model, verb) = rest.rsplit_once(':')?;
+            let (resource, verb) = path.rsplit_once(':')?;
+            let (parent, model) = resource.split_once("/models/")?;
             let is_anthropic = parent.ends_with("/publishers/anthropic");
             let (client, endpoint) = match (verb, is_anthropic) {
                 ("rawPredict", true) if model == "count-tokens" => (Client::Vertex, Endpoint::CountTokens),

@@ -1,0 +1,118 @@
+//! Scans JSON strings 32 bytes at a time. Prompts are mostly long strings, and source code in them has an
+//! escape every few words, so the search for the end does not branch on escapes.
+//!
+//! The method is that of Langdale and Lemire, "Parsing Gigabytes of JSON per Second" (2019), section 3.1.1.
+
+use std::iter;
+
+use wide::u8x32;
+
+use super::after;
+
+const BLOCK_BYTES: usize = 32;
+const EVEN_BITS: u32 = 0x5555_5555;
+
+/// A part of a string. Bit `n` of a mask stands for the byte at `start + n`.
+struct Block {
+    start: usize,
+    bytes: u8x32,
+    /// The bytes before the closing quote.
+    inside: u32,
+    /// The bytes that follow the backslash of an escape.
+    escaped: u32,
+}
+
+/// The offset after the string whose opening quote is at `start`.
+pub(crate) fn string_end(text: &[u8], start: usize) -> Option<usize> {
+    find_end(text, start, |_| true)
+}
+
+/// Like [`string_end`], but returns `None` if the string has a control character or an invalid escape.
+pub(super) fn valid_string_end(text: &[u8], start: usize) -> Option<usize> {
+    find_end(text, start, |block| {
+        let mut unchecked = block.escaped & block.inside;
+        if unchecked != 0 {
+            unchecked &= !(equal(block.bytes, b'n') | equal(block.bytes, b'"'));
+        }
+        while unchecked != 0 && is_escape(text, block.start + unchecked.trailing_zeros() as usize) {
+            unchecked &= unchecked - 1;
+        }
+        (unchecked | (controls(block.bytes) & block.inside)) == 0
+    })
+}
+
+/// The offsets of the backslashes in `text`.
+pub(crate) fn backslashes(text: &[u8]) -> impl Iterator<Item = usize> {
+    positions(text, |bytes| equal(bytes, b'\\'))
+}
+
+/// The offsets of the bytes that a JSON string must escape (RFC 8259, section 7).
+pub(crate) fn to_escape(text: &[u8]) -> impl Iterator<Item = usize> {
+    positions(text, |bytes| controls(bytes) | equal(bytes, b'"') | equal(bytes, b'\\'))
+}
+
+fn positions(text: &[u8], mask: impl Fn(u8x32) -> u32) -> impl Iterator<Item = usize> {
+    let (mut end, mut found) = (0, 0_u32);
+    iter::from_fn(move || {
+        while found == 0 {
+            found = mask(load(text.get(end..)?));
+            end += BLOCK_BYTES;
+        }
+        let at = end - BLOCK_BYTES + found.trailing_zeros() as usize;
+        found &= found - 1;
+        Some(at)
+    })
+}
+
+fn find_end(text: &[u8], quote: usize, is_valid: impl Fn(&Block) -> bool) -> Option<usize> {
+    let mut start = after(text, quote, b'"')?;
+    // Whether the previous block ended with the backslash of an escape.
+    let mut carry = false;
+    loop {
+        let bytes = load(text.get(start..)?);
+        let backslashes = equal(bytes, b'\\') & !u32::from(carry);
+        let after_backslash = (backslashes << 1) | u32::from(carry);
+        // In a run of backslashes, every second byte is escaped. Adding the first bit of a run that starts at an odd
+        // position clears the run, which tells these runs from the others.
+        let odd_starts = backslashes & !EVEN_BITS & !after_backslash;
+        let even_runs;
+        (even_runs, carry) = odd_starts.overflowing_add(backslashes);
+        let escaped = (EVEN_BITS ^ (even_runs << 1)) & after_backslash;
+        let quotes = equal(bytes, b'"') & !escaped;
+        if !is_valid(&Block { start, bytes, inside: !quotes & quotes.wrapping_sub(1), escaped }) {
+            return None;
+        } else if quotes != 0 {
+            return Some(start + quotes.trailing_zeros() as usize + 1);
+        }
+        start += BLOCK_BYTES;
+    }
+}
+
+/// The first block of `text`, padded with spaces.
+#[inline]
+fn load(text: &[u8]) -> u8x32 {
+    u8x32::from_array(text.first_chunk().copied().unwrap_or_else(|| {
+        let mut padded = [b' '; BLOCK_BYTES];
+        padded[..text.len()].copy_from_slice(text);
+        padded
+    }))
+}
+
+#[inline]
+fn equal(bytes: u8x32, wanted: u8) -> u32 {
+    bytes.simd_eq(u8x32::splat(wanted)).to_bitmask()
+}
+
+#[inline]
+fn controls(bytes: u8x32) -> u32 {
+    bytes.simd_lt(u8x32::splat(b' ')).to_bitmask()
+}
+
+/// Whether the text at `at` may follow a backslash (RFC 8259, section 7).
+fn is_escape(text: &[u8], at: usize) -> bool {
+    match text.get(at) {
+        Some(b'"' | b'\\' | b'/' | b'b' | b'f' | b'n' | b'r' | b't') => true,
+        Some(b'u') => text.get(at + 1..at + 5).is_some_and(|digits| digits.iter().all(u8::is_ascii_hexdigit)),
+        Some(_) | None => false,
+    }
+}
