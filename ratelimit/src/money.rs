@@ -38,13 +38,17 @@ pub fn parse_usd(written: &str) -> Result<Amount, ParseMoneyError> {
     parse(written).map_err(|kind| ParseMoneyError { written: written.chars().take(64).collect(), kind })
 }
 
-/// Formats nano-dollars with two decimal places, or more if needed.
+/// Formats nano-dollars like [`format_dollars`], followed by ` USD`.
 pub fn format_usd(nano_usd: Amount) -> String {
-    let (mut fraction, mut digits) = (nano_usd % NANO_USD, DIGITS);
-    while digits > 2 && fraction % 10 == 0 {
-        (fraction, digits) = (fraction / 10, digits - 1);
-    }
-    format!("{}.{fraction:0digits$} USD", nano_usd / NANO_USD)
+    format_dollars(nano_usd) + " USD"
+}
+
+/// Formats nano-dollars as dollars with two decimal places, or more if needed.
+pub fn format_dollars(nano_usd: Amount) -> String {
+    let (mut whole, mut fraction) = (itoa::Buffer::new(), itoa::Buffer::new());
+    // The added 1 keeps the fraction's leading zeros.
+    let (cents, rest) = fraction.format(NANO_USD + nano_usd % NANO_USD)[1..].split_at(2);
+    [whole.format(nano_usd / NANO_USD), ".", cents, rest.trim_end_matches('0')].concat()
 }
 
 fn parse(written: &str) -> Result<Amount, MoneyErrorKind> {

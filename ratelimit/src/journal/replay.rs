@@ -115,6 +115,7 @@ pub fn replay(input: &[u8], boot: BootId) -> Result<Replayed, JournalError> {
     };
     if fault::planted(fault::PlantedFault::JournalForgotten) {
         state.open.clear();
+        state.unleased.clear();
     }
     let complete = match state.phase {
         Phase::Empty | Phase::Restoring(_) => return Err(JournalError::NotStarted { cut: truncation }),

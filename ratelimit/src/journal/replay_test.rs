@@ -382,3 +382,21 @@ fn huge_amounts_saturate_and_huge_frames_are_rejected() {
     let cut = replay(&bytes, BOOT).expect("begun").truncation;
     assert_eq!(cut, Some(Truncation { at_byte, reason: FrameError::TooLong { bytes: u32::MAX as usize } }));
 }
+
+#[test]
+fn a_first_lease_visits_only_the_reservations_that_await_one() {
+    let unleased = [part(FundingSource::Bucket(bucket()), 0, 5)];
+    let mut records = vec![
+        opened(),
+        reserved(1, &[part(lease(1), 5, 0)], "m"),
+        reserved(2, &unleased, "m"),
+        reserved(3, &unleased, "m"),
+        Record::Released { hold: 3 },
+    ];
+    assert_eq!(Vec::from_iter(state_of(&records).unleased), [2]);
+
+    let FundingSource::Lease(first) = lease(2) else { unreachable!() };
+    records.push(Record::Leased { bucket: Cow::Owned(bucket()), lease: first });
+    let state = state_of(&records);
+    assert_eq!((&state.open[&2].parts, state.unleased.len()), (&vec![part(lease(2), 0, 5)], 0));
+}

@@ -1,6 +1,7 @@
 //! The state that results from applying journal records in order. Replay rebuilds it from a file. The writer may also
 //! maintain it, and a checkpoint is then a copy of it.
 
+use std::collections::BTreeSet;
 use std::mem;
 use std::sync::Arc;
 
@@ -23,6 +24,8 @@ pub struct JournalState {
     /// Spend of finished requests.
     pub(super) spent: SpentBySource,
     pub(super) open: OpenReservations,
+    /// The open reservations with a part that awaits its first lease, so that a new lease does not visit all others.
+    pub(super) unleased: BTreeSet<u64>,
     /// Settled rows that have not been sent in a batch.
     pub(super) rows: RowsByKey,
     /// Sequence number of the last batch sent. `in_flight` holds its rows until it is acknowledged.
@@ -123,10 +126,10 @@ impl JournalState {
                     merge_parts(open.parts, &parts).ok_or(RecordOrderError::TooManyParts { hold })?;
                 open.intent.usage = open.intent.usage.plus(usage);
                 open.intent.cost_nano_usd = open.intent.cost_nano_usd.saturating_add(cost_nano_usd);
-                self.open.insert(hold, open);
+                self.insert(hold, open);
             }
             Record::Settled { hold, parts, key, row } => {
-                let open = self.open.remove(&hold).ok_or(RecordOrderError::UnknownReservation { hold })?;
+                let open = self.remove(hold)?;
                 for part in parts.iter() {
                     self.spend(part.clone());
                 }
@@ -134,7 +137,7 @@ impl JournalState {
                 self.rows.entry(key).or_default().merge(&row);
             }
             Record::Released { hold } => {
-                self.open.remove(&hold).ok_or(RecordOrderError::UnknownReservation { hold })?;
+                self.remove(hold)?;
             }
             Record::Leased { bucket, lease } => self.lease(bucket.into_owned(), lease),
             Record::Ended { lease } => _ = self.spent.remove(&FundingSource::Lease(lease)),
@@ -165,7 +168,8 @@ impl JournalState {
         };
         let mut spent = self.spent.clone();
         spent.retain(|source, _| matches!(source, FundingSource::Bucket(_)));
-        Self { opened, phase: Phase::Open, spent, open: self.open.clone(), rows, ..Self::default() }
+        let (open, unleased) = (self.open.clone(), self.unleased.clone());
+        Self { opened, phase: Phase::Open, spent, open, unleased, rows, ..Self::default() }
     }
 
     /// The state as checkpoint entries.
@@ -217,8 +221,20 @@ impl JournalState {
         } else {
             merge_parts(Vec::new(), &parts).ok_or(RecordOrderError::TooManyParts { hold })?
         };
-        self.open.insert(hold, OpenReservation { parts, intent });
+        self.insert(hold, OpenReservation { parts, intent });
         Ok(())
+    }
+
+    fn insert(&mut self, hold: u64, open: OpenReservation) {
+        if is_unleased(&open) {
+            self.unleased.insert(hold);
+        }
+        self.open.insert(hold, open);
+    }
+
+    fn remove(&mut self, hold: u64) -> Result<OpenReservation, RecordOrderError> {
+        self.unleased.remove(&hold);
+        self.open.remove(&hold).ok_or(RecordOrderError::UnknownReservation { hold })
     }
 
     /// Moves the amounts recorded under a bucket's name to its first lease.
@@ -227,11 +243,14 @@ impl JournalState {
         if let Some(spent) = self.spent.remove(&from) {
             self.spend(Part { source: to.clone(), spent });
         }
-        for part in self.open.values_mut().flat_map(|open| &mut open.parts) {
-            if part.source == from {
-                part.source = to.clone();
-            }
-        }
+        self.unleased.retain(|hold| {
+            self.open.get_mut(hold).is_some_and(|open| {
+                for part in open.parts.iter_mut().filter(|part| part.source == from) {
+                    part.source = to.clone();
+                }
+                is_unleased(open)
+            })
+        });
     }
 
     fn spend(&mut self, part: Part) {
@@ -288,11 +307,15 @@ impl JournalState {
             CheckpointEntry::Opened(opened) => self.opened = opened,
             CheckpointEntry::Batches { sent, reported } => (self.sent, self.reported) = (sent, reported),
             CheckpointEntry::Spent(part) => self.spend(part),
-            CheckpointEntry::Hold { hold, open } => _ = self.open.insert(hold, open),
+            CheckpointEntry::Hold { hold, open } => self.insert(hold, open),
             CheckpointEntry::Row { key, row } => _ = self.rows.insert(Arc::new(key), row),
             CheckpointEntry::InFlight { key, row } => _ = self.in_flight.insert(Arc::new(key), row),
         }
     }
+}
+
+fn is_unleased(open: &OpenReservation) -> bool {
+    open.parts.iter().any(|part| matches!(part.source, FundingSource::Bucket(_)))
 }
 
 /// Merges `more` into `parts`, with one part per source. `None` if the result has too many parts.
