@@ -417,3 +417,7 @@ fn access_log(settings: &Run, gauges: &Gauges) -> Result<AccessLog, String> {
     AccessLog::open(&sink, gauges.log_lines_dropped.clone())
         .map_err(|error| format!("--access-log {}: {error}", settings.access_log))
 }
+
+#[cfg(test)]
+#[path = "allocations_test.rs"]
+mod tests;

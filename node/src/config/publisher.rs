@@ -3,8 +3,10 @@
 use std::path::PathBuf;
 use std::sync::Arc;
 
+use tollgate_api::bound;
 use tollgate_cluster::state::resources::ResourceKey;
-use tollgate_crds::{Loaded, Problem, Severity};
+use tollgate_crds::{CompiledBudget, Loaded, Problem, ReservationMode, Severity};
+use tollgate_ratelimit::unit::Unit;
 use tollgate_runtime::clock;
 use tollgate_upstream::Upstreams;
 
@@ -128,6 +130,10 @@ impl Publisher {
                 "the last valid version of invalid resources stays active"
             );
         }
+        // The node is ready with its first revision, so no request waits for this.
+        if snapshot.quota.budgets.all().iter().any(counts_tokens) {
+            bound::load_tokenizers();
+        }
         let number = self.config.latest().revision + 1;
         #[expect(clippy::cast_precision_loss, reason = "both stay far below 2^52")]
         {
@@ -152,6 +158,11 @@ impl Publisher {
             problems,
         });
     }
+}
+
+/// Whether admission under this budget may count the tokens of a prompt.
+fn counts_tokens(budget: &CompiledBudget) -> bool {
+    budget.reservation_mode == ReservationMode::MaxCost && budget.budget.unit != Unit::Requests
 }
 
 /// Whether the store defines routing, or may do so in an unreadable entry. Other resources, such as a Budget, are added

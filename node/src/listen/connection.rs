@@ -10,12 +10,15 @@ use std::pin::pin;
 use std::sync::Arc;
 use std::time::Duration;
 
+use futures_util::stream::FuturesUnordered;
+use futures_util::{FutureExt as _, StreamExt as _};
 use http_body_util::BodyExt;
 use hyper::Request;
 use hyper::body::Incoming as IncomingBody;
 use hyper::service::service_fn;
 use hyper_util::rt::{TokioExecutor, TokioIo, TokioTimer};
 use hyper_util::server::conn::auto::Builder;
+use rustls::ServerConfig;
 use tokio::io::{AsyncRead, AsyncWrite};
 use tokio::net::TcpStream;
 use tokio_rustls::TlsAcceptor;
@@ -53,7 +56,7 @@ pub(crate) async fn serve(
     }
     // A WebSocket session runs in this task, so that it counts toward the connection limit and a drain waits for it.
     if let Some(session) = client.activity.session.get() {
-        session.run(client.context.draining.clone()).await;
+        Box::pin(session.run(client.context.draining.clone())).await;
     }
 }
 
@@ -73,9 +76,18 @@ impl ClientConnection {
             None => None,
         };
         let stream = WriteTimeout::new(stream, self.client_timeout(), Arc::clone(&self.activity));
-        let Some(config) = tls else {
-            return self.serve_http(stream, (Protocol::Http, None)).await;
-        };
+        // Boxed, so that a connection has the memory of only one of them.
+        match tls {
+            Some(config) => Box::pin(self.serve_tls(stream, config)).await,
+            None => Box::pin(self.serve_http(stream, (Protocol::Http, None))).await,
+        }
+    }
+
+    async fn serve_tls(
+        &self,
+        stream: WriteTimeout<TcpStream>,
+        config: Arc<ServerConfig>,
+    ) -> ConnectionResult {
         let accepted = TlsAcceptor::from(config).accept(stream);
         let handshake = async { tokio::time::timeout(HANDSHAKE_TIMEOUT, accepted).await? };
         let stream = self.unless_draining(handshake).await?;
@@ -113,10 +125,15 @@ impl ClientConnection {
         let builder = builder(self.client_timeout());
         let mut connection =
             pin!(builder.serve_connection_with_upgrades(TokioIo::new(Lingering::new(stream)), service));
+        // The task wakes several times per request. `FuturesUnordered` polls these futures only when they cause it.
+        let mut stop = FuturesUnordered::from_iter([
+            self.draining().left_future(),
+            self.first_request_timeout().right_future(),
+        ]);
         tokio::select! {
+            biased;
+            _ = stop.next() => {}
             result = connection.as_mut() => return result,
-            () = self.draining() => {}
-            () = self.first_request_timeout() => {}
         }
         connection.as_mut().graceful_shutdown(); // In-flight requests finish; new ones are refused.
         loop {

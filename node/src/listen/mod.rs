@@ -5,7 +5,7 @@
 //! byte starts a TLS record and a listener has a certificate for the address.
 
 mod activity;
-mod connection;
+pub(crate) mod connection;
 mod linger;
 mod tls;
 mod write_timeout;

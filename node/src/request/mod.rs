@@ -59,14 +59,16 @@ pub(crate) async fn handle(gateway: &Arc<Gateway>, mut incoming: Incoming) -> Re
     let result = match target {
         Ok(Target::Upstream(upstream)) => serve(ingress, incoming, upstream, &mut context).await,
         Ok(Target::Models { model_id, .. }) => {
-            route::models::list(ingress, incoming, dialect, model_id.as_deref()).await
+            Box::pin(route::models::list(ingress, incoming, dialect, model_id.as_deref())).await
         }
         Ok(Target::KeyInfo) => Box::pin(key_info::serve(ingress, incoming, &mut context)).await,
         Ok(Target::Object(route)) => {
             Box::pin(objects::endpoint::serve(ingress, incoming, *route, &mut context)).await
         }
         Ok(Target::WebSocket(api)) => Box::pin(websocket::accept(ingress, incoming, api, &mut context)).await,
-        Ok(Target::McpMetadata(document)) => Ok(document.serve(gateway, incoming.request.method()).await),
+        Ok(Target::McpMetadata(document)) => {
+            Ok(Box::pin(document.serve(gateway, incoming.request.method())).await)
+        }
         Ok(Target::Preflight(response)) => Ok(response.map(|()| ResponseBody::from_chunks(Vec::new()))),
         Err(refusal) => Err(refusal),
     };

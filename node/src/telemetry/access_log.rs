@@ -22,6 +22,8 @@ const FLUSH_INTERVAL: Duration = Duration::from_millis(50);
 const FLUSH_TIMEOUT: Duration = Duration::from_secs(1);
 /// The max buffered bytes per shard, about 8,000 lines.
 const MAX_SHARD_BYTES: usize = 4 * 1024 * 1024;
+/// The capacity that a buffer keeps after it was written out.
+const MAX_SPARE_BYTES: usize = 512 * 1024;
 
 /// The destination of the access log.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -59,9 +61,10 @@ impl AccessLog {
         let (flush, flush_requests) = mpsc::sync_channel::<SyncSender<()>>(1);
         let lines = Arc::clone(&shared);
         std::thread::Builder::new().name("access-log".to_owned()).spawn(move || {
+            let mut spare = Vec::new();
             loop {
                 let request = flush_requests.recv_timeout(FLUSH_INTERVAL);
-                lines.write_out(&mut out);
+                lines.write_out(&mut spare, &mut out);
                 match request {
                     Ok(done) => _ = done.try_send(()), // The caller may have timed out.
                     Err(RecvTimeoutError::Timeout) => {}
@@ -95,12 +98,20 @@ impl AccessLog {
 }
 
 impl Shared {
-    fn write_out(&self, out: &mut impl Write) {
+    /// Swaps each shard's buffer with the empty `lines`, so that workers do not have to grow a new one.
+    fn write_out(&self, lines: &mut Vec<u8>, out: &mut impl Write) {
         for shard in &self.shards {
-            let lines = std::mem::take(&mut *shard.lock().unwrap_or_else(PoisonError::into_inner));
-            if !lines.is_empty() && out.write_all(&lines).and_then(|()| out.flush()).is_err() {
-                self.dropped.increment(memchr::memchr_iter(b'\n', &lines).count() as u64);
+            let mut shard = shard.lock().unwrap_or_else(PoisonError::into_inner);
+            if shard.is_empty() {
+                continue;
             }
+            std::mem::swap(&mut *shard, lines);
+            drop(shard);
+            if out.write_all(lines).and_then(|()| out.flush()).is_err() {
+                self.dropped.increment(memchr::memchr_iter(b'\n', lines).count() as u64);
+            }
+            lines.clear();
+            lines.shrink_to(MAX_SPARE_BYTES);
         }
     }
 }

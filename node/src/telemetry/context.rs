@@ -26,6 +26,7 @@ const TOLLGATE_REQUEST_ID: HeaderName = HeaderName::from_static("x-tollgate-requ
 /// The request ID headers that the OpenAI and Anthropic SDKs read.
 const OPENAI_REQUEST_ID: HeaderName = HeaderName::from_static("x-request-id");
 const ANTHROPIC_REQUEST_ID: HeaderName = HeaderName::from_static("request-id");
+static RETRY_COUNT: HeaderName = HeaderName::from_static("x-stainless-retry-count");
 
 /// How a request ended.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -83,7 +84,7 @@ pub(crate) struct FailedAttempt {
 pub(crate) struct RequestContext {
     telemetry: Option<Arc<Telemetry>>,
     dialect: Dialect,
-    request_id: String,
+    request_id: Arc<str>,
     pub(crate) started: Instant,
     pub(crate) peer: SocketAddr,
     pub(crate) method: http::Method,
@@ -135,26 +136,24 @@ impl RequestContext {
         peer: SocketAddr,
         dialect: Dialect,
     ) -> Self {
-        let mut context = Self::empty(dialect, peer);
+        let mut context = Self::empty((new_request_id(), Instant::now()), dialect, peer);
         context.telemetry = Some(Arc::clone(telemetry));
-        context.request_id = new_request_id();
         context.method = request.method().clone();
         request.uri().path().clone_into(&mut context.path);
-        context.client_retry = copy_header(request.headers().get("x-stainless-retry-count"));
+        context.client_retry = copy_header(request.headers().get(&RETRY_COUNT));
         context
     }
 
     /// Moves the context out, so that the response body can own it. The placeholder that remains records nothing.
     pub(crate) fn take(&mut self) -> Self {
-        let mut placeholder = Self::empty(self.dialect, self.peer);
-        placeholder.request_id.clone_from(&self.request_id);
+        let placeholder = Self::empty((Arc::clone(&self.request_id), self.started), self.dialect, self.peer);
         std::mem::replace(self, placeholder)
     }
 
     /// Creates the context of one message in a batch, which is recorded like a request of its own.
     pub(crate) fn for_part(&self) -> Self {
-        let mut part = Self::empty(self.dialect, self.peer);
-        (part.telemetry, part.request_id) = (self.telemetry.clone(), new_request_id());
+        let mut part = Self::empty((new_request_id(), Instant::now()), self.dialect, self.peer);
+        part.telemetry.clone_from(&self.telemetry);
         (part.path, part.rule) = (self.path.clone(), self.rule.clone());
         (part.consumer, part.api_key) = (self.consumer.clone(), self.api_key.clone());
         part
@@ -243,12 +242,12 @@ impl RequestContext {
         response
     }
 
-    fn empty(dialect: Dialect, peer: SocketAddr) -> Self {
+    fn empty((request_id, started): (Arc<str>, Instant), dialect: Dialect, peer: SocketAddr) -> Self {
         Self {
             telemetry: None,
             dialect,
-            request_id: String::new(),
-            started: Instant::now(),
+            request_id,
+            started,
             peer,
             method: http::Method::POST,
             path: String::new(),
@@ -307,8 +306,8 @@ fn copy_header(value: Option<&HeaderValue>) -> Option<Box<str>> {
     value?.to_str().ok().map(Box::from)
 }
 
-fn new_request_id() -> String {
-    let mut id = String::with_capacity(36);
-    write!(id, "req_{:032x}", rand::random::<u128>()).expect("writing to a string cannot fail");
-    id
+fn new_request_id() -> Arc<str> {
+    let mut id = *b"req_00000000000000000000000000000000";
+    hex::encode_to_slice(rand::random::<[u8; 16]>(), &mut id[4..]).expect("16 bytes have 32 digits");
+    std::str::from_utf8(&id).expect("hex digits are UTF-8").into()
 }

@@ -1,11 +1,11 @@
 //! Formats a request context as one JSON line. Fields are written directly into the log buffer, without intermediate
 //! values. Fixed field names need no escaping.
 
-use std::fmt::Display;
-use std::io::Write as _;
+use std::net::SocketAddr;
 use std::time::Duration;
 
 use serde::Serialize;
+use tollgate_crds::ResourceName;
 use tollgate_ratelimit::{Certainty, Usage};
 use tollgate_runtime::clock;
 
@@ -17,12 +17,12 @@ pub(super) fn write(buffer: &mut Vec<u8>, context: &RequestContext) {
     let mut line = Line { buffer };
     line.buffer.extend_from_slice(b"{\"time_ms\":");
     line.value(&clock::unix_ms());
-    line.unescaped("request_id", &context.request_id());
-    line.unescaped("peer", &context.peer);
+    line.unescaped("request_id", &[context.request_id()]);
+    line.address("peer", context.peer);
     line.field("method", context.method.as_str());
     line.field("path", context.path.as_str());
     line.field("status", &context.status.as_u16());
-    line.unescaped("end", &context.end.name());
+    line.unescaped("end", &[context.end.name()]);
     line.field("duration_ms", &milliseconds(context.started.elapsed()));
     line.field("request_bytes", &context.request_bytes);
     line.field("reply_bytes", &context.reply_bytes);
@@ -46,7 +46,7 @@ pub(super) fn write(buffer: &mut Vec<u8>, context: &RequestContext) {
 
 fn write_routing(line: &mut Line<'_>, context: &RequestContext) {
     if !context.operation.is_empty() {
-        line.unescaped("operation", &context.operation);
+        line.unescaped("operation", &[context.operation]);
     }
     line.optional("consumer", context.consumer.as_ref().map(Consumer::name));
     line.optional("api_key", context.api_key.as_deref());
@@ -60,12 +60,11 @@ fn write_routing(line: &mut Line<'_>, context: &RequestContext) {
     }
     line.optional("response_model", context.response_model.as_deref());
     let Some(rule) = &context.rule else { return };
-    // Resource names are DNS names, which need no escaping.
-    line.unescaped("gateway", &rule.gateway);
-    line.unescaped("route", &rule.route);
+    line.resource("gateway", &rule.gateway);
+    line.resource("route", &rule.route);
     line.optional("rule", rule.name.as_deref());
     if let Some(candidate) = rule.candidates.get(context.candidate).filter(|_| context.attempts > 0) {
-        line.unescaped("backend", &candidate.backend.name);
+        line.resource("backend", &candidate.backend.name);
         line.field("attempts", &context.attempts);
     }
 }
@@ -101,10 +100,33 @@ impl Line<'_> {
         }
     }
 
-    /// Writes a `Display` value as a JSON string. The value must not contain characters that need escaping.
-    fn unescaped(&mut self, name: &'static str, value: &impl Display) {
+    /// Joins `parts` into a JSON string. They must not contain characters that need escaping.
+    fn unescaped(&mut self, name: &'static str, parts: &[&str]) {
         self.name(name);
-        write!(self.buffer, "\"{value}\"").expect("writing to memory cannot fail");
+        self.buffer.push(b'"');
+        for part in parts {
+            self.buffer.extend_from_slice(part.as_bytes());
+        }
+        self.buffer.push(b'"');
+    }
+
+    /// Resource names are DNS names, which need no escaping.
+    fn resource(&mut self, name: &'static str, resource: &ResourceName) {
+        let slash = if resource.namespace.is_empty() { "" } else { "/" };
+        self.unescaped(name, &[&resource.namespace, slash, &resource.name]);
+    }
+
+    /// `Display` would take as long as a third of the line.
+    fn address(&mut self, name: &'static str, address: SocketAddr) {
+        let SocketAddr::V4(address) = address else { return self.field(name, &address) };
+        self.name(name);
+        for (before, octet) in b"\"...".iter().zip(address.ip().octets()) {
+            self.buffer.push(*before);
+            self.value(&octet);
+        }
+        self.buffer.push(b':');
+        self.value(&address.port());
+        self.buffer.push(b'"');
     }
 
     /// Writes a field whose name comes from the configuration and must be escaped.

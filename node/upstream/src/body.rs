@@ -34,7 +34,7 @@ impl From<Segments> for UpstreamBody {
 impl UpstreamBody {
     /// Creates a buffered body that sets `was_sent` when its first chunk is sent.
     pub fn with_sent_flag(segments: Segments, was_sent: &Arc<AtomicBool>) -> Self {
-        Self::Buffered(SegmentsBody { was_sent: Arc::clone(was_sent), ..segments.into() })
+        Self::Buffered(SegmentsBody::new(segments, Arc::clone(was_sent)))
     }
 }
 
@@ -82,9 +82,15 @@ pub struct SegmentsBody {
 
 impl From<Segments> for SegmentsBody {
     fn from(segments: Segments) -> Self {
+        Self::new(segments, Arc::default())
+    }
+}
+
+impl SegmentsBody {
+    fn new(segments: Segments, was_sent: Arc<AtomicBool>) -> Self {
         let remaining: VecDeque<Bytes> = segments.into_parts().into();
         let remaining_bytes = remaining.iter().map(|part| part.len() as u64).sum();
-        Self { remaining, remaining_bytes, was_sent: Arc::default() }
+        Self { remaining, remaining_bytes, was_sent }
     }
 }
 

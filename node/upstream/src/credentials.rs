@@ -6,7 +6,7 @@ use tollgate_api::endpoint::Schema;
 use tollgate_crds::{AwsKeys, Backend, CredentialKind, Sensitive};
 
 /// Headers in which clients send credentials for the gateway or a provider.
-const CREDENTIAL_HEADERS: [HeaderName; 6] = [
+static CREDENTIAL_HEADERS: [HeaderName; 6] = [
     header::AUTHORIZATION,
     header::PROXY_AUTHORIZATION,
     header::COOKIE,
@@ -16,7 +16,7 @@ const CREDENTIAL_HEADERS: [HeaderName; 6] = [
 ];
 /// Headers that select the account to bill. If forwarded with the gateway's key, they cause a rejection or bill the
 /// wrong account.
-const ACCOUNT_HEADERS: [HeaderName; 6] = [
+static ACCOUNT_HEADERS: [HeaderName; 6] = [
     HeaderName::from_static("openai-organization"),
     HeaderName::from_static("openai-project"),
     HeaderName::from_static("anthropic-organization-id"),
@@ -109,7 +109,7 @@ pub fn set_key_header(backend: &Backend, key: &str, headers: &mut HeaderMap) -> 
         CredentialKind::ApiKey if backend.google.is_none() && backend.schema == Schema::GcpVertexAi => {
             (HeaderName::from_static("x-goog-api-key"), key.to_owned())
         }
-        CredentialKind::ApiKey => (header::AUTHORIZATION, format!("Bearer {key}")),
+        CredentialKind::ApiKey => (header::AUTHORIZATION, ["Bearer ", key].concat()),
         CredentialKind::AzureApiKey => (HeaderName::from_static("api-key"), key.to_owned()),
         CredentialKind::AnthropicApiKey => (HeaderName::from_static("x-api-key"), key.to_owned()),
     };

@@ -59,6 +59,9 @@ pub enum ResponseBodyError {
 impl UpstreamResponse {
     /// Wraps the body in a decoder and removes the encoding headers. An unknown encoding is left unchanged.
     pub fn decompress(response: Response<Incoming>) -> Response<Self> {
+        if !response.headers().contains_key(header::CONTENT_ENCODING) {
+            return response.map(|body| Self { body, decompression: None });
+        }
         let (mut head, body) = response.into_parts();
         let decoder = match encoding(&head.headers).as_str() {
             "identity" => {

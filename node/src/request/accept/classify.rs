@@ -273,7 +273,10 @@ fn gemini_target(suffix: &str) -> Option<UpstreamTarget> {
 /// Strips the Gemini API's `/v1beta` prefix, or Vertex AI's version, project and publisher. None for other paths.
 fn strip_google(path: &str) -> Option<&str> {
     const PUBLISHER: &str = "/publishers/google";
-    if let Some(at) = path.find(PUBLISHER) {
+    // `contains` is much cheaper than `find`.
+    if path.contains(PUBLISHER)
+        && let Some(at) = path.find(PUBLISHER)
+    {
         return Some(&path[at + PUBLISHER.len()..]);
     }
     ["/v1beta1", "/v1beta"].iter().find_map(|version| path.strip_prefix(version))

@@ -210,7 +210,7 @@ async fn read_model_body(
         Encoding::Gzip => {
             // A small body can expand up to the limit, so authenticate the client before decompressing.
             authenticate().await?;
-            encoding::gunzip(body, max_bytes, limits.body_memory.empty_permit()).await
+            Box::pin(encoding::gunzip(body, max_bytes, limits.body_memory.empty_permit())).await
         }
     }
 }

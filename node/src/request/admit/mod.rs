@@ -67,7 +67,8 @@ use reserve::{Denial, OtherCandidates, covers, reserve_for};
 pub(crate) struct Admission {
     /// Counts toward the node's limit of in-flight requests. None for a free request, which has no reservation either.
     slot: Option<Slot>,
-    active: Option<ActiveReservation>,
+    /// Boxed, because it is large and moves through every step.
+    active: Option<Box<ActiveReservation>>,
     /// The index of the candidate that the reservation is for.
     pub(crate) candidate: usize,
     /// Candidates to skip: those that a budget refused, and context window fallbacks.
@@ -151,7 +152,7 @@ async fn reserve_any(
     routed: Routed<'_>,
     skipped: &mut Tried,
     context: &mut RequestContext,
-) -> Result<(usize, ActiveReservation), Refusal> {
+) -> Result<(usize, Box<ActiveReservation>), Refusal> {
     let Routed { gateway, plan, accepted } = routed;
     let mut first_denial: Option<(usize, Denial)> = None;
     while let Some(candidate) = forward::choose(gateway, plan, &accepted.peek.model, skipped) {
@@ -178,8 +179,9 @@ async fn reserve_any(
         return Err(denial.refusal);
     }
     // No other candidate is available, so wait for other requests to release the first candidate's budget.
-    let active =
-        reserve_for(routed, candidate, OtherCandidates::None).await.map_err(|denial| denial.refusal)?;
+    let active = Box::pin(reserve_for(routed, candidate, OtherCandidates::None))
+        .await
+        .map_err(|denial| denial.refusal)?;
     context.failed_attempts.clear();
     Ok((candidate, active))
 }
@@ -238,7 +240,9 @@ impl Admission {
 
     /// Whether the response must be read to its end even if the client disconnects, to learn what it costs.
     pub(crate) fn needs_final_usage(&self) -> bool {
-        let Some(ActiveReservation { features, account, growing, .. }) = &self.active else { return false };
+        let Some(ActiveReservation { features, account, growing, .. }) = self.active.as_deref() else {
+            return false;
+        };
         let may_continue = match account.facts.on_disconnect() {
             Some(OnDisconnect::Stops) => false,
             Some(OnDisconnect::Continues) => true,
@@ -292,7 +296,7 @@ impl Admission {
     }
 
     fn find_exhausted_budget(&self) -> Option<ExhaustedBudget> {
-        let ActiveReservation { account, growing, .. } = self.active.as_ref()?;
+        let ActiveReservation { account, growing, .. } = self.active.as_deref()?;
         let CompiledBudget { resource, budget, .. } =
             &*account.shares.get(growing.as_ref()?.exhausted_budget?)?.budget;
         let now = Timestamp(clock::unix_ms());
@@ -315,7 +319,7 @@ impl Admission {
     /// Updates the price for the model that the response names, if the requested model has no listed price, is an Azure
     /// deployment name, or has fallback models.
     fn set_response_model(&mut self, model: &str) {
-        let Some(ActiveReservation { account, features, .. }) = &mut self.active else { return };
+        let Some(ActiveReservation { account, features, .. }) = self.active.as_deref_mut() else { return };
         let (candidate, prices) = (&self.rule.candidates[self.candidate], &self.config.snapshot.quota.prices);
         let (backend, requested, day) =
             (&candidate.backend, candidate.model(&account.key.model), account.key.hour / 24);
@@ -395,7 +399,7 @@ impl Admission {
         details: &UsageDetails,
         final_attempt: FinalAttempt,
     ) -> Option<Row> {
-        let ActiveReservation { reservation, account, features, .. } = self.active.take()?;
+        let ActiveReservation { reservation, account, features, .. } = *self.active.take()?;
         let bill =
             Bill::new((&self.rule, self.candidate), &account, &self.config.snapshot.quota.prices, self.terms);
         bill.report_unknown(details);
@@ -449,7 +453,8 @@ impl Admission {
 
     /// Settles a request that the provider rejected. It costs nothing, but counts toward request limits.
     fn count_request(&mut self) {
-        let Some(ActiveReservation { reservation, account, .. }) = self.active.take() else { return };
+        let Some(active) = self.active.take() else { return };
+        let ActiveReservation { reservation, account, .. } = *active;
         let counts = |share: &quota::Share| {
             share.budget.budget.unit == Unit::Requests
                 && share.budget.reservation_mode != ReservationMode::Concurrency

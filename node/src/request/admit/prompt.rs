@@ -1,9 +1,10 @@
 //! Bounds the tokens of a request's prompt: cheaply by its bytes, then with a tokenizer, then by asking the provider.
 
-use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::{Arc, LazyLock};
 
-use tollgate_api::bound::{self, Bound};
+use tollgate_api::bound::{self, Bound, CacheScope, CountCache};
 use tollgate_api::endpoint::Endpoint;
+use tollgate_runtime::workers;
 
 use crate::quota::Account;
 use crate::request::accept::{Accepted, Kind};
@@ -12,7 +13,7 @@ use crate::request::refusal::budget::BudgetRefusal;
 
 /// Larger bodies are tokenized on a blocking thread, so that other requests are not delayed.
 const MAX_INLINE_COUNT_BYTES: usize = 16 * 1024;
-static TOKENIZER_LOADED: AtomicBool = AtomicBool::new(false);
+static COUNTS: LazyLock<CountCache> = LazyLock::new(CountCache::default);
 /// The assumed number of provider tokens per 1,000 tokens counted here, until the provider has reported a count. The
 /// newest Claude models produce up to 50% more tokens than OpenAI's for the same text.
 const DEFAULT_TOKENS_PER_1000: u64 = 1_500;
@@ -64,15 +65,15 @@ impl Prompt {
         account: &Account,
     ) -> Result<(), Refusal> {
         let (body, model, images) = (accepted.body.clone(), model.to_owned(), account.facts.images());
-        // The first count loads the vocabularies, so it also runs on a blocking thread.
-        let is_quick = body.len() <= MAX_INLINE_COUNT_BYTES
-            && !self.request.attachments.has_documents
-            && TOKENIZER_LOADED.load(Ordering::Relaxed);
-        let count = move || bound::count(endpoint, &body, &model, images);
-        let counted = if is_quick { Ok(count()) } else { tokio::task::spawn_blocking(count).await };
+        let is_quick = body.len() <= MAX_INLINE_COUNT_BYTES && !self.request.attachments.has_documents;
+        let row = Arc::clone(&account.key);
+        let count = move || {
+            let cache = CacheScope { cache: &COUNTS, owner: &row.consumer };
+            bound::count_cached((endpoint, &body), &model, images, Some(cache))
+        };
+        let counted = if is_quick { Ok(count()) } else { workers::compute(count).await };
         let reason = "counting the input tokens failed";
         self.counted = Some(Box::new(counted.map_err(|_| BudgetRefusal::NoQuorum { budget: None, reason })?));
-        TOKENIZER_LOADED.store(true, Ordering::Relaxed);
         Ok(())
     }
 

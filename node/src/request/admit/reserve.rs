@@ -105,7 +105,7 @@ pub(super) async fn reserve_for(
     routed: Routed<'_>,
     candidate: usize,
     others: OtherCandidates,
-) -> Result<ActiveReservation, Denial> {
+) -> Result<Box<ActiveReservation>, Denial> {
     let (gateway, estimate) = (routed.gateway, estimate(routed, candidate).await?);
     let wait = gateway.admission_wait();
     let started = Instant::now();
@@ -124,7 +124,7 @@ pub(super) async fn reserve_for(
         contention = Some(last_denial).filter(Denial::is_temporary);
     }
     let count_started = Instant::now();
-    pending.estimate.refine().await?;
+    Box::pin(pending.estimate.refine()).await?;
     let counting = count_started.elapsed(); // Not part of the wait.
     deadline += counting;
     pending.final_deadline += counting;
@@ -176,7 +176,7 @@ impl PendingReservation<'_> {
         &mut self,
         others: OtherCandidates,
         mut deadline: Instant,
-    ) -> Result<Result<ActiveReservation, Denial>, Denial> {
+    ) -> Result<Result<Box<ActiveReservation>, Denial>, Denial> {
         self.estimate.update_bound();
         let mut may_start_small = !self.estimate.has_large_reservations();
         let mut sizes = self.estimate.decide(Stage::Counted { max_length: u64::MAX });
@@ -256,7 +256,7 @@ impl PendingReservation<'_> {
         &mut self,
         mut last_denial: Denial,
         others: OtherCandidates,
-    ) -> Result<ActiveReservation, Denial> {
+    ) -> Result<Box<ActiveReservation>, Denial> {
         let limits = &self.routed.gateway.limits;
         let permit = limits.long_waiters.try_acquire();
         let max_wait =
@@ -305,7 +305,7 @@ impl PendingReservation<'_> {
         &mut self,
         size: ReservationSize,
         mut until: Instant,
-    ) -> Result<Result<ActiveReservation, Denial>, Denial> {
+    ) -> Result<Result<Box<ActiveReservation>, Denial>, Denial> {
         let mut refreshed = false;
         loop {
             let (amounts, intent) = (self.estimate.amounts(size.length)?, self.estimate.intent(size.length));
@@ -314,7 +314,7 @@ impl PendingReservation<'_> {
             let requested = (shares.allotments(), &amounts[..]);
             let Refused { part: index, reason } =
                 match shares.wallet().reserve(requested, &intent, timeout).await {
-                    Ok(reservation) => return Ok(Ok(self.estimate.activate(reservation, size))),
+                    Ok(reservation) => return Ok(Ok(Box::new(self.estimate.activate(reservation, size)))),
                     Err(refused) => refused,
                 };
             if matches!(reason, RefusalReason::NoBucket { .. }) && !refreshed {
@@ -350,7 +350,7 @@ impl PendingReservation<'_> {
         &self,
         Refused { part: index, reason: refusal_reason }: Refused,
         amount: Amount,
-    ) -> Result<Result<ActiveReservation, Denial>, Denial> {
+    ) -> Result<Result<Box<ActiveReservation>, Denial>, Denial> {
         let Some(share @ Share { budget, .. }) = self.estimate.account.shares.get(index) else {
             return Err(BudgetRefusal::NoQuorum {
                 budget: None,

@@ -101,14 +101,14 @@ impl Attempt<'_> {
         outgoing: &mut OutgoingRequest<'_>,
     ) -> Result<Credential, AttemptError> {
         if let Some(signer) = &upstream.auth.signer {
-            return self.sign(signer, uri, outgoing).await;
+            return Box::pin(self.sign(signer, uri, outgoing)).await;
         }
         let backend = &self.candidate().backend;
         if credentials::client_key(backend, &self.accepted.headers).is_some() {
             return Ok(Credential::ClientOrNone);
         }
         if let Some(tokens) = &upstream.auth.tokens {
-            let token = self.access_token(tokens, endpoint).await?;
+            let token = Box::pin(self.access_token(tokens, endpoint)).await?;
             return Ok(Credential::from_token(token, backend, &mut outgoing.headers));
         }
         let (affinity, now_ms) = (self.plan.affinity.key(self.index), self.gateway.elapsed_ms());

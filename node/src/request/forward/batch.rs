@@ -38,7 +38,7 @@ impl Attempt<'_> {
                 Ok((response, body)) => {
                     length += body.len();
                     let ModelResponse { processor, status, headers, deadline, idle_timeout, .. } = response;
-                    responses.push((index, (processor, body)));
+                    responses.push((index, (*processor, body)));
                     first.get_or_insert((status, headers, deadline, idle_timeout));
                 }
                 Err(error) => _ = failure.get_or_insert(error),
@@ -69,7 +69,7 @@ impl Attempt<'_> {
         Ok(ModelResponse {
             status,
             headers,
-            processor,
+            processor: Box::new(processor),
             content,
             deadline,
             idle_timeout,

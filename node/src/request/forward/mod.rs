@@ -65,7 +65,8 @@ const MAX_COLLECTED_BYTES: usize = 64 * 1024 * 1024;
 pub(crate) struct ModelResponse {
     pub(crate) status: StatusCode,
     pub(crate) headers: HeaderMap,
-    pub(crate) processor: exchange::ResponseProcessor,
+    /// Boxed, because it is large and the response moves through every step.
+    pub(crate) processor: Box<exchange::ResponseProcessor>,
     pub(crate) content: Content,
     /// The deadline for the entire request.
     pub(crate) deadline: Option<Instant>,
@@ -219,7 +220,7 @@ impl<'a> Attempt<'a> {
         let target = translate::target(self.candidate(), &self.model, options);
         match exchange::parts(endpoint, body, &target) {
             Ok(None) => self.call_with_keys(body, options).await,
-            Ok(Some(parts)) => self.call_in_parts(&parts).await,
+            Ok(Some(parts)) => Box::pin(self.call_in_parts(&parts)).await,
             Err(error) => Err(AttemptError::permanent(Refusal::Untranslatable(error))),
         }
     }

@@ -47,7 +47,7 @@ impl Attempt<'_> {
         }
         let response_context =
             response_context.with_time(clock::unix_ms() / 1_000).with_headers(&head.headers);
-        let mut processor = response_context.begin_as(content_type(&head.headers));
+        let mut processor = Box::new(response_context.begin_as(content_type(&head.headers)));
         if response_context.wants_stream() {
             let is_streaming = matches!(processor.mode(), Mode::Stream | Mode::Gather);
             call.upstream.capabilities.record_streaming(is_streaming);
@@ -161,7 +161,7 @@ impl Attempt<'_> {
     fn build_response(
         &self,
         head: Parts,
-        processor: exchange::ResponseProcessor,
+        processor: Box<exchange::ResponseProcessor>,
         content: Content,
     ) -> ModelResponse {
         let Parts { status, mut headers, .. } = head;

@@ -7,6 +7,7 @@ use std::time::Duration;
 use http::{HeaderMap, HeaderName, HeaderValue, StatusCode, header};
 use tollgate_api::endpoint::{Endpoint, Schema};
 use tollgate_api::{bound, exchange};
+use tollgate_runtime::workers;
 
 use super::{Attempt, AttemptError, ClientLink, Content, Failover, ModelResponse};
 use crate::request::refusal::Refusal;
@@ -64,7 +65,7 @@ impl Attempt<'_> {
         let (endpoint, body) = (self.endpoint, self.accepted.body.clone());
         let model = self.model.to_string();
         // The largest bodies take about a second to tokenize, which must not block other requests.
-        let task = tokio::task::spawn_blocking(move || exchange::estimate(endpoint, &body, &model));
+        let task = workers::compute(move || exchange::estimate(endpoint, &body, &model));
         let result = task.await.map_err(|_| self.unreachable("local token counting failed"))?;
         let (processor, body) =
             result.map_err(|error| AttemptError::permanent(Refusal::Untranslatable(error)))?;
@@ -78,7 +79,7 @@ impl Attempt<'_> {
         Ok(ModelResponse {
             status,
             headers,
-            processor,
+            processor: Box::new(processor),
             content,
             deadline,
             idle_timeout,

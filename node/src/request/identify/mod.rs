@@ -118,7 +118,7 @@ async fn authenticate_for_rule(
         {
             // The added headers select a rule with different authentication requirements.
             let request = (&accepted.headers, &accepted.uri);
-            auth = authenticate((gateway, config), (new_access, new_scope), request).await?;
+            auth = Box::pin(authenticate((gateway, config), (new_access, new_scope), request)).await?;
             set_headers(&mut accepted.headers, &auth.headers);
         }
         rule = rematched;
@@ -155,7 +155,8 @@ fn remove_other_keys(consumers: &ConsumerTable, headers: &mut HeaderMap, uri: &m
 
 /// Whether the text is a Consumer's API key or a token from `tollgate token`, even an expired one.
 fn is_own_credential(consumers: &ConsumerTable, text: &str) -> bool {
-    text.starts_with(TokenKind::Model.prefix()) || consumers.find(text.as_bytes(), 0).is_ok()
+    text.starts_with(TokenKind::Model.prefix())
+        || (consumers.keys().next().is_some() && consumers.find(text.as_bytes(), 0).is_ok())
 }
 
 /// Accepts a client that meets the authentication requirements of any model rule on the listener. This is for requests
@@ -279,7 +280,7 @@ async fn authenticate_consumer(
         return Err(refusal);
     };
     for issuer in quota.issuers.find(token.issuer()) {
-        match verify_jwt(&gateway.key_sets, issuer, text).await {
+        match Box::pin(verify_jwt(&gateway.key_sets, issuer, text)).await {
             Ok(token) => {
                 let subject = token.subject().map_err(token_refusal)?;
                 if let Some(consumer) = consumer_of_token(config, issuer, (token.issuer(), subject)) {

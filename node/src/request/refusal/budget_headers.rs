@@ -4,7 +4,7 @@ use std::fmt::Write as _;
 
 use bytes::Bytes;
 use http::{HeaderMap, HeaderName, HeaderValue};
-use tollgate_ratelimit::money::format_usd;
+use tollgate_ratelimit::money::format_dollars;
 use tollgate_ratelimit::unit::Unit;
 
 use crate::quota::Standing;
@@ -40,7 +40,7 @@ pub(crate) fn write(name: &str, unit: &Unit, standing: Standing, headers: &mut H
     ends[1] = text.len();
     for (end, amount) in ends[2..].iter_mut().zip([standing.limit, standing.left()]) {
         if *unit == Unit::Cost {
-            text.push_str(format_usd(amount).trim_end_matches(" USD"));
+            text.push_str(&format_dollars(amount));
         } else {
             text.push_str(itoa::Buffer::new().format(amount));
         }

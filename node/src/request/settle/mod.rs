@@ -6,7 +6,7 @@ use http::{HeaderMap, HeaderName, HeaderValue, Response, header};
 use tollgate_api::exchange::Mode;
 use tollgate_crds::{Cost, CostInputs};
 use tollgate_ratelimit::Certainty;
-use tollgate_ratelimit::money::format_usd;
+use tollgate_ratelimit::money::format_dollars;
 
 use super::accept::MAX_MODEL_BYTES;
 use super::admit::Funds;
@@ -211,8 +211,7 @@ fn costs(costs: &[Cost], metered: &Metered, context: &RequestContext) -> Vec<(St
 /// Adds the cost, and the budget that truncated the response, if any. These are known before the headers are sent only
 /// if the response is buffered.
 fn write_cost_headers(context: &RequestContext, headers: &mut HeaderMap) {
-    let cost = context.cost_nano_usd.map(format_usd);
-    let cost = cost.map(|text| HeaderValue::try_from(text.strip_suffix(" USD").unwrap_or(&text)));
+    let cost = context.cost_nano_usd.map(|nano_usd| HeaderValue::try_from(format_dollars(nano_usd)));
     let ended_by = context.budget.as_deref().map(HeaderValue::try_from);
     for (name, value) in [(COST_HEADER, cost), (ENDED_BY_HEADER, ended_by)] {
         if let Some(Ok(value)) = value {

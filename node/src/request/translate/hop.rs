@@ -5,7 +5,7 @@ use http::{HeaderMap, HeaderName, HeaderValue, header};
 
 use crate::request::refusal::SHOULD_RETRY;
 
-const HOP_BY_HOP: [HeaderName; 9] = [
+static HOP_BY_HOP: [HeaderName; 9] = [
     header::CONNECTION,
     header::TE,
     header::TRAILER,
@@ -18,7 +18,7 @@ const HOP_BY_HOP: [HeaderName; 9] = [
 ];
 
 /// Response headers that concern the gateway's account or connection with the provider, not the client.
-const HIDDEN_FROM_CLIENT: [HeaderName; 9] = [
+static HIDDEN_FROM_CLIENT: [HeaderName; 9] = [
     header::SET_COOKIE,
     header::SERVER,
     header::ALT_SVC,

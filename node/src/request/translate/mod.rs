@@ -52,7 +52,7 @@ impl PreparedRequest {
 }
 
 /// Headers that the gateway sets again for the upstream, or has already handled.
-const NOT_FORWARDED: [HeaderName; 5] =
+static NOT_FORWARDED: [HeaderName; 5] =
     [header::HOST, header::CONTENT_LENGTH, header::CONTENT_TYPE, header::EXPECT, header::ACCEPT_ENCODING];
 
 /// Lists the Anthropic beta features that a client requests. Other cloud providers reject flags that they do not know.
@@ -108,12 +108,11 @@ pub(crate) fn prepare(
     let model = candidate.model(&accepted.peek.model);
     let target = target(candidate, &model, options);
     let client = filter_betas(&accepted.headers, &backend.beta_filters);
-    let removed_betas = beta_flags(&accepted.headers)
-        .filter(|flag| !backend.beta_filters.iter().all(|filter| filter.allows(flag)));
+    let is_removed = |flag: &&str| !backend.beta_filters.iter().all(|filter| filter.allows(flag));
     let body = if backend.beta_filters.is_empty() {
         body.clone()
     } else {
-        exchange::without_betas(body, removed_betas)
+        exchange::without_betas(body, beta_flags(&accepted.headers).filter(is_removed))
     };
     let upstream = exchange::prepare(endpoint, &client, &body, &accepted.peek, &target)
         .map_err(Refusal::Untranslatable)?;
