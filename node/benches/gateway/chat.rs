@@ -7,10 +7,10 @@ use std::time::{Duration, SystemTime};
 /// Text chunks of a stream, before the finish, usage and `[DONE]` events.
 pub(crate) const CHUNKS: usize = 20;
 
-/// The last event of a stream.
-pub(crate) const STREAM_END: &[u8] = b"data: [DONE]";
+/// The API key of the requests that [`request`] builds.
+pub(crate) const CLIENT_KEY: &str = "bench-client-key";
 
-const KILOBYTE: usize = 1024;
+pub(crate) const KILOBYTE: usize = 1024;
 
 /// A model name, which selects the upstream's response.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -25,13 +25,15 @@ pub(crate) enum Model {
     Paced10,
     /// A stream with a chunk every 50 ms, which is typical for interactive use.
     Paced50,
+    /// A stream of ten seconds whose first chunk comes after one second, as in a coding agent's turn.
+    Agent,
     /// One chunk, then nothing until the client disconnects.
     Idle,
 }
 
 impl Model {
-    pub(crate) const ALL: [Self; 6] =
-        [Self::Small, Self::Large, Self::Stream, Self::Paced10, Self::Paced50, Self::Idle];
+    pub(crate) const ALL: [Self; 7] =
+        [Self::Small, Self::Large, Self::Stream, Self::Paced10, Self::Paced50, Self::Agent, Self::Idle];
 
     pub(crate) fn name(self) -> &'static str {
         match self {
@@ -40,6 +42,7 @@ impl Model {
             Self::Stream => "bench-stream",
             Self::Paced10 => "bench-paced-10",
             Self::Paced50 => "bench-paced-50",
+            Self::Agent => "bench-agent",
             Self::Idle => "bench-idle",
         }
     }
@@ -54,13 +57,25 @@ impl Model {
             Self::Small | Self::Large | Self::Stream | Self::Idle => Duration::ZERO,
             Self::Paced10 => Duration::from_millis(10),
             Self::Paced50 => Duration::from_millis(50),
+            Self::Agent => Duration::from_millis(475),
         }
+    }
+
+    /// The time from the end of the request to the response headers and the first chunk.
+    pub(crate) fn first_chunk_delay(self) -> Duration {
+        Duration::from_secs(u64::from(self == Self::Agent))
+    }
+
+    /// The time from the end of the request to the last chunk.
+    pub(crate) fn duration(self) -> Duration {
+        self.first_chunk_delay()
+            + self.chunk_interval() * u32::try_from(CHUNKS - 1).expect("a stream has few chunks")
     }
 
     fn streams(self) -> bool {
         match self {
             Self::Small | Self::Large => false,
-            Self::Stream | Self::Paced10 | Self::Paced50 | Self::Idle => true,
+            Self::Stream | Self::Paced10 | Self::Paced50 | Self::Agent | Self::Idle => true,
         }
     }
 }
@@ -78,11 +93,15 @@ pub(crate) fn request(address: SocketAddr, model: Model, kilobytes: usize) -> Ve
     let end = "\"}],\"user\":\"bench\"}";
     let filler_bytes = (kilobytes * KILOBYTE).saturating_sub(start.len() + end.len());
     let body = format!("{start}{}{end}", prose(filler_bytes));
+    [head(address, ("/v1/chat/completions", CLIENT_KEY), body.len()), body.into_bytes()].concat()
+}
+
+/// The request line and the headers of a request to `path` with an API key.
+pub(crate) fn head(address: SocketAddr, (path, key): (&str, &str), body_bytes: usize) -> Vec<u8> {
     format!(
-        "POST /v1/chat/completions HTTP/1.1\r\nhost: {address}\r\naccept: application/json\r\n\
-         user-agent: tollgate-bench\r\nauthorization: Bearer bench-client-key\r\n\
-         content-type: application/json\r\ncontent-length: {}\r\n\r\n{body}",
-        body.len()
+        "POST {path} HTTP/1.1\r\nhost: {address}\r\naccept: application/json\r\n\
+         user-agent: tollgate-bench\r\nauthorization: Bearer {key}\r\n\
+         content-type: application/json\r\ncontent-length: {body_bytes}\r\n\r\n"
     )
     .into_bytes()
 }
@@ -99,10 +118,7 @@ pub(crate) fn response(model: Model) -> Vec<u8> {
 
 /// The response body, which a proxy must not change.
 pub(crate) fn response_body(model: Model) -> String {
-    let content = match model {
-        Model::Large => prose(64 * KILOBYTE),
-        Model::Small | Model::Stream | Model::Paced10 | Model::Paced50 | Model::Idle => "Hello.".to_owned(),
-    };
+    let content = if model == Model::Large { prose(64 * KILOBYTE) } else { "Hello.".to_owned() };
     format!(
         "{{\"id\":\"chatcmpl-bench\",\"object\":\"chat.completion\",\"created\":1700000000,\"model\":\"bench\",\
          \"choices\":[{{\"index\":0,\"message\":{{\"role\":\"assistant\",\"content\":\"{content}\"}},\
@@ -149,10 +165,15 @@ fn push_chunk(out: &mut Vec<u8>, data: &[u8]) {
 
 /// Returns the time at which a text event was sent, or `None` for other events.
 pub(crate) fn sent_us(event: &[u8]) -> Option<u64> {
-    const MARK: &[u8] = b"\"content\":\"";
-    let at = super::http1::find(event, MARK)? + MARK.len();
+    let after = |mark: &[u8]| Some(super::http1::find(event, mark)? + mark.len());
+    let at = after(b"\"content\":\"").or_else(|| after(b"\"text\":\""))?;
     let digits = event[at..].split(|byte| *byte == b' ').next()?;
     std::str::from_utf8(digits).ok()?.parse().ok()
+}
+
+/// Whether this is the last event of a stream, in OpenAI's or Anthropic's format.
+pub(crate) fn is_end(event: &[u8]) -> bool {
+    event == b"data: [DONE]" || event.starts_with(b"event: message_stop")
 }
 
 /// The wall-clock time in microseconds. Both ends run on one machine, and `Instant` cannot be compared between

@@ -17,8 +17,8 @@ pub(crate) enum Metric {
     ChunkCpu,
     TotalP50,
     TotalP99,
-    FirstByteP50,
-    FirstByteP99,
+    FirstTokenP50,
+    FirstTokenP99,
     DelayP50,
     DelayP99,
 }
@@ -38,8 +38,8 @@ pub(crate) fn sample(mut outcome: Outcome) -> Sample {
         (Metric::ChunkCpu, per(outcome.chunks)),
         (Metric::TotalP50, percentile(&mut outcome.total_us, 50)),
         (Metric::TotalP99, percentile(&mut outcome.total_us, 99)),
-        (Metric::FirstByteP50, percentile(&mut outcome.first_byte_us, 50)),
-        (Metric::FirstByteP99, percentile(&mut outcome.first_byte_us, 99)),
+        (Metric::FirstTokenP50, percentile(&mut outcome.first_token_us, 50)),
+        (Metric::FirstTokenP99, percentile(&mut outcome.first_token_us, 99)),
         (Metric::DelayP50, percentile(&mut outcome.delay_us, 50)),
         (Metric::DelayP99, percentile(&mut outcome.delay_us, 99)),
     ];

@@ -24,18 +24,24 @@ pub(crate) fn binary() -> Result<PathBuf, String> {
     if path.is_file() { Ok(path) } else { Err(format!("{} is not a file", path.display())) }
 }
 
-/// Writes the manifests and returns the command that runs Tollgate at `address`.
-pub(crate) fn command(binary: &Path, address: SocketAddr, launcher: &Launcher) -> Result<Command, String> {
+/// Writes the manifests and returns the command that runs Tollgate at `address`, with additional `resources`.
+pub(crate) fn command(
+    binary: &Path,
+    address: SocketAddr,
+    launcher: &Launcher,
+    resources: &str,
+) -> Result<Command, String> {
     let manifests = launcher.folder.join("manifests");
     let file = manifests.join("bench.yaml");
     std::fs::create_dir_all(&manifests)
-        .and_then(|()| std::fs::write(&file, manifest(launcher.upstream)))
+        .and_then(|()| std::fs::write(&file, manifest(launcher.upstream) + resources))
         .map_err(|error| format!("{}: {error}", file.display()))?;
     let mut command = Command::new(binary);
     command.arg("run").arg("-f").arg(&manifests);
     command.args(["--listen", &address.to_string(), "--admin", &free_address()?.to_string()]);
     command.arg("--access-log").arg(launcher.folder.join(ACCESS_LOG));
-    command.env("TOLLGATE_DATA", launcher.folder.join("data"));
+    command.args(["--cluster", &free_address()?.to_string()]);
+    command.env("TOLLGATE_DATA", launcher.folder.join(format!("data-{}", address.port())));
     Ok(command)
 }
 
@@ -104,4 +110,10 @@ spec:
   type: APIKey
   apiKey: {secretRef: {name: provider}}
   targetRefs: [{group: aigateway.envoyproxy.io, kind: AIServiceBackend, name: provider}]
+---
+apiVersion: tollgate.dev/v1alpha1
+kind: PriceList
+metadata: {name: bench}
+spec:
+  prices: [{models: ['bench*'], perMillionTokens: {input: '3', output: '15'}}]
 ";

@@ -13,7 +13,7 @@ pub(crate) struct Results {
     pub(crate) bursts: Vec<Comparison>,
     pub(crate) paced: Vec<Comparison>,
     pub(crate) idle: Vec<IdleResult>,
-    pub(crate) resident: Option<Memory>,
+    pub(crate) resident: Vec<(TargetKind, Memory)>,
 }
 
 /// The goal for one metric.
@@ -41,12 +41,12 @@ struct Worst {
 
 const REQUESTS: Goal =
     Goal { name: "requests per second vs bare hyper", limit: Limit::AtLeast(0.6), unit: "x" };
-const CPU: Goal = Goal { name: "CPU per request vs bare hyper", limit: Limit::AtMost(2.0), unit: "x" };
+const CPU: Goal = Goal { name: "CPU per request vs bare hyper", limit: Limit::AtMost(1.5), unit: "x" };
 const STREAM: Goal =
     Goal { name: "added latency of 20 chunks (p50)", limit: Limit::AtMost(1.0), unit: " ms" };
 const CHUNK: Goal = Goal { name: "CPU per chunk, unpaced streams", limit: Limit::AtMost(10.0), unit: " us" };
 const IDLE_STREAM: Goal = Goal { name: "memory of an idle stream", limit: Limit::Under(64.0), unit: " KiB" };
-const RESIDENT: Goal = Goal { name: "resident memory", limit: Limit::Under(40.0), unit: " MiB" };
+const RESIDENT: Goal = Goal { name: "resident memory", limit: Limit::Under(45.0), unit: " MiB" };
 
 /// Prints each goal with the worst measured value.
 pub(crate) fn print(results: &Results) {
@@ -63,7 +63,8 @@ pub(crate) fn print(results: &Results) {
     STREAM.print(STREAM.worst(unsaturated, added_ms));
     CHUNK.print(CHUNK.worst(&results.bursts, |comparison, kind| comparison.value(kind, Metric::ChunkCpu)));
     IDLE_STREAM.print(idle(&results.idle));
-    RESIDENT.print(results.resident.map(resident));
+    let own = results.resident.iter().find(|(kind, _)| *kind == TargetKind::Tollgate);
+    RESIDENT.print(own.map(|(_, memory)| resident(*memory)));
 }
 
 fn idle(rows: &[IdleResult]) -> Option<Worst> {

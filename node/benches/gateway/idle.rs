@@ -12,7 +12,7 @@ use crate::measure::{Memory, to_f64};
 use crate::targets::{Launcher, Target, TargetKind};
 
 /// Keeps lazy initialization by the first requests from being attributed to the streams.
-const WARM_UP: Duration = Duration::from_millis(300);
+const WARM_UP: Duration = Duration::from_secs(1);
 
 /// The wait before each memory reading.
 const SETTLE_TIME: Duration = Duration::from_millis(500);
@@ -73,6 +73,7 @@ async fn warm_up(target: &Target) -> Result<(), String> {
     let plan = Plan {
         addresses: vec![target.address],
         requests: vec![chat::request(target.address, Model::Stream, 1)],
+        body: Vec::new(),
         order: vec![0],
         expect: Expect::Stream,
         connections: 4,

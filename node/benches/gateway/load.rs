@@ -3,6 +3,7 @@
 //! stops the measurement with an error, so that a failing proxy gets no result.
 
 use std::net::SocketAddr;
+use std::ops::RangeInclusive;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 use std::time::{Duration, Instant};
@@ -10,12 +11,12 @@ use std::time::{Duration, Instant};
 use tokio::task::JoinSet;
 use tokio::time::{MissedTickBehavior, interval, sleep, timeout};
 
-use crate::chat::{self, CHUNKS, STREAM_END};
+use crate::chat::{self, CHUNKS};
 use crate::http1::{Connection, find};
 use crate::measure::{Cpu, micros};
 
 /// The time that in-flight requests get to finish after the window.
-const DRAIN_TIMEOUT: Duration = Duration::from_secs(5);
+const DRAIN_TIMEOUT: Duration = Duration::from_secs(15);
 
 /// The distance between the connections' starting positions in `Plan::order`.
 const START_OFFSET: usize = 997;
@@ -25,6 +26,8 @@ pub(crate) struct Plan {
     /// Connections are distributed over these addresses.
     pub(crate) addresses: Vec<SocketAddr>,
     pub(crate) requests: Vec<Vec<u8>>,
+    /// Sent after each of `requests`, which then have only headers. Thousands of users can share one large body.
+    pub(crate) body: Vec<u8>,
     /// Indexes into `requests`. Each connection cycles through them from a different starting position.
     pub(crate) order: Vec<usize>,
     pub(crate) expect: Expect,
@@ -41,7 +44,11 @@ pub(crate) struct Plan {
 /// The expected response.
 #[derive(Clone, Copy)]
 pub(crate) enum Expect {
-    Body { bytes: usize },
+    /// A JSON body that the proxy has serialized again, so its length is unknown.
+    Rewritten,
+    Body {
+        bytes: usize,
+    },
     Stream,
 }
 
@@ -57,8 +64,8 @@ pub(crate) struct Outcome {
     pub(crate) cpu: Option<Duration>,
     /// Time from the first request byte to the last response byte.
     pub(crate) total_us: Vec<f64>,
-    /// Time to the first byte of the response body.
-    pub(crate) first_byte_us: Vec<f64>,
+    /// Time from the first request byte to the first text of a stream.
+    pub(crate) first_token_us: Vec<f64>,
     /// Time from the provider sending a chunk to the client receiving it.
     pub(crate) delay_us: Vec<f64>,
 }
@@ -102,7 +109,7 @@ pub(crate) async fn run(plan: Plan, processes: &[u32]) -> Result<Outcome, String
             Some(client) => {
                 let partial = client.map_err(|error| format!("a load client failed: {error}"))??;
                 outcome.total_us.extend(partial.total_us);
-                outcome.first_byte_us.extend(partial.first_byte_us);
+                outcome.first_token_us.extend(partial.first_token_us);
                 outcome.delay_us.extend(partial.delay_us);
             }
         }
@@ -165,9 +172,14 @@ async fn exchange(
 ) -> Result<(), String> {
     let start = Instant::now();
     connection.send(request).await?;
+    connection.send(&plan.body).await?;
     let ended = match plan.expect {
         Expect::Body { bytes } => {
-            read_body(connection, bytes).await?;
+            read_body(connection, bytes..=bytes).await?;
+            true
+        }
+        Expect::Rewritten => {
+            read_body(connection, 1..=usize::MAX).await?;
             true
         }
         Expect::Stream => read_stream(connection, state, (start, partial)).await?,
@@ -179,16 +191,16 @@ async fn exchange(
     Ok(())
 }
 
-async fn read_body(connection: &mut Connection, expected: usize) -> Result<(), String> {
+async fn read_body(connection: &mut Connection, expected: RangeInclusive<usize>) -> Result<(), String> {
     let mut body = expect_success(connection).await?;
     let mut count = 0;
     while let Some(data) = connection.next_data(&mut body).await? {
         count += data.len();
     }
-    if count == expected {
+    if expected.contains(&count) {
         Ok(())
     } else {
-        Err(format!("expected the provider's response of {expected} bytes, got {count}"))
+        Err(format!("expected the provider's response of {} bytes, got {count}", expected.start()))
     }
 }
 
@@ -200,9 +212,7 @@ async fn read_stream(
 ) -> Result<bool, String> {
     let mut body = expect_success(connection).await?;
     let mut events = EventParser::default();
-    let mut first_byte = None;
     while let Some(data) = connection.next_data(&mut body).await? {
-        first_byte.get_or_insert_with(|| start.elapsed());
         if state.done() {
             return Ok(false);
         }
@@ -210,6 +220,9 @@ async fn read_stream(
             let chunks_before = events.chunks;
             events.feed(data, Some(&mut partial.delay_us));
             state.chunks.fetch_add(events.chunks - chunks_before, Ordering::Relaxed);
+            if chunks_before == 0 && events.chunks > 0 {
+                partial.first_token_us.push(micros(start.elapsed()));
+            }
         } else {
             events.feed(data, None);
         }
@@ -220,9 +233,6 @@ async fn read_stream(
             "expected a stream of {CHUNKS} chunks and [DONE], got {} and {end}",
             events.chunks
         ));
-    }
-    if state.measuring() {
-        partial.first_byte_us.extend(first_byte.map(micros));
     }
     Ok(true)
 }
@@ -263,7 +273,7 @@ impl EventParser {
                     delays.push(micros(Duration::from_micros(now_us.saturating_sub(sent_us))));
                 }
             }
-            self.ended |= event == STREAM_END;
+            self.ended |= chat::is_end(event);
             used += length + 2;
         }
         self.buffer.drain(..used);

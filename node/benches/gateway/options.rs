@@ -4,18 +4,19 @@ use std::time::Duration;
 
 use clap::{Parser, ValueEnum};
 
-use crate::envoy::EnvoyMode;
+use crate::targets::TargetKind;
 
 const DESCRIPTION: &str =
-    "Benchmarks Tollgate against a bare hyper proxy, Envoy and direct requests to the provider.";
+    "Benchmarks Tollgate against a bare hyper proxy, Envoy, LiteLLM and direct requests to the provider.";
 
 const USAGE: &str = "cargo bench -p tollgate --bench gateway -- [OPTIONS]";
 
 /// The raw command-line arguments.
 #[derive(Debug, Parser)]
 #[command(about = DESCRIPTION, override_usage = USAGE, after_help = AFTER_HELP)]
+#[expect(clippy::struct_excessive_bools, reason = "command-line flags")]
 struct Arguments {
-    /// Run one short round (under 40 seconds instead of 4 minutes), for rough results only
+    /// Run one short round, for rough results only
     #[arg(long)]
     quick: bool,
 
@@ -39,6 +40,10 @@ struct Arguments {
     #[arg(long)]
     no_envoy: bool,
 
+    /// Do not install or measure LiteLLM
+    #[arg(long)]
+    no_litellm: bool,
+
     /// Passed by `cargo bench`. Without it nothing runs, so that `cargo test --all-targets` stays fast
     #[arg(long, hide = true)]
     bench: bool,
@@ -49,7 +54,8 @@ Reading the report: `vs bare` is the ratio to the bare hyper proxy, and `added` 
 the provider. Both are computed per round, and the median is shown. `CPU` covers only the proxy process, so it is the most
 reliable number on a busy machine. Requests per second are for one machine that the load, the provider and the proxy share.
 
-Set TOLLGATE_BENCH_GATEWAY or TOLLGATE_BENCH_ENVOY to measure a binary other than the one from cargo or pip.";
+Set TOLLGATE_BENCH_GATEWAY, TOLLGATE_BENCH_ENVOY or TOLLGATE_BENCH_LITELLM to measure a program other than the
+one from cargo or pip.";
 
 /// A part of the benchmark.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
@@ -60,6 +66,8 @@ pub(crate) enum Part {
     Stream,
     /// Memory usage of idle streams
     Idle,
+    /// 2,000 concurrent streams with 400 KB prompts, under budgets
+    Agents,
     /// A three-node cluster, with and without API keys and budgets
     Cluster,
 }
@@ -69,7 +77,8 @@ pub(crate) struct Options {
     pub(crate) parts: Vec<Part>,
     pub(crate) rounds: usize,
     pub(crate) workers: usize,
-    pub(crate) envoy: EnvoyMode,
+    /// The targets that are neither installed nor measured.
+    pub(crate) skipped: Vec<TargetKind>,
     pub(crate) durations: Durations,
 }
 
@@ -84,6 +93,8 @@ pub(crate) struct Durations {
     pub(crate) paced: Duration,
     /// For the largest number of paced streams, which take 1 s each.
     pub(crate) many: Duration,
+    /// For the streams of agents, after all have started.
+    pub(crate) agents: Duration,
     /// For each cluster measurement.
     pub(crate) cluster: Duration,
 }
@@ -94,6 +105,7 @@ const FULL: Durations = Durations {
     burst: Duration::from_secs(1),
     paced: Duration::from_millis(1200),
     many: Duration::from_secs(2),
+    agents: Duration::from_secs(6),
     cluster: Duration::from_secs(6),
 };
 
@@ -103,6 +115,7 @@ const QUICK: Durations = Durations {
     burst: Duration::from_millis(300),
     paced: Duration::from_millis(600),
     many: Duration::from_secs(1),
+    agents: Duration::from_secs(2),
     cluster: Duration::from_secs(2),
 };
 
@@ -115,17 +128,19 @@ pub(crate) fn read() -> Option<Options> {
     let durations = if arguments.quick { QUICK } else { FULL };
     let default_rounds = if arguments.quick { 1 } else { 3 };
     let all = || Part::value_variants().to_vec();
+    let flags = [(TargetKind::Envoy, arguments.no_envoy), (TargetKind::LiteLlm, arguments.no_litellm)];
     Some(Options {
         parts: if arguments.only.is_empty() { all() } else { arguments.only },
         rounds: arguments.rounds.unwrap_or(default_rounds).into(),
         workers: arguments.workers.into(),
-        envoy: if arguments.no_envoy { EnvoyMode::Skip } else { EnvoyMode::Measure },
+        skipped: flags.into_iter().filter_map(|(kind, is_skipped)| is_skipped.then_some(kind)).collect(),
         durations: Durations {
             warm_up: durations.warm_up,
             plain: durations.plain * arguments.longer,
             burst: durations.burst * arguments.longer,
             paced: durations.paced * arguments.longer,
             many: durations.many * arguments.longer,
+            agents: durations.agents * arguments.longer,
             cluster: durations.cluster * arguments.longer,
         },
     })

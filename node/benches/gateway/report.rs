@@ -2,6 +2,8 @@
 
 use crate::comparison::{Comparison, Metric, Row};
 use crate::idle::IdleResult;
+use crate::measure::Memory;
+use crate::targets::TargetKind;
 
 /// A table column: its title, metric and presentation.
 pub(crate) struct Column {
@@ -41,7 +43,7 @@ pub(crate) const BURSTS: &[Column] = &[
     column("CPU us", Metric::Cpu, View::Number),
     column("per chunk", Metric::ChunkCpu, View::Number),
     column("vs bare", Metric::ChunkCpu, View::RatioToBare),
-    column("1st byte", Metric::FirstByteP50, View::Millis),
+    column("1st token", Metric::FirstTokenP50, View::Millis),
     column("p50 ms", Metric::TotalP50, View::Millis),
     column("added", Metric::TotalP50, View::Added),
     column("p99 ms", Metric::TotalP99, View::Millis),
@@ -50,8 +52,8 @@ pub(crate) const BURSTS: &[Column] = &[
 
 /// Columns for paced streams.
 pub(crate) const PACED: &[Column] = &[
-    column("1st p50", Metric::FirstByteP50, View::Millis),
-    column("1st p99", Metric::FirstByteP99, View::Millis),
+    column("1st p50", Metric::FirstTokenP50, View::Millis),
+    column("1st p99", Metric::FirstTokenP99, View::Millis),
     column("delay p50", Metric::DelayP50, View::Millis),
     column("added", Metric::DelayP50, View::Added),
     column("delay p99", Metric::DelayP99, View::Millis),
@@ -83,6 +85,15 @@ pub(crate) fn print_comparison(comparison: &Comparison, columns: &[Column]) {
         if let Some(reason) = &row.failure {
             println!("  !!! {} FAILED after {} rounds: {reason}", row.kind.name(), row.samples.len());
         }
+    }
+}
+
+/// Prints the resident memory of each proxy.
+pub(crate) fn print_resident(rows: &[(TargetKind, Memory)]) {
+    println!("\nresident memory, with up to 64 connections");
+    println!("  {:<11} {:>9} {:>9}", "", "after MiB", "peak MiB");
+    for (kind, memory) in rows {
+        println!("  {:<11} {:>9.1} {:>9.1}", kind.name(), memory.now_kib / 1024.0, memory.peak_kib / 1024.0);
     }
 }
 

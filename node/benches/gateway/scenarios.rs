@@ -6,6 +6,7 @@ use std::time::Duration;
 use crate::chat::{self, Model};
 use crate::comparison::{Comparison, Row, sample};
 use crate::gateway;
+use crate::litellm;
 use crate::load::{self, Expect, Plan};
 use crate::measure::{Memory, open_files_limit};
 use crate::options::Options;
@@ -29,8 +30,8 @@ pub(crate) struct Scenarios<'a> {
     pub(crate) options: &'a Options,
     pub(crate) launcher: &'a Launcher,
     pub(crate) targets: &'a [Target],
-    /// Tollgate's memory, including its peak, with up to `USUAL_CONNECTIONS` connections.
-    pub(crate) resident: Option<Memory>,
+    /// The memory of each proxy, including its peak, with up to `USUAL_CONNECTIONS` connections.
+    pub(crate) resident: Vec<(TargetKind, Memory)>,
     /// Bytes written to Tollgate's access log. `None` until Tollgate has been measured.
     pub(crate) logged: Option<usize>,
 }
@@ -82,7 +83,7 @@ impl Scenarios<'_> {
         let settings = [
             (Model::Paced10, 1, durations.paced),
             (Model::Paced10, 64, durations.paced),
-            (Model::Paced50, streams_that_fit(), durations.many),
+            (Model::Paced50, streams_that_fit(MANY_STREAMS), durations.many),
         ];
         let mut comparisons = Vec::new();
         for (model, connections, window) in settings {
@@ -98,10 +99,14 @@ impl Scenarios<'_> {
     /// Measures one setting and prints it immediately, so that an interrupted run still gives results.
     async fn compare(&mut self, setting: Setting, columns: &[Column]) -> Comparison {
         eprintln!("… {}", setting.title); // Progress, kept out of the report.
+        let copes = |target: &&Target| {
+            target.kind != TargetKind::LiteLlm || setting.connections <= litellm::MAX_BUSY_CONNECTIONS
+        };
+        let targets: Vec<&Target> = self.targets.iter().filter(copes).collect();
         let fresh = |target: &Target| Row { kind: target.kind, samples: Vec::new(), failure: None };
-        let mut rows: Vec<Row> = self.targets.iter().map(fresh).collect();
+        let mut rows: Vec<Row> = targets.iter().copied().map(fresh).collect();
         for _round in 0..self.options.rounds {
-            for (target, row) in self.targets.iter().zip(&mut rows) {
+            for (target, row) in targets.iter().zip(&mut rows) {
                 if row.failure.is_some() {
                     continue;
                 }
@@ -118,26 +123,28 @@ impl Scenarios<'_> {
     }
 
     fn record_gateway_usage(&mut self, connections: usize) {
-        let gateway = self.targets.iter().find(|target| target.kind == TargetKind::Tollgate);
-        let Some(pid) = gateway.and_then(Target::pid) else {
+        if self.launcher.gateway.is_none() {
             return;
-        };
+        }
         let logged = gateway::truncate_access_log(self.launcher);
         self.logged = Some(self.logged.unwrap_or(0) + logged);
         if connections <= USUAL_CONNECTIONS {
-            self.resident = Memory::of(pid).ok().or(self.resident);
+            let memory = |target: &Target| Some((target.kind, Memory::of(target.pid()?).ok()?));
+            self.resident = self.targets.iter().filter_map(memory).collect();
         }
     }
 }
 
 fn plan(setting: &Setting, target: &Target, options: &Options) -> Plan {
     let expect = match setting.model {
+        Model::Small | Model::Large if target.kind == TargetKind::LiteLlm => Expect::Rewritten,
         Model::Small | Model::Large => Expect::Body { bytes: chat::response_body(setting.model).len() },
-        Model::Stream | Model::Paced10 | Model::Paced50 | Model::Idle => Expect::Stream,
+        Model::Stream | Model::Paced10 | Model::Paced50 | Model::Agent | Model::Idle => Expect::Stream,
     };
     Plan {
         addresses: vec![target.address],
         requests: vec![chat::request(target.address, setting.model, setting.kilobytes)],
+        body: Vec::new(),
         order: vec![0],
         expect,
         connections: setting.connections,
@@ -148,16 +155,16 @@ fn plan(setting: &Setting, target: &Target, options: &Options) -> Plan {
     }
 }
 
-/// Returns how many streams the open file limit allows, up to `MANY_STREAMS`. A proxy needs two connections per stream.
-pub(crate) fn streams_that_fit() -> usize {
+/// Returns how many streams the open file limit allows, up to `wanted`. A proxy needs two connections per stream.
+pub(crate) fn streams_that_fit(wanted: usize) -> usize {
     let limit = open_files_limit();
     let fit = limit.saturating_sub(OTHER_FILES) / 2;
-    if fit < MANY_STREAMS {
+    if fit < wanted {
         println!(
-            "!!! only {fit} streams instead of {MANY_STREAMS}: a process may open only {limit} files (see `ulimit -n`)"
+            "!!! only {fit} streams instead of {wanted}: a process may open only {limit} files (see `ulimit -n`)"
         );
     }
-    MANY_STREAMS.min(fit).max(1)
+    wanted.min(fit).max(1)
 }
 
 fn pluralize(number: usize, noun: &str) -> String {

@@ -3,10 +3,19 @@
 use std::net::SocketAddr;
 use std::path::{Path, PathBuf};
 use std::process::Command;
+use std::time::{Duration, Instant};
 
+use tokio::time::sleep;
+
+use crate::chat::{self, Model};
+use crate::http1::Connection;
+use crate::load::expect_success;
 use crate::options::Options;
 use crate::process::{Process, free_address};
-use crate::{envoy, gateway};
+use crate::{envoy, gateway, litellm};
+
+/// The time from accepting connections to the first successful response.
+const SERVING_TIMEOUT: Duration = Duration::from_secs(20);
 
 /// The kind of target.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -17,6 +26,7 @@ pub(crate) enum TargetKind {
     Bare,
     Tollgate,
     Envoy,
+    LiteLlm,
 }
 
 impl TargetKind {
@@ -26,6 +36,7 @@ impl TargetKind {
             Self::Bare => "bare hyper",
             Self::Tollgate => "tollgate",
             Self::Envoy => "envoy",
+            Self::LiteLlm => "litellm",
         }
     }
 }
@@ -51,14 +62,20 @@ pub(crate) struct Launcher {
     pub(crate) workers: usize,
     pub(crate) gateway: Option<PathBuf>,
     envoy: Option<PathBuf>,
+    litellm: Option<PathBuf>,
     _upstream: Process,
 }
 
 impl Launcher {
     /// Starts the upstream, and prints a warning for each target that is unavailable.
     pub(crate) async fn new(options: &Options, folder: &Path) -> Result<Self, String> {
-        let gateway = gateway::binary().map_err(|reason| warn_skipped("tollgate", &reason)).ok();
-        let envoy = envoy::binary(options.envoy).map_err(|reason| warn_skipped("envoy", &reason)).ok();
+        let find = |kind: TargetKind, binary: fn() -> Result<PathBuf, String>| {
+            let found = (!options.skipped.contains(&kind)).then(binary)?;
+            found.map_err(|reason| warn_skipped(kind.name(), &reason)).ok()
+        };
+        let gateway = find(TargetKind::Tollgate, gateway::binary);
+        let envoy = find(TargetKind::Envoy, envoy::binary);
+        let litellm = find(TargetKind::LiteLlm, litellm::binary);
         let upstream = free_address()?;
         let mut command = role_command("upstream", upstream)?;
         let mut process =
@@ -70,6 +87,7 @@ impl Launcher {
             workers: options.workers,
             gateway,
             envoy,
+            litellm,
             _upstream: process,
         })
     }
@@ -79,15 +97,18 @@ impl Launcher {
         let mut kinds = vec![TargetKind::Direct, TargetKind::Bare];
         kinds.extend(self.gateway.as_ref().map(|_| TargetKind::Tollgate));
         kinds.extend(self.envoy.as_ref().map(|_| TargetKind::Envoy));
+        kinds.extend(self.litellm.as_ref().map(|_| TargetKind::LiteLlm));
         kinds
     }
 
-    /// Starts a new target and waits until it accepts connections.
+    /// Starts a new target and waits until it serves requests.
     pub(crate) async fn start(&self, kind: TargetKind) -> Result<Target, String> {
-        let address = match kind {
-            TargetKind::Direct => self.upstream,
-            TargetKind::Bare | TargetKind::Tollgate | TargetKind::Envoy => free_address()?,
-        };
+        self.start_with(kind, "").await
+    }
+
+    /// Like `start`. Tollgate also gets the resources in `manifest`.
+    pub(crate) async fn start_with(&self, kind: TargetKind, manifest: &str) -> Result<Target, String> {
+        let address = if kind == TargetKind::Direct { self.upstream } else { free_address()? };
         let command = match kind {
             TargetKind::Direct => None,
             TargetKind::Bare => {
@@ -97,7 +118,11 @@ impl Launcher {
             }
             TargetKind::Tollgate => {
                 let binary = self.gateway.as_deref().ok_or("the tollgate binary was not found")?;
-                Some(gateway::command(binary, address, self)?)
+                Some(gateway::command(binary, address, self, manifest)?)
+            }
+            TargetKind::LiteLlm => {
+                let binary = self.litellm.as_deref().ok_or("the litellm program was not found")?;
+                Some(litellm::command(binary, address, self)?)
             }
             TargetKind::Envoy => {
                 let binary = self.envoy.as_deref().ok_or("the envoy binary was not found")?;
@@ -113,7 +138,23 @@ impl Launcher {
         let mut process =
             Process::start(&name, with_worker_threads(&mut command, self.workers), &self.folder)?;
         process.wait_until_listening(address).await?;
+        wait_until_serving(address)
+            .await
+            .map_err(|reason| format!("{name}: {reason}; {}", process.output_tail()))?;
         Ok(Target { kind, address, process: Some(process) })
+    }
+}
+
+/// A target can accept connections before it has loaded its configuration.
+async fn wait_until_serving(address: SocketAddr) -> Result<(), String> {
+    let start = Instant::now();
+    loop {
+        let mut connection = Connection::connect(address).await?;
+        connection.send(&chat::request(address, Model::Small, 1)).await?;
+        match expect_success(&mut connection).await {
+            Err(_) if start.elapsed() < SERVING_TIMEOUT => sleep(Duration::from_millis(50)).await,
+            result => return result.map(drop),
+        }
     }
 }
 

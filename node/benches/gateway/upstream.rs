@@ -9,8 +9,8 @@ use tokio::time::{Instant, sleep_until};
 use crate::chat::{self, Model};
 use crate::http1::{Connection, find};
 
-/// The model name is at the start of the body. This leaves room for anything that a proxy inserts before it.
-const BODY_PREFIX_BYTES: usize = 512;
+/// The model name is in this many bytes at the start of a body, or at its end if a proxy has reordered the fields.
+const EDGE_BYTES: usize = 512;
 
 /// Prebuilt responses.
 struct Responses {
@@ -35,15 +35,17 @@ pub(crate) async fn serve(listener: TcpListener) -> Result<(), String> {
 async fn serve_connection(stream: TcpStream, responses: &Responses) -> Result<(), String> {
     let mut connection = Connection::new(stream).map_err(|error| error.to_string())?;
     while let Some(mut head) = connection.read_head().await? {
-        let mut prefix = Vec::with_capacity(BODY_PREFIX_BYTES);
+        let (mut prefix, mut suffix) = (Vec::with_capacity(EDGE_BYTES), Vec::new());
         while let Some(data) = connection.next_data(&mut head.body).await? {
-            let missing = BODY_PREFIX_BYTES - prefix.len();
-            prefix.extend_from_slice(&data[..data.len().min(missing)]);
+            let (start, rest) = data.split_at(data.len().min(EDGE_BYTES - prefix.len()));
+            prefix.extend_from_slice(start);
+            suffix.extend_from_slice(&rest[rest.len().saturating_sub(EDGE_BYTES)..]);
+            suffix.drain(..suffix.len().saturating_sub(EDGE_BYTES));
         }
-        match model(&prefix) {
+        match model(&prefix).or_else(|| model(&suffix)) {
             Some(Model::Small) => connection.send(&responses.small).await?,
             Some(Model::Large) => connection.send(&responses.large).await?,
-            Some(model @ (Model::Stream | Model::Paced10 | Model::Paced50)) => {
+            Some(model @ (Model::Stream | Model::Paced10 | Model::Paced50 | Model::Agent)) => {
                 stream_chunks(&mut connection, model).await?;
             }
             Some(Model::Idle) => return stall(&mut connection).await,
@@ -63,10 +65,10 @@ fn model(body: &[u8]) -> Option<Model> {
 }
 
 async fn stream_chunks(connection: &mut Connection, model: Model) -> Result<(), String> {
-    let start = Instant::now();
+    let start = Instant::now() + model.first_chunk_delay();
     let mut out = chat::STREAM_HEAD.to_vec();
     for number in 0..chat::CHUNKS {
-        if number > 0 && !model.chunk_interval().is_zero() {
+        if !model.chunk_interval().is_zero() && (number > 0 || !model.first_chunk_delay().is_zero()) {
             let number = u32::try_from(number).expect("a stream has few chunks");
             sleep_until(start + model.chunk_interval() * number).await;
         }

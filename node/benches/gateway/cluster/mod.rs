@@ -117,6 +117,7 @@ fn plan(nodes: &Nodes, requests: Vec<Vec<u8>>, order: Vec<usize>) -> Plan {
     Plan {
         addresses: nodes.clients.clone(),
         requests,
+        body: Vec::new(),
         order,
         expect: Expect::Body { bytes: chat::response_body(Model::Small).len() },
         connections: CONNECTIONS,
