@@ -4,6 +4,8 @@
 use std::collections::HashMap;
 use std::fmt;
 
+use foldhash::fast::RandomState;
+
 use super::host::HostMap;
 use super::{HostPattern, Listener, Protocol, Snapshot};
 
@@ -25,8 +27,8 @@ pub struct InboundPort {
 /// An index of the listeners by port and host.
 #[derive(Debug, Default)]
 pub struct ListenerTable {
-    by_port: HashMap<(u16, Protocol), HostMap<Option<ListenerId>>>,
-    node_address: HashMap<Protocol, HostMap<Option<ListenerId>>>,
+    by_port: HashMap<(u16, Protocol), HostMap<Option<ListenerId>>, RandomState>,
+    node_address: HashMap<Protocol, HostMap<Option<ListenerId>>, RandomState>,
 }
 
 /// Formats a list of listener IDs.

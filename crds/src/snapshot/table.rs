@@ -13,6 +13,7 @@
 use std::collections::{BTreeMap, HashMap, HashSet};
 use std::sync::Arc;
 
+use foldhash::fast::RandomState;
 use http::HeaderMap;
 use tollgate_api::models::ListedModel;
 
@@ -26,7 +27,7 @@ use super::{Access, HeaderMatch, HostPattern, ListenerId, Rule, ValueMatch};
 pub struct RouteTable {
     hosts: HostMap<HostTable>,
     /// The distinct authentication requirements of each listener's rules. `None` stands for rules without any.
-    auth_requirements: HashMap<ListenerId, Vec<Option<Arc<Access>>>>,
+    auth_requirements: HashMap<ListenerId, Vec<Option<Arc<Access>>>, RandomState>,
     rules: Vec<Arc<Rule>>,
     /// The models of rejected routes. See `TableBuilder::block_models`.
     blocked_models: Vec<(Specificity, ValueMatch)>,
@@ -37,7 +38,7 @@ pub struct RouteTable {
 /// The entries of one host pattern. Each list is sorted by rank.
 #[derive(Debug, Default)]
 struct HostTable {
-    by_model: HashMap<String, Vec<Entry>>,
+    by_model: HashMap<String, Vec<Entry>, RandomState>,
     /// The entries without an exact model.
     other: Vec<Entry>,
     listed: Vec<ModelListEntry>,

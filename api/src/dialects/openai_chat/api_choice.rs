@@ -56,7 +56,8 @@ fn is_responses_only(model: &str) -> bool {
     let model = base_name(model);
     let has = |variants: &[&str]| model.split('-').any(|word| variants.contains(&word));
     let is_o_series = model.starts_with('o') && is_openai_model(model);
+    let generation = generation(model);
     RESPONSES_ONLY_PREFIXES.iter().any(|prefix| model.starts_with(prefix))
-        || ((is_o_series || generation(model) >= (5, 0)) && has(&RESPONSES_ONLY_VARIANTS))
-        || (generation(model) >= (6, 0) && has(&INDUSTRY_VARIANTS))
+        || ((is_o_series || generation >= (5, 0)) && has(&RESPONSES_ONLY_VARIANTS))
+        || (generation >= (6, 0) && has(&INDUSTRY_VARIANTS))
 }

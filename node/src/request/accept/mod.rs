@@ -251,7 +251,7 @@ fn peek(
 pub(crate) fn host_of(uri: &Uri, headers: &HeaderMap) -> String {
     let authority = uri.authority().map(http::uri::Authority::as_str);
     let authority = authority.or_else(|| headers.get(header::HOST)?.to_str().ok()).unwrap_or_default();
-    let without_port = match authority.rfind(':') {
+    let without_port = match authority.bytes().rposition(|byte| byte == b':') {
         Some(colon) if !authority[colon..].contains(']') => &authority[..colon],
         Some(_) | None => authority,
     };
