@@ -31,11 +31,11 @@ spec: {rules: [{models: ['gpt-*'], backendRefs: [{name: provider}]}]}
 ---
 kind: Budget
 metadata: {name: scarce}
-spec: {match: {model: gpt-4o}, unit: totalTokens, limit: 5000, window: {every: month}}
+spec: {match: {models: [gpt-4o]}, unit: totalTokens, limit: 5000, window: {every: month}}
 ---
 kind: Budget
 metadata: {name: ample}
-spec: {match: {model: gpt-4.1}, limit: 1000000 USD, window: {every: month}}
+spec: {match: {models: [gpt-4.1]}, limit: 1000000 USD, window: {every: month}}
 ";
 
 /// One test, because a process can start only one node.
