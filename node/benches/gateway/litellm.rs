@@ -38,5 +38,7 @@ pub(crate) fn command(binary: &Path, address: SocketAddr, launcher: &Launcher) -
     command.args(["--host", &address.ip().to_string(), "--port", &address.port().to_string()]);
     // Without the first variable, LiteLLM downloads its price list at startup.
     command.env("LITELLM_LOCAL_MODEL_COST_MAP", "True").env("LITELLM_LOG", "ERROR");
+    // LiteLLM's documented setting for local use without keys. It listens on loopback.
+    command.env("LITELLM_DANGEROUSLY_PERMIT_WEAK_OR_UNSET_MASTER_KEY", "true");
     Ok(command)
 }

@@ -9,8 +9,10 @@ use tokio::time::{Instant, sleep_until};
 use crate::chat::{self, Model};
 use crate::http1::{Connection, find};
 
-/// The model name is in this many bytes at the start of a body, or at its end if a proxy has reordered the fields.
-const EDGE_BYTES: usize = 512;
+/// The model name is in this many bytes at the start of a body.
+const PREFIX_BYTES: usize = 512;
+/// Or in this many at its end, if a proxy has put the messages first. The tool definitions may follow it.
+const SUFFIX_BYTES: usize = 16 * 1024;
 
 /// Prebuilt responses.
 struct Responses {
@@ -35,14 +37,19 @@ pub(crate) async fn serve(listener: TcpListener) -> Result<(), String> {
 async fn serve_connection(stream: TcpStream, responses: &Responses) -> Result<(), String> {
     let mut connection = Connection::new(stream).map_err(|error| error.to_string())?;
     while let Some(mut head) = connection.read_head().await? {
-        let (mut prefix, mut suffix) = (Vec::with_capacity(EDGE_BYTES), Vec::new());
+        let (mut prefix, mut suffix) = (Vec::with_capacity(PREFIX_BYTES), Vec::new());
+        let mut found = None;
         while let Some(data) = connection.next_data(&mut head.body).await? {
-            let (start, rest) = data.split_at(data.len().min(EDGE_BYTES - prefix.len()));
-            prefix.extend_from_slice(start);
-            suffix.extend_from_slice(&rest[rest.len().saturating_sub(EDGE_BYTES)..]);
-            suffix.drain(..suffix.len().saturating_sub(EDGE_BYTES));
+            if found.is_none() {
+                prefix.extend_from_slice(&data[..data.len().min(PREFIX_BYTES - prefix.len())]);
+                found = model(&prefix);
+            }
+            if found.is_none() {
+                suffix.extend_from_slice(data);
+                suffix.drain(..suffix.len().saturating_sub(SUFFIX_BYTES));
+            }
         }
-        match model(&prefix).or_else(|| model(&suffix)) {
+        match found.or_else(|| model(&suffix)) {
             Some(Model::Small) => connection.send(&responses.small).await?,
             Some(Model::Large) => connection.send(&responses.large).await?,
             Some(model @ (Model::Stream | Model::Paced10 | Model::Paced50 | Model::Agent)) => {
