@@ -3,6 +3,7 @@
 use std::net::SocketAddr;
 use std::path::{Path, PathBuf};
 use std::process::Command;
+use std::time::Duration;
 
 use serde_json::json;
 
@@ -16,6 +17,10 @@ const PACKAGE: &str = "litellm[proxy]==1.106.2";
 
 /// Under more load than this, LiteLLM builds a backlog that would slow down the next target's measurement.
 pub(crate) const MAX_BUSY_CONNECTIONS: usize = 16;
+/// LiteLLM completes too few requests in a shorter measurement.
+pub(crate) const MIN_WINDOW: Duration = Duration::from_secs(3);
+/// The time that LiteLLM gets for the requests that are still open when a measurement ends.
+pub(crate) const DRAIN_TIME: Duration = Duration::from_secs(1);
 
 /// Returns the `litellm` program, installing it if needed.
 pub(crate) fn binary() -> Result<PathBuf, String> {

@@ -114,6 +114,9 @@ impl Scenarios<'_> {
                     Ok(outcome) => row.samples.push(sample(outcome)),
                     Err(reason) => row.failure = Some(reason),
                 }
+                if target.kind == TargetKind::LiteLlm {
+                    tokio::time::sleep(litellm::DRAIN_TIME).await;
+                }
             }
         }
         self.record_gateway_usage(setting.connections);
@@ -141,6 +144,7 @@ fn plan(setting: &Setting, target: &Target, options: &Options) -> Plan {
         Model::Small | Model::Large => Expect::Body { bytes: chat::response_body(setting.model).len() },
         Model::Stream | Model::Paced10 | Model::Paced50 | Model::Agent | Model::Idle => Expect::Stream,
     };
+    let min_window = if target.kind == TargetKind::LiteLlm { litellm::MIN_WINDOW } else { Duration::ZERO };
     Plan {
         addresses: vec![target.address],
         requests: vec![chat::request(target.address, setting.model, setting.kilobytes)],
@@ -151,7 +155,7 @@ fn plan(setting: &Setting, target: &Target, options: &Options) -> Plan {
         spread: setting.model.chunk_interval() * STREAM_GAPS,
         interval: None,
         warm_up: options.durations.warm_up,
-        window: setting.window,
+        window: setting.window.max(min_window),
     }
 }
 
