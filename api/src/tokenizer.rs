@@ -1,9 +1,11 @@
 //! Counts tokens locally with OpenAI's tokenizers.
 //!
-//! The `tiktoken` crate is pure Rust with few dependencies, and its run time is roughly linear for any input. Its two
-//! embedded vocabularies add 1.2 MB to the binary and are unpacked on first use. Of the alternatives, `tiktoken-rs` is
-//! quadratic on long runs of letters, like the original, and `bpe-openai` is as safe and fast but adds 47 MB to the
-//! binary and a minute to the build.
+//! The `tiktoken` crate is pure Rust with few dependencies, and its run time is roughly linear for any text that
+//! [`segments`] has split. Its two embedded vocabularies add 1.2 MB to the binary and are unpacked on first use. Of the
+//! alternatives, `tiktoken-rs` is quadratic on long runs of letters, like the original, and `bpe-openai` is as safe and
+//! fast but adds 47 MB to the binary and a minute to the build.
+
+use std::iter;
 
 use tiktoken::CoreBpe;
 
@@ -24,12 +26,35 @@ pub(crate) fn load() {
 
 /// Counts the tokens of `text`. The count is exact only for OpenAI's models.
 pub(crate) fn count(model: &str, text: &str) -> u64 {
-    encoding_for(model).count(text) as u64
+    let encoding = encoding_for(model);
+    segments(text).map(|segment| encoding.count(segment) as u64).sum()
 }
 
 /// Returns the token IDs of `text`.
 pub(crate) fn encode(model: &str, text: &str) -> Vec<u32> {
-    encoding_for(model).encode(text)
+    let encoding = encoding_for(model);
+    segments(text).flat_map(|segment| encoding.encode(segment)).collect()
+}
+
+/// Splits `text` before each run of blanks that has a non-ASCII one, such as a no-break space, and does not end a line.
+/// No token of either encoding spans such a point.
+///
+/// `tiktoken` 4.1.2 validates the whole rest of the text at each of these runs (`adjust_whitespace_end`), which takes
+/// quadratic time.
+fn segments(text: &str) -> impl Iterator<Item = &str> {
+    const NEWLINES: [char; 2] = ['\r', '\n'];
+    let is_blank = |char: char| char.is_whitespace() && !NEWLINES.contains(&char);
+    let (mut start, mut rest) = (Some(0), if text.is_ascii() { "" } else { text });
+    iter::from_fn(move || {
+        while let Some(at) = rest.find(|char: char| !char.is_ascii() && char.is_whitespace()) {
+            let end = text.len() - rest.len() + rest[..at].trim_end_matches(is_blank).len();
+            rest = rest[at..].trim_start_matches(is_blank);
+            if !rest.starts_with(NEWLINES) {
+                return Some(&text[start.replace(end)?..end]);
+            }
+        }
+        Some(&text[start.take()?..])
+    })
 }
 
 /// Whether `model` is one of OpenAI's models.
@@ -46,7 +71,8 @@ fn encoding_for(model: &str) -> &'static CoreBpe {
 
 #[cfg(test)]
 mod tests {
-    use super::{count, encode, is_openai_model};
+    use super::*;
+    use crate::dialects::random::SeededRng;
 
     #[test]
     fn tokens_match_openai_encodings() {
@@ -82,6 +108,36 @@ mod tests {
         for text in ["a", " ", "\n", "!", "9", "\u{e9}", "aB", " \n", "'s"] {
             let long = text.repeat(400_000 / text.len());
             assert!(count("gpt-4o", &long) > 1_000, "{text:?}");
+        }
+    }
+
+    #[test]
+    fn a_text_is_split_wherever_the_library_would_read_all_of_its_rest() {
+        let cases: [&[&str]; 6] = [
+            &[""],
+            &["plain é\n text"],
+            &["Prix", "\u{a0}: 5", " \u{a0}\t€"],
+            &["", "\u{3000}一。\n", "\u{3000}\u{3000}二"],
+            &["a \u{2028} \r\nb", "\u{2028}"],
+            &["a\u{a0}\n", " \u{a0} 1"],
+        ];
+        for expected in cases {
+            assert_eq!(segments(&expected.concat()).collect::<Vec<_>>(), expected);
+        }
+    }
+
+    #[test]
+    fn splitting_does_not_change_the_tokens() {
+        let chars: Vec<char> =
+            "  \t\n\n\r\u{a0}\u{a0}\u{85}\u{2028}\u{3000}aBs'1²./€é\u{301}世。😀".chars().collect();
+        for seed in 0..5_000 {
+            let rng = &mut SeededRng::new(seed);
+            let text: String = (0..rng.below(24)).map(|_| rng.pick(&chars)).collect();
+            for model in ["gpt-4", "gpt-5"] {
+                let whole = encoding_for(model).encode(&text);
+                assert_eq!(count(model, &text), whole.len() as u64, "seed {seed}: {model}: {text:?}");
+                assert_eq!(encode(model, &text), whole, "seed {seed}: {model}: {text:?}");
+            }
         }
     }
 
