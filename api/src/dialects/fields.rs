@@ -296,7 +296,11 @@ impl<'a> Iterator for Objects<'a> {
 /// Used only to make serde report "expected an object".
 #[derive(Deserialize)]
 #[serde(expecting = "an object")]
-struct Object {}
+struct Object {
+    /// Without a flattened field, serde would also accept an array.
+    #[serde(flatten)]
+    _members: IgnoredAny,
+}
 
 /// The error for a `value` that could not be read as a `T`.
 fn type_error<'a, T: Deserialize<'a>>(value: &'a str, path: &JsonPath) -> Untranslatable {
@@ -310,5 +314,9 @@ fn parse_error(error: &serde_json::Error, path: &JsonPath) -> Untranslatable {
     let error = error.to_string();
     // serde's position is relative to the value, not the body, so it would be misleading.
     let cause = error.split(" at line ").next().unwrap_or_default();
+    // The body is valid JSON, so nothing else can be wrong with an escape.
+    let is_surrogate = cause.ends_with("hex escape");
+    let cause =
+        if is_surrogate { "it has an unpaired UTF-16 surrogate, such as half of an emoji" } else { cause };
     Untranslatable::at(path.to_string(), format!("`{path}` is invalid: {cause}."))
 }
