@@ -30,10 +30,6 @@ metadata: {name: all}
 spec: {rules: [{models: ['gpt-*'], backendRefs: [{name: provider}]}]}
 ---
 kind: Budget
-metadata: {name: scarce}
-spec: {match: {models: [gpt-4o]}, unit: totalTokens, limit: 5000, window: {every: month}}
----
-kind: Budget
 metadata: {name: ample}
 spec: {match: {models: [gpt-4.1]}, limit: 1000000 USD, window: {every: month}}
 ";
@@ -45,7 +41,7 @@ fn requests_allocate_little() {
     let provider = background.block_on(Mock::start(|request| respond(request.body())));
     let running = Running::start(folder.path(), &provider.address.to_string());
 
-    first_count_does_not_load_a_tokenizer(&running);
+    tokenizers_are_already_loaded();
     plain_request(&running);
     started_stream_drops_its_prompt(&running);
 
@@ -55,11 +51,9 @@ fn requests_allocate_little() {
     member.stop(Duration::ZERO);
 }
 
-fn first_count_does_not_load_a_tokenizer(running: &Running) {
-    let (mut client, request) = (running.connect(), request(CHAT, "gpt-4o", KIB));
-    let allocated = running.measure(|| exchange(&mut client, &request, "total_tokens"));
-    // The tokenizer's cache for this thread has about 1 MiB, and a vocabulary over 10 MiB.
-    assert!((1 << 20..6 << 20).contains(&allocated.bytes_total), "{allocated:?}");
+fn tokenizers_are_already_loaded() {
+    let allocated = allocation_counter::measure(tollgate_api::bound::load_tokenizers);
+    assert_eq!(allocated.bytes_total, 0, "{allocated:?}");
 }
 
 fn plain_request(running: &Running) {
