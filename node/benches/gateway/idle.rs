@@ -40,7 +40,9 @@ impl IdleMemory {
 pub(crate) async fn run(launcher: &Launcher, streams: usize) -> Vec<IdleResult> {
     eprintln!("… {streams} idle streams"); // Progress, kept out of the report.
     let mut all = Vec::new();
-    for kind in launcher.kinds().into_iter().filter(|kind| *kind != TargetKind::Direct) {
+    // LiteLLM stops responding before this many streams are open.
+    let skipped = [TargetKind::Direct, TargetKind::LiteLlm];
+    for kind in launcher.kinds().into_iter().filter(|kind| !skipped.contains(kind)) {
         let memory = measure(launcher, kind, streams).await;
         all.push(IdleResult { kind, memory });
     }
