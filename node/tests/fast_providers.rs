@@ -1,10 +1,12 @@
 //! Strict budgets with providers that generate faster than a node can extend its lease or cancel the request.
 
 use serde_json::Value;
+use tempfile::TempDir;
 use tokio::task::JoinSet;
 
 use tollgate_harness::cluster::Cluster;
-use tollgate_harness::manifest::{GATEWAY, openai, route, rule};
+use tollgate_harness::gateway::Settings;
+use tollgate_harness::manifest::{GATEWAY, openai, route, rule, stoppable};
 use tollgate_harness::{Gateway, Simulator, TestRequest, until};
 
 /// It has no hidden reasoning and stops on disconnect, so its reservations grow.
@@ -18,6 +20,13 @@ fn manifest(simulator: &Simulator, unit: &str, limit: u64) -> String {
             "---\napiVersion: tollgate.dev/v1alpha1\nkind: Budget\nmetadata: {{name: all}}\nspec: \
              {{unit: {unit}, limit: {limit}, window: {{lifetime: true}}, enforcement: strict}}\n"
         )
+}
+
+/// Keeps the node's data in memory where possible, because an extension times out while the disk stalls.
+async fn start_in_memory(manifest: &str) -> (Gateway, TempDir) {
+    let data = tempfile::tempdir_in("/dev/shm").or_else(|_| tempfile::tempdir()).unwrap();
+    let arguments = ["--data", data.path().to_str().unwrap()];
+    (Gateway::with(Settings { manifest, arguments: &arguments, ..Settings::default() }).await, data)
 }
 
 #[tokio::test]
@@ -35,7 +44,7 @@ async fn the_limit_is_never_exceeded() {
     let mut exceeded = Vec::new();
     for (rate, streamed, max_written, why) in rows {
         let simulator = Simulator::start(&["--rate", rate, "--tokens", "20000"]).await;
-        let gateway = Gateway::start(&manifest(&simulator, "outputTokens", LIMIT)).await;
+        let (gateway, _data) = start_in_memory(&manifest(&simulator, "outputTokens", LIMIT)).await;
         let request = TestRequest::chat(MODEL).with("stream", streamed);
         until("the budget to be used up", async || {
             (gateway.send(&request).await.status == 429).then_some(())
@@ -48,6 +57,26 @@ async fn the_limit_is_never_exceeded() {
         }
     }
     assert!(exceeded.is_empty(), "of {LIMIT}: {exceeded:#?}");
+}
+
+/// A grant is in the replica before it is in the wallet, and leaves the wallet before its request has it. A response
+/// rarely polls in between, so this repeats with many buckets.
+#[tokio::test]
+async fn no_response_is_truncated_while_the_last_grant_is_in_transit() {
+    let simulator = Simulator::start(&["--rate", "0", "--tokens", "20000"]).await;
+    let manifest = GATEWAY.to_owned()
+        + &openai("openai", &simulator.address())
+        + &route("all", "", "  - {backendRefs: [{name: openai}]}\n")
+        + &stoppable("*")
+        + "---\nkind: Budget\nmetadata: {name: each}\n\
+           spec: {per: [model], unit: outputTokens, limit: 1000, window: {lifetime: true}}\n";
+    let (gateway, _data) = start_in_memory(&manifest).await;
+    for number in 0..100 {
+        let request = TestRequest::chat(&format!("model-{number}")).with("stream", number % 2 == 0);
+        gateway.send(&request).await.expect(200);
+        let second = gateway.send(&request).await;
+        assert_eq!(second.status, 429, "model-{number} was charged less than the provider's 1,000 tokens");
+    }
 }
 
 #[tokio::test]

@@ -135,24 +135,18 @@ fn bypass_wallet(member: &Member, account: &Account) -> Option<NodeWallet> {
 /// Returns a bucket's balance: this node's available lease plus the unleased amount, which may be cached.
 pub(super) fn remaining(member: &Member, share: &Share, now: NodeTime) -> Remaining {
     let mut cached = share.cache.balance.lock().unwrap_or_else(PoisonError::into_inner);
-    loop {
-        let leased = share.allotment.leased();
+    with_own_lease(share, now, |leased| {
         let is_fresh = |entry: &&CachedBalance| {
             entry.leased == leased && now.since(entry.at) < entry.unleased.ttl_ms(&share.budget.budget)
         };
-        let free = if let Some(entry) = cached.as_ref().filter(is_fresh) {
+        if let Some(entry) = cached.as_ref().filter(is_fresh) {
             entry.unleased.after(now.since(entry.at))
         } else {
             let free = unleased(member, share);
             *cached = Some(CachedBalance { at: now, leased, unleased: free });
             free
-        };
-        let amount = free.amount.saturating_add(share.allotment.avail(now));
-        // A grant that arrived between the two reads would be counted twice. Grants are a round trip apart.
-        if share.allotment.leased() <= leased {
-            return Remaining { amount, ..free };
         }
-    }
+    })
 }
 
 /// Returns the balance minus what other requests are waiting for. The caller itself is waiting for `requested`.
@@ -172,11 +166,27 @@ pub(crate) fn unspent(member: &Member, share: &Share) -> Amount {
 
 /// Like `remaining`, but bypasses the cache. Use it for final decisions.
 pub(crate) fn remaining_uncached(member: &Member, share: &Share) -> Remaining {
-    let balance = unleased(member, share);
-    Remaining { amount: balance.amount.saturating_add(share.allotment.avail(member.wallet.now())), ..balance }
+    with_own_lease(share, member.wallet.now(), |_| unleased(member, share))
 }
 
-/// Returns the part of a bucket that no node has leased and that this node may lease.
+/// Adds this node's available lease to the result of `read_unleased`, which gets the size of the lease.
+fn with_own_lease(
+    share: &Share,
+    now: NodeTime,
+    mut read_unleased: impl FnMut(Amount) -> Remaining,
+) -> Remaining {
+    loop {
+        let leased = share.allotment.leased();
+        let free = read_unleased(leased);
+        let amount = free.amount.saturating_add(share.allotment.avail(now));
+        // A grant that arrived between the two reads would be counted twice. Grants are a round trip apart.
+        if share.allotment.leased() <= leased {
+            return Remaining { amount, ..free };
+        }
+    }
+}
+
+/// Returns the part of a bucket that is not in this node's wallet, but that the wallet can get.
 fn unleased(member: &Member, share: &Share) -> Remaining {
     let balance = BucketBalance::read(member, share);
     Remaining {

@@ -20,6 +20,8 @@ pub(super) struct BucketBalance {
     free: Amount,
     /// Leased to nodes and not yet reported as spent.
     outstanding: Amount,
+    /// The part of `outstanding` that was granted to this node, but has not reached its wallet yet.
+    in_transit: Amount,
     /// The part of `free` that only other regions may spend.
     reserved_elsewhere: Amount,
     /// Milliseconds until the bucket is fully replenished, or `None` if it never is.
@@ -28,6 +30,9 @@ pub(super) struct BucketBalance {
 
 impl BucketBalance {
     pub(super) fn read(member: &Member, share: &Share) -> Self {
+        // The replica does not have the leases of a regional group.
+        let is_global = member.wallet.is_global(&member.wallet.current());
+        let own_lease = share.allotment.lease_granted(member.wallet.now()).filter(|_| is_global);
         member.node.replica().with_state(|state| {
             let (ledger, name) = (state.quota(), share.allotment.name());
             let now = stamp().max(ledger.now());
@@ -43,11 +48,16 @@ impl BucketBalance {
                 (None, Some(Budget { window: Window::Rolling(_), .. })) => (capacity, Some(now)),
                 (None, _) => (capacity, span.map(|span| span.end)),
             };
+            let in_transit = own_lease.zip(span).and_then(|((id, received), span)| {
+                let lease = ledger.leases(name, span.start).into_iter().find(|one| one.record.lease == id)?;
+                lease.record.granted.checked_sub(received)
+            });
             let region = &member.node.member().region;
             Self {
                 allowed: bucket.as_ref().map_or(free, |bucket| Amount::try_from(bucket.allowed).unwrap_or(0)),
                 free,
                 outstanding: bucket.map_or(0, |bucket| bucket.outstanding),
+                in_transit: in_transit.unwrap_or(0),
                 reserved_elsewhere: span
                     .map_or(0, |span| ledger.reserved_elsewhere(name, span.start, region)),
                 until_ms: full_at
@@ -57,10 +67,11 @@ impl BucketBalance {
         })
     }
 
-    /// What this node may still lease. A regional group reports its leases to the leader after granting them, so the
-    /// replica may not include `own_lease` yet.
+    /// What this node's wallet can still get. A regional group reports its leases to the leader after granting them, so
+    /// the replica may not include `own_lease` yet.
     pub(super) fn unleased(&self, own_lease: Amount) -> Amount {
-        self.free.min(self.allowed.saturating_sub(own_lease)).saturating_sub(self.reserved_elsewhere)
+        let free = self.free.min(self.allowed.saturating_sub(own_lease));
+        free.saturating_sub(self.reserved_elsewhere).saturating_add(self.in_transit)
     }
 
     /// What is free, leased or reserved by requests. The replica may not include `own_spend` yet.
@@ -86,8 +97,14 @@ mod tests {
             (  300,  100,         200,         0,       200), // another region has a reserve
         ];
         for (free, outstanding, reserved_elsewhere, own_spend, unspent) in cases {
-            let balance =
-                BucketBalance { allowed: 1_000, free, outstanding, reserved_elsewhere, until_ms: None };
+            let balance = BucketBalance {
+                allowed: 1_000,
+                free,
+                outstanding,
+                in_transit: 0,
+                reserved_elsewhere,
+                until_ms: None,
+            };
             assert_eq!(balance.unspent(own_spend), unspent, "{free} free, {outstanding} outstanding");
         }
     }

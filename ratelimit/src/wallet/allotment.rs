@@ -165,6 +165,13 @@ impl Allotment {
         current.id.get().filter(|_| current.balance.is_open_at(now)).map(|id| (*id, spent))
     }
 
+    /// The ID of the current lease, and the total of the grants that have arrived. `None` outside the lease's window.
+    pub fn lease_granted(&self, now: NodeTime) -> Option<(LeaseId, Amount)> {
+        let current = self.current.load();
+        let granted = current.balance.lease.parts().granted;
+        current.id.get().filter(|_| current.balance.is_open_at(now)).map(|id| (*id, granted))
+    }
+
     /// The total amount that requests are waiting for. It will soon be unavailable to others.
     pub fn wanted(&self) -> Amount {
         self.wanted.load(Ordering::Relaxed)

@@ -198,6 +198,11 @@ impl Wallet {
         lock(&self.reporter).enqueue(parts, deadline, now, on_ticket)
     }
 
+    /// Whether a request is still in the queue. It leaves the queue before the caller delivers its `WaitResult`.
+    pub fn is_queued(&self, ticket: Ticket) -> bool {
+        lock(&self.reporter).is_queued(ticket)
+    }
+
     /// Removes a waiting request from the queue.
     pub fn cancel(&self, ticket: Ticket) {
         lock(&self.reporter).cancel(ticket);

@@ -44,6 +44,24 @@ fn a_large_request_is_not_starved_by_small_ones() {
 }
 
 #[test]
+fn a_request_is_queued_until_its_grant_arrives() {
+    let mut pair = Pair::new(&budget(100, Window::Lifetime, Enforcement::Strict), 1);
+    let parts = [Part { allotment: &pair.allotments[0], amount: 100 }];
+    let Enqueued::Pending(ticket) = pair.wallets[0].enqueue(&parts, pair.now().plus(250), pair.now()) else {
+        panic!("there is no lease yet")
+    };
+    let state = |pair: &Pair| {
+        let granted = pair.allotments[0].lease_granted(pair.now()).map(|(_, granted)| granted);
+        (pair.wallets[0].is_queued(ticket), granted)
+    };
+    let batch = pair.wallets[0].poll(pair.now()).expect("a request waits");
+    let response = pair.respond(batch);
+    assert_eq!(state(&pair), (true, None));
+    let _undelivered = pair.wallets[0].handle(&response, pair.now());
+    assert_eq!(state(&pair), (false, Some(100)));
+}
+
+#[test]
 fn timed_out_wait_reports_its_reason() {
     let mut pair = Pair::new(&budget(100, Window::Lifetime, Enforcement::Strict), 2);
     let late = |pair: &Pair| {

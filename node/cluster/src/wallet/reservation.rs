@@ -117,6 +117,11 @@ impl Reservation {
         Poll::Ready(self.absorb(result, usage, cost_nano_usd))
     }
 
+    /// Whether the pending extension has been granted or refused, and `poll_extend` is about to get the result.
+    pub fn is_extension_decided(&self) -> bool {
+        self.pending.as_ref().is_some_and(|pending| !self.shared.wallet.is_queued(pending.ticket))
+    }
+
     /// Adds the quota that was granted for an extension to this reservation.
     fn absorb(&mut self, result: ReserveResult, usage: Usage, cost_nano_usd: Amount) -> Result<(), Refused> {
         let more = result?;

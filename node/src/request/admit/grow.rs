@@ -193,12 +193,13 @@ impl ActiveReservation {
             }
             match growing.growth.poll(growing.progress, now) {
                 GrowthAction::Continue => return Poll::Ready(Funds::Available),
-                // The provider generates faster than the cluster grants extensions.
+                // The provider generates faster than the cluster grants extensions. The balance is read first,
+                // because it no longer includes an extension that has just been granted.
                 GrowthAction::Wait
                     if growing.is_extension_delayed(
                         account,
                         &cost_between(growing.reserved(), growing.generated()),
-                    ) =>
+                    ) || reservation.is_extension_decided() =>
                 {
                     return Poll::Pending;
                 }

@@ -145,6 +145,10 @@ impl Reporter {
         self.schedule_request(index, now);
     }
 
+    pub(in crate::wallet) fn is_queued(&self, ticket: Ticket) -> bool {
+        self.waiters.contains_key(&ticket.0)
+    }
+
     pub(in crate::wallet) fn cancel(&mut self, ticket: Ticket) {
         self.remove_waiter(ticket.0);
     }
