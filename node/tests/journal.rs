@@ -7,7 +7,8 @@ use serde_json::Value;
 use tokio::task::JoinSet;
 
 use tollgate_harness::cluster::Cluster;
-use tollgate_harness::manifest::{GATEWAY, openai, route, rule};
+use tollgate_harness::gateway::Settings;
+use tollgate_harness::manifest::{GATEWAY, openai, price_list, route, rule};
 use tollgate_harness::{Gateway, Simulator, TestRequest, until};
 
 const LIMIT: u64 = 20_000_000;
@@ -113,6 +114,29 @@ async fn repeatedly_killed_nodes_report_all_usage() {
     .await;
     assert!(total <= LIMIT, "{total} of {LIMIT}");
     assert!(total - unknown <= produced, "{total} less {unknown} is more than {produced}");
+}
+
+#[tokio::test]
+async fn a_crash_charges_the_cost_of_an_extended_reservation() {
+    const OUTPUT_NANO_USD: u64 = 8_000;
+    let simulator = Simulator::start(&["--rate", "100", "--tokens", "20000"]).await;
+    let model = "{models: [sim], perMillionTokens: {input: '0', output: '8'}, hiddenReasoning: false, onDisconnect: Stops}";
+    let manifest = manifest(&simulator).replace(&LIMIT.to_string(), "20000") + &price_list("own", model);
+    let data = tempfile::tempdir().unwrap();
+    let arguments = ["--data", data.path().to_str().unwrap()];
+    let settings = Settings { manifest: &manifest, arguments: &arguments, ..Settings::default() };
+    let gateway = Gateway::with(settings).await;
+    let mut stream = gateway.client.open(&TestRequest::chat("sim").streamed()).await;
+    // Each chunk has a token or more, and the first reservation has fewer than 100.
+    for _ in 0..120 {
+        stream.next_chunk().await.unwrap().unwrap();
+    }
+    drop(gateway);
+
+    let row = Gateway::with(settings).await.ledger_row("sim", 1).await;
+    let output = number(&row["unknown_usage"]["output"]);
+    assert!((100..10_000).contains(&output), "the reservation did not grow: {row}");
+    assert_eq!(row["cost_nano_usd"], output * OUTPUT_NANO_USD, "{row}");
 }
 
 /// The status and body of `/readyz`.

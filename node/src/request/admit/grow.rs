@@ -54,7 +54,9 @@ pub(super) struct ReservationGrowth {
 struct PendingExtension {
     target_tokens: u64,
     amounts: Vec<Amount>,
+    /// What the ledger records for the extension if this node crashes.
     usage: Usage,
+    cost_nano_usd: Amount,
 }
 
 impl ReservationGrowth {
@@ -177,8 +179,9 @@ impl ActiveReservation {
                 return Poll::Ready(growing.poll_grace(cx));
             }
             let now = reservation.now();
-            if let Some(PendingExtension { target_tokens, amounts, usage }) = &growing.pending {
-                match reservation.poll_extend(cx, amounts, (*usage, 0)) {
+            if let Some(PendingExtension { target_tokens, amounts, usage, cost_nano_usd }) = &growing.pending
+            {
+                match reservation.poll_extend(cx, amounts, (*usage, *cost_nano_usd)) {
                     Poll::Ready(Ok(())) => {
                         growing.growth.grown(*target_tokens);
                         growing.pending = None;
@@ -217,10 +220,12 @@ impl ActiveReservation {
                 GrowthAction::Reserve(target_tokens) => {
                     let output = target_tokens - growing.reserved();
                     let usage = Usage { output, total: output, ..Usage::default() };
+                    let cost = |output| bill.max_cost(bound, output).unwrap_or(0);
                     growing.pending = Some(PendingExtension {
                         target_tokens,
                         amounts: cost_between(growing.reserved(), target_tokens),
                         usage,
+                        cost_nano_usd: cost(target_tokens).saturating_sub(cost(growing.reserved())),
                     });
                 }
             }
