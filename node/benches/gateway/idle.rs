@@ -3,7 +3,7 @@
 
 use std::time::Duration;
 
-use tokio::time::sleep;
+use tokio::time::{sleep, timeout};
 
 use crate::chat::{self, Model};
 use crate::http1::Connection;
@@ -16,6 +16,9 @@ const WARM_UP: Duration = Duration::from_secs(1);
 
 /// The wait before each memory reading.
 const SETTLE_TIME: Duration = Duration::from_millis(500);
+
+/// The max time for one proxy, including its start.
+const TIMEOUT: Duration = Duration::from_mins(2);
 
 /// The result for one proxy.
 pub(crate) struct IdleResult {
@@ -40,10 +43,11 @@ impl IdleMemory {
 pub(crate) async fn run(launcher: &Launcher, streams: usize) -> Vec<IdleResult> {
     eprintln!("… {streams} idle streams"); // Progress, kept out of the report.
     let mut all = Vec::new();
-    // LiteLLM stops responding before this many streams are open.
-    let skipped = [TargetKind::Direct, TargetKind::LiteLlm];
-    for kind in launcher.kinds().into_iter().filter(|kind| !skipped.contains(kind)) {
-        let memory = measure(launcher, kind, streams).await;
+    let is_measured =
+        |kind: &TargetKind| *kind != TargetKind::Direct && streams <= kind.limits().max_connections;
+    for kind in launcher.kinds().into_iter().filter(is_measured) {
+        let memory = timeout(TIMEOUT, measure(launcher, kind, streams)).await;
+        let memory = memory.unwrap_or_else(|_| Err(format!("timed out after {TIMEOUT:?}")));
         all.push(IdleResult { kind, memory });
     }
     all

@@ -9,18 +9,18 @@ use serde_json::json;
 
 use crate::chat::Model;
 use crate::pypi;
-use crate::targets::Launcher;
+use crate::targets::{Launcher, Limits};
 
 /// Names a `litellm` program to use instead of installing one.
 const BINARY_VARIABLE: &str = "TOLLGATE_BENCH_LITELLM";
 const PACKAGE: &str = "litellm[proxy]==1.106.2";
 
-/// Under more load than this, LiteLLM builds a backlog that would slow down the next target's measurement.
-pub(crate) const MAX_BUSY_CONNECTIONS: usize = 16;
-/// LiteLLM completes too few requests in a shorter measurement.
-pub(crate) const MIN_WINDOW: Duration = Duration::from_secs(3);
-/// The time that LiteLLM gets for the requests that are still open when a measurement ends.
-pub(crate) const DRAIN_TIME: Duration = Duration::from_secs(1);
+pub(crate) const LIMITS: Limits = Limits {
+    max_connections: 16,
+    min_window: Duration::from_secs(3),
+    drain_time: Duration::from_secs(1),
+    rewrites_responses: true,
+};
 
 /// Returns the `litellm` program, installing it if needed.
 pub(crate) fn binary() -> Result<PathBuf, String> {

@@ -6,7 +6,6 @@ use std::time::Duration;
 use crate::chat::{self, Model};
 use crate::comparison::{Comparison, Row, sample};
 use crate::gateway;
-use crate::litellm;
 use crate::load::{self, Expect, Plan};
 use crate::measure::{Memory, open_files_limit};
 use crate::options::Options;
@@ -99,9 +98,7 @@ impl Scenarios<'_> {
     /// Measures one setting and prints it immediately, so that an interrupted run still gives results.
     async fn compare(&mut self, setting: Setting, columns: &[Column]) -> Comparison {
         eprintln!("… {}", setting.title); // Progress, kept out of the report.
-        let copes = |target: &&Target| {
-            target.kind != TargetKind::LiteLlm || setting.connections <= litellm::MAX_BUSY_CONNECTIONS
-        };
+        let copes = |target: &&Target| setting.connections <= target.kind.limits().max_connections;
         let targets: Vec<&Target> = self.targets.iter().filter(copes).collect();
         let fresh = |target: &Target| Row { kind: target.kind, samples: Vec::new(), failure: None };
         let mut rows: Vec<Row> = targets.iter().copied().map(fresh).collect();
@@ -114,9 +111,7 @@ impl Scenarios<'_> {
                     Ok(outcome) => row.samples.push(sample(outcome)),
                     Err(reason) => row.failure = Some(reason),
                 }
-                if target.kind == TargetKind::LiteLlm {
-                    tokio::time::sleep(litellm::DRAIN_TIME).await;
-                }
+                tokio::time::sleep(target.kind.limits().drain_time).await;
             }
         }
         self.record_gateway_usage(setting.connections);
@@ -139,12 +134,12 @@ impl Scenarios<'_> {
 }
 
 fn plan(setting: &Setting, target: &Target, options: &Options) -> Plan {
+    let limits = target.kind.limits();
     let expect = match setting.model {
-        Model::Small | Model::Large if target.kind == TargetKind::LiteLlm => Expect::Rewritten,
+        Model::Small | Model::Large if limits.rewrites_responses => Expect::Rewritten,
         Model::Small | Model::Large => Expect::Body { bytes: chat::response_body(setting.model).len() },
         Model::Stream | Model::Paced10 | Model::Paced50 | Model::Agent | Model::Idle => Expect::Stream,
     };
-    let min_window = if target.kind == TargetKind::LiteLlm { litellm::MIN_WINDOW } else { Duration::ZERO };
     Plan {
         addresses: vec![target.address],
         requests: vec![chat::request(target.address, setting.model, setting.kilobytes)],
@@ -155,7 +150,7 @@ fn plan(setting: &Setting, target: &Target, options: &Options) -> Plan {
         spread: setting.model.chunk_interval() * STREAM_GAPS,
         interval: None,
         warm_up: options.durations.warm_up,
-        window: setting.window.max(min_window),
+        window: setting.window.max(limits.min_window),
     }
 }
 

@@ -39,6 +39,30 @@ impl TargetKind {
             Self::LiteLlm => "litellm",
         }
     }
+
+    pub(crate) fn limits(self) -> Limits {
+        match self {
+            Self::LiteLlm => litellm::LIMITS,
+            Self::Direct | Self::Bare | Self::Tollgate | Self::Envoy => Limits {
+                max_connections: usize::MAX,
+                min_window: Duration::ZERO,
+                drain_time: Duration::ZERO,
+                rewrites_responses: false,
+            },
+        }
+    }
+}
+
+/// What a measurement must allow for with a target.
+pub(crate) struct Limits {
+    /// Above this, the target builds a backlog that would slow down the next target's measurement.
+    pub(crate) max_connections: usize,
+    /// The target completes too few requests in a shorter measurement.
+    pub(crate) min_window: Duration,
+    /// The time for the requests that are still open when a measurement ends.
+    pub(crate) drain_time: Duration,
+    /// Whether a response can differ in length from the provider's.
+    pub(crate) rewrites_responses: bool,
 }
 
 /// A running target.
