@@ -24,6 +24,7 @@ use std::path::Path;
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
+use futures_util::future::BoxFuture;
 use openraft::Raft;
 use openraft::async_runtime::WatchReceiver;
 use tokio::net::TcpListener;
@@ -81,7 +82,14 @@ pub struct Node {
 
 impl Node {
     /// Starts the node stored in the data folder, or a new node if the folder is empty. Runs on the current runtime.
-    pub async fn start(mut settings: Settings) -> Result<Self, StartError> {
+    ///
+    /// The body of an `async fn` is compiled in each crate that polls it, with that crate's optimization level. Boxing
+    /// the future compiles Raft, gossip and the transport once, in this crate.
+    pub fn start(settings: Settings) -> BoxFuture<'static, Result<Self, StartError>> {
+        Box::pin(Self::assemble(settings))
+    }
+
+    async fn assemble(mut settings: Settings) -> Result<Self, StartError> {
         let listener = settings.listener.tcp.try_clone().and_then(TcpListener::from_std);
         let listener = listener.map_err(|error| StartError::Failed(error.to_string()))?;
         let started = start::start(&mut settings, listener).await?;

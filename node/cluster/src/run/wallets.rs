@@ -8,6 +8,7 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, Mutex, OnceLock, Weak};
 use std::time::Duration;
 
+use futures_util::future::BoxFuture;
 use futures_util::future::join_all;
 use tokio::task::AbortHandle;
 use tokio::time::{Instant, sleep, timeout};
@@ -53,8 +54,12 @@ pub struct Wallets {
 
 impl Wallets {
     /// Opens the global wallet. Returns once the global ledger has opened a session or, if it does not respond, once
-    /// the regional group has.
-    pub async fn start(node: &Node, data: &Path) -> io::Result<Arc<Self>> {
+    /// the regional group has. The future is boxed for the same reason as that of [`Node::start`].
+    pub fn start<'a>(node: &'a Node, data: &'a Path) -> BoxFuture<'a, io::Result<Arc<Self>>> {
+        Box::pin(Self::open(node, data))
+    }
+
+    async fn open(node: &Node, data: &Path) -> io::Result<Arc<Self>> {
         let (global, groups) = (Arc::new(OnceLock::new()), Arc::clone(&node.groups));
         let (open, opened) = (node.global.open_wallet(Arc::clone(&node.identity), data), Arc::clone(&global));
         let mut opening = tokio::spawn(async move { drop(opened.set(open.await)) });
