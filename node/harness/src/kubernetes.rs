@@ -287,6 +287,7 @@ impl Kubernetes {
             .args(["--kubeconfig".as_ref(), self.path("kubeconfig").as_os_str()])
             .args(["--cache-dir".as_ref(), self.path("cache").as_os_str()])
             .args(arguments.iter().map(OsStr::new))
+            .env("GOGC", "off") // A short run is faster without garbage collection.
             .stdin(Stdio::piped())
             .stdout(Stdio::piped())
             .stderr(Stdio::piped())

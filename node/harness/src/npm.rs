@@ -29,7 +29,9 @@ impl Packages {
 
     /// Returns the command for a program from these packages.
     pub fn command(&self, program: &str) -> Command {
-        Command::new(self.programs().join(program))
+        let mut command = Command::new(self.programs().join(program));
+        command.env("NODE_COMPILE_CACHE", self.0.join("bytecode"));
+        command
     }
 
     /// Like `command`, with `home` as the home and working directory and an otherwise clean environment. Programs from

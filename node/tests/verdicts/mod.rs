@@ -5,7 +5,7 @@ mod mutants;
 mod objects;
 use tollgate_harness::skip;
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 
 use futures_util::{StreamExt as _, stream};
 use serde_json::{Value, json};
@@ -27,7 +27,7 @@ async fn we_take_what_an_api_server_takes_and_nothing_else() {
         Err(reason) => return skip::skip("kubernetes::verdicts", &reason, NEEDS),
     };
     let client = kubernetes.client().await;
-    let mut mismatches = Vec::new();
+    let (mut mismatches, mut known) = (Vec::new(), BTreeMap::new());
     let definitions: Value =
         serde_json::from_str(&kubernetes.kubectl(&["get", "crd", "-o", "json"], "")).unwrap();
     for (plural, version, bases) in objects::all() {
@@ -47,18 +47,20 @@ async fn we_take_what_an_api_server_takes_and_nothing_else() {
         let mut wrong_types = BTreeSet::new();
         let all: Vec<Mutant> =
             bases.iter().flat_map(|base| mutants::mutants(&object(base), schema, &mut wrong_types)).collect();
-        let theirs: Vec<Result<(), String>> = stream::iter(&all)
-            .map(|one| verdict(&client, &path, &one.object))
-            .buffered(CONCURRENCY)
-            .collect()
-            .await;
+        // Two versions with the same schema get the same verdicts from the server.
+        let theirs: &mut Vec<Result<(), String>> =
+            known.entry(json!([schema, bases]).to_string()).or_default();
+        if theirs.is_empty() {
+            let requests = stream::iter(&all).map(|one| verdict(&client, &path, &one.object));
+            *theirs = requests.buffered(CONCURRENCY).collect().await;
+        }
 
         let accepted = theirs.iter().filter(|verdict| verdict.is_ok()).count();
         println!("{plural} {version}: {} objects, {accepted} accepted", all.len());
         assert!(accepted > 5 && theirs[0].is_ok(), "{plural} {version}: {:?}", theirs[0]);
         let other = all
             .iter()
-            .zip(&theirs)
+            .zip(&*theirs)
             .filter(|(mutant, _)| !API_SERVER_QUIRKS.contains(&mutant.description.as_str()));
         for (mutant, theirs) in other {
             let ours = our_verdict(&mutant.object);
