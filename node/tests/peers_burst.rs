@@ -3,6 +3,7 @@
 //! of `max_tokens` and provider latency.
 
 use std::collections::BTreeMap;
+use std::time::Instant;
 
 use serde_json::Value;
 use tokio::task::JoinSet;
@@ -79,12 +80,13 @@ async fn burst(cluster: &Cluster, simulator: &Simulator, case: Case) {
     if let Some(max_tokens) = max_tokens {
         request = request.with("max_tokens", max_tokens);
     }
-    let mut tasks = JoinSet::new();
+    let (mut tasks, started) = (JoinSet::new(), Instant::now());
     for number in 0..100 {
         let (client, request) = (nodes[number % nodes.len()].client, request.clone());
         tasks.spawn(async move { client.send_with_retries(&request).await });
     }
     let responses = tasks.join_all().await;
+    println!("{case:?}: all requests ended after {:.1?}", started.elapsed());
     let mut statuses: BTreeMap<u16, u64> = BTreeMap::new();
     let mut refused: BTreeMap<String, u64> = BTreeMap::new();
     for response in &responses {
