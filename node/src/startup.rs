@@ -67,7 +67,7 @@ pub(crate) fn start(run: &Run, starting: &StartupServer) -> Result<(Member, Opti
     let (node, wallet) = runtime.block_on(unless_stopped(async {
         starting.during(WaitingFor::DiskSpace, wait_for_disk_space(&data)).await;
         let node = starting
-            .during(WaitingFor::Cluster, Box::pin(Node::start(settings)))
+            .during(WaitingFor::Cluster, Node::start(settings))
             .await
             .map_err(|error| error.to_string())?;
         tracing::info!("cluster on {}, as node {}", node.member().address, node.id());
