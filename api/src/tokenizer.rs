@@ -1,9 +1,9 @@
 //! Counts tokens locally with OpenAI's tokenizers.
 //!
 //! The `tiktoken` crate is pure Rust with few dependencies, and its run time is roughly linear for any text that
-//! [`segments`] has split. Its two embedded vocabularies add 1.2 MB to the binary and are unpacked on first use. Of the
-//! alternatives, `tiktoken-rs` is quadratic on long runs of letters, like the original, and `bpe-openai` is as safe and
-//! fast but adds 47 MB to the binary and a minute to the build.
+//! [`segments`] and [`cut_runs`] have split. Its two embedded vocabularies add 1.2 MB to the binary and are unpacked on
+//! first use. Of the alternatives, `tiktoken-rs` is quadratic on long runs of letters, like the original, and
+//! `bpe-openai` is as safe and fast but adds 47 MB to the binary and a minute to the build.
 
 use std::iter;
 
@@ -17,6 +17,9 @@ const CL100K_PREFIXES: [&str; 4] = ["gpt-3.5", "gpt-4-", "text-embedding-3", "te
 const OPENAI_PREFIXES: [&str; 9] =
     ["gpt-3", "gpt-4", "gpt-5", "gpt-6", "chatgpt-", "codex-", "computer-use", "o1", "text-embedding-"];
 
+/// The length at which text without a word boundary is cut.
+const MAX_RUN_BYTES: usize = 4_096;
+
 /// Unpacks both vocabularies.
 pub(crate) fn load() {
     for model in ["gpt-4", "gpt-5"] {
@@ -27,13 +30,13 @@ pub(crate) fn load() {
 /// Counts the tokens of `text`. The count is exact only for OpenAI's models.
 pub(crate) fn count(model: &str, text: &str) -> u64 {
     let encoding = encoding_for(model);
-    segments(text).map(|segment| encoding.count(segment) as u64).sum()
+    segments(text).flat_map(cut_runs).map(|segment| encoding.count(segment) as u64).sum()
 }
 
 /// Returns the token IDs of `text`.
 pub(crate) fn encode(model: &str, text: &str) -> Vec<u32> {
     let encoding = encoding_for(model);
-    segments(text).flat_map(|segment| encoding.encode(segment)).collect()
+    segments(text).flat_map(cut_runs).flat_map(|segment| encoding.encode(segment)).collect()
 }
 
 /// Splits `text` before each run of blanks that has a non-ASCII one, such as a no-break space, and does not end a line.
@@ -54,6 +57,28 @@ fn segments(text: &str) -> impl Iterator<Item = &str> {
             }
         }
         Some(&text[start.take()?..])
+    })
+}
+
+/// Splits `text` after each block that has neither a digit nor the end of a word. Such a run is merged as one piece,
+/// which takes more than linear time, and 16 times its size in memory. A cut changes the count by about one token.
+fn cut_runs(mut text: &str) -> impl Iterator<Item = &str> {
+    let has_boundary = |block: &str| {
+        let mut pairs = block.chars().zip(block.chars().skip(1));
+        pairs.any(|(char, next)| char.is_numeric() || (char.is_alphabetic() && !next.is_alphabetic()))
+    };
+    iter::from_fn(move || {
+        let mut end = 0;
+        while end < text.len() {
+            let start = end;
+            end = text.floor_char_boundary(start + MAX_RUN_BYTES);
+            if end == text.len() || !has_boundary(&text[start..end]) {
+                let (segment, rest) = text.split_at(end);
+                text = rest;
+                return Some(segment);
+            }
+        }
+        None
     })
 }
 
@@ -123,6 +148,23 @@ mod tests {
         ];
         for expected in cases {
             assert_eq!(segments(&expected.concat()).collect::<Vec<_>>(), expected);
+        }
+    }
+
+    #[test]
+    fn only_text_without_word_boundaries_is_cut() {
+        #[rustfmt::skip]
+        let cases = [
+            ("acgt", 3), ("世界", 3), ("=", 3), (" ", 3), ("\u{a0}", 3),
+            ("some words ", 1), ("世界。", 1), ("{\"a\":", 1), ("1,", 1),
+        ];
+        for (unit, expected) in cases {
+            let text = unit.repeat(10_000 / unit.len());
+            let parts: Vec<&str> = cut_runs(&text).collect();
+            assert_eq!(parts.len(), expected, "{unit:?}");
+            assert_eq!(parts.concat(), text);
+            let whole = encoding_for("gpt-5").count(&text) as u64;
+            assert!((whole..whole + expected as u64).contains(&count("gpt-5", &text)), "{unit:?}");
         }
     }
 
