@@ -32,8 +32,10 @@ pub(super) fn expand(object: &mut Value, lines: &Lines) {
             }
         }
         "Budget" => {
-            let is_money =
-                spec.get("limit").and_then(Value::as_str).is_some_and(|limit| limit.ends_with("USD"));
+            // Any currency code counts, so that a wrong one is reported instead of the missing unit.
+            let has_currency =
+                |limit: &str| limit.bytes().rev().take_while(u8::is_ascii_uppercase).count() >= 3;
+            let is_money = spec.get("limit").and_then(Value::as_str).is_some_and(has_currency);
             if is_money {
                 spec.entry("unit").or_insert("cost".into());
             }
@@ -153,6 +155,7 @@ mod tests {
                      format!("{{apiKeys: [{{name: key-1, hash: \"{abc}\"}}, {{name: x, hash: \"{number}\"}}]}}")),
             (CONSUMER, "\n  apiKeys:\n  - key: ${DIGITS}".to_owned(), format!("{{apiKeys: [{{name: key-1, hash: \"{number}\"}}]}}")),
             (BUDGET, "{limit: 1.50 USD, window: {every: day}}".to_owned(), "{limit: 1.50 USD, unit: cost, window: {every: day}}".to_owned()),
+            (BUDGET, "{limit: 5 UDS, window: {every: day}}".to_owned(), "{limit: 5 UDS, unit: cost, window: {every: day}}".to_owned()),
         ];
         let variable = |name: &str| (name == "DIGITS").then(|| "0123".to_owned());
         for (head, short, long) in rows {
