@@ -3,6 +3,7 @@
 
 pub mod certificates;
 pub mod clock;
+pub mod compute;
 pub mod files;
 pub mod stop;
 pub mod tasks;

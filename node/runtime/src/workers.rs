@@ -5,12 +5,11 @@
 use std::cell::Cell;
 use std::io;
 use std::sync::atomic::{AtomicUsize, Ordering};
-use std::sync::{Arc, LazyLock, Mutex, PoisonError};
+use std::sync::{Arc, Mutex, PoisonError};
 use std::thread::JoinHandle;
 
 use tokio::runtime::{Builder, Handle};
-use tokio::sync::{Semaphore, watch};
-use tokio::task::{JoinError, spawn_blocking};
+use tokio::sync::watch;
 
 thread_local! {
     static INDEX: Cell<usize> = const { Cell::new(0) };
@@ -68,48 +67,7 @@ impl Workers {
     }
 }
 
-/// Runs CPU-bound work on a blocking thread. A burst of requests would otherwise start hundreds of threads, each with
-/// its own memory, and leave the workers no CPU time. Fails if the work panics.
-pub async fn compute<T: Send + 'static>(work: impl FnOnce() -> T + Send + 'static) -> Result<T, JoinError> {
-    static PERMITS: LazyLock<Semaphore> = LazyLock::new(|| Semaphore::new(max_computations()));
-    let permit = PERMITS.acquire().await;
-    spawn_blocking(move || {
-        let _held_even_if_the_caller_gives_up = permit;
-        work()
-    })
-    .await
-}
-
-/// Two per core, so that a few long computations do not hold up all others.
-fn max_computations() -> usize {
-    2 * std::thread::available_parallelism().map_or(1, usize::from)
-}
-
 /// Returns the index of the current worker thread, or 0 on other threads.
 pub fn index() -> usize {
     INDEX.get()
-}
-
-#[cfg(test)]
-mod tests {
-    use std::collections::HashSet;
-    use std::time::Duration;
-
-    use tokio::task::JoinSet;
-
-    use super::*;
-
-    #[tokio::test]
-    async fn a_burst_of_computations_waits_for_permits() {
-        static RUNNING: AtomicUsize = AtomicUsize::new(0);
-        let work = || {
-            let running = RUNNING.fetch_add(1, Ordering::SeqCst) + 1;
-            std::thread::sleep(Duration::from_millis(5));
-            RUNNING.fetch_sub(1, Ordering::SeqCst);
-            running
-        };
-        let burst: JoinSet<_> = (0..10 * max_computations()).map(|_| compute(work)).collect();
-        let counts: HashSet<usize> = burst.join_all().await.into_iter().map(Result::unwrap).collect();
-        assert!(counts.iter().all(|running| *running <= max_computations()), "{counts:?}");
-    }
 }

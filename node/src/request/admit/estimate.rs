@@ -236,7 +236,7 @@ impl<'a> CostEstimate<'a> {
         if self.is_full || !self.counts_usage() || self.routed.accepted.peek.form.is_some() {
             return Ok(());
         }
-        self.prompt.count((endpoint, self.routed.accepted), &self.model, &self.account).await?;
+        self.prompt.count(self.routed, endpoint, &self.model, &self.account).await?;
         self.update_bound();
         let text = UsageBound {
             input: self.prompt.text_tokens(&self.model, &self.account),

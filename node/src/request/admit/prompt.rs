@@ -4,12 +4,13 @@ use std::sync::{Arc, LazyLock};
 
 use tollgate_api::bound::{self, Bound, CacheScope, CountCache};
 use tollgate_api::endpoint::Endpoint;
-use tollgate_runtime::workers;
+use tollgate_runtime::compute;
 
 use crate::quota::Account;
 use crate::request::accept::{Accepted, Kind};
 use crate::request::refusal::Refusal;
 use crate::request::refusal::budget::BudgetRefusal;
+use crate::request::route::Routed;
 
 /// Larger bodies are tokenized on a blocking thread, so that other requests are not delayed.
 const MAX_INLINE_COUNT_BYTES: usize = 16 * 1024;
@@ -60,7 +61,8 @@ impl Prompt {
     /// Counts the tokens of the text, which are far fewer than its bytes, and the pages of documents.
     pub(super) async fn count(
         &mut self,
-        (endpoint, accepted): (Endpoint, &Accepted),
+        Routed { plan, accepted, .. }: Routed<'_>,
+        endpoint: Endpoint,
         model: &str,
         account: &Account,
     ) -> Result<(), Refusal> {
@@ -71,7 +73,7 @@ impl Prompt {
             let cache = CacheScope { cache: &COUNTS, owner: &row.consumer };
             bound::count_cached((endpoint, &body), &model, images, Some(cache))
         };
-        let counted = if is_quick { Ok(count()) } else { workers::compute(count).await };
+        let counted = if is_quick { Ok(count()) } else { compute::run(plan.consumer_name(), count).await };
         let reason = "counting the input tokens failed";
         self.counted = Some(Box::new(counted.map_err(|_| BudgetRefusal::NoQuorum { budget: None, reason })?));
         Ok(())

@@ -7,7 +7,7 @@ use std::time::Duration;
 use http::{HeaderMap, HeaderName, HeaderValue, StatusCode, header};
 use tollgate_api::endpoint::{Endpoint, Schema};
 use tollgate_api::{bound, exchange};
-use tollgate_runtime::workers;
+use tollgate_runtime::compute;
 
 use super::{Attempt, AttemptError, ClientLink, Content, Failover, ModelResponse};
 use crate::request::refusal::Refusal;
@@ -65,7 +65,8 @@ impl Attempt<'_> {
         let (endpoint, body) = (self.endpoint, self.accepted.body.clone());
         let model = self.model.to_string();
         // The largest bodies take about a second to tokenize, which must not block other requests.
-        let task = workers::compute(move || exchange::estimate(endpoint, &body, &model));
+        let task =
+            compute::run(self.plan.consumer_name(), move || exchange::estimate(endpoint, &body, &model));
         let result = task.await.map_err(|_| self.unreachable("local token counting failed"))?;
         let (processor, body) =
             result.map_err(|error| AttemptError::permanent(Refusal::Untranslatable(error)))?;
