@@ -73,7 +73,8 @@ impl Prompt {
             let cache = CacheScope { cache: &COUNTS, owner: &row.consumer };
             bound::count_cached((endpoint, &body), &model, images, Some(cache))
         };
-        let counted = if is_quick { Ok(count()) } else { compute::run(plan.consumer_name(), count).await };
+        let counted =
+            if is_quick { Ok(count()) } else { compute::run(plan.caller.consumer.name(), count).await };
         let reason = "counting the input tokens failed";
         self.counted = Some(Box::new(counted.map_err(|_| BudgetRefusal::NoQuorum { budget: None, reason })?));
         Ok(())

@@ -65,8 +65,9 @@ impl Attempt<'_> {
         let (endpoint, body) = (self.endpoint, self.accepted.body.clone());
         let model = self.model.to_string();
         // The largest bodies take about a second to tokenize, which must not block other requests.
-        let task =
-            compute::run(self.plan.consumer_name(), move || exchange::estimate(endpoint, &body, &model));
+        let task = compute::run(self.plan.caller.consumer.name(), move || {
+            exchange::estimate(endpoint, &body, &model)
+        });
         let result = task.await.map_err(|_| self.unreachable("local token counting failed"))?;
         let (processor, body) =
             result.map_err(|error| AttemptError::permanent(Refusal::Untranslatable(error)))?;

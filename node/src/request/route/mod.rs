@@ -53,11 +53,6 @@ impl Plan {
             objects: None,
         }
     }
-
-    /// The consumer's full name, which is empty for an anonymous caller.
-    pub(crate) fn consumer_name(&self) -> &str {
-        self.caller.consumer.authenticated().map_or("", |consumer| &consumer.full_name)
-    }
 }
 
 /// What the forward step needs besides the plan, for each kind of request.
