@@ -1,5 +1,7 @@
 //! Describes a supported resource kind to the loader and the CRD generator.
 
+use std::sync::LazyLock;
+
 use schemars::JsonSchema;
 use serde::de::DeserializeOwned;
 use serde_json::{Value, json};
@@ -15,8 +17,9 @@ pub(crate) struct Definition {
     pub(crate) versions: &'static [&'static str],
     pub(crate) namespaced: bool,
     pub(crate) crd: Option<Crd>,
-    /// The structural schema of the storage version, without apiVersion, kind, metadata and status.
-    schema: Value,
+    /// The structural schema of the storage version, without apiVersion, kind, metadata and status. Most commands
+    /// use few kinds, so it is generated at first use.
+    schema: LazyLock<Value>,
     deserialize: Box<dyn Fn(Value) -> Result<Resource, serde_json::Error> + Send + Sync>,
 }
 
@@ -33,14 +36,15 @@ pub(crate) fn definition_of_spec<Spec: JsonSchema + DeserializeOwned + 'static>(
     versions: &'static [&'static str],
     make: fn(Spec) -> Resource,
 ) -> Definition {
-    let spec = schema_of::<Spec>();
+    let schema =
+        || json!({"type": "object", "required": ["spec"], "properties": {"spec": schema_of::<Spec>()}});
     Definition {
         kind,
         group,
         versions,
         namespaced: true,
         crd: None,
-        schema: json!({"type": "object", "required": ["spec"], "properties": {"spec": spec}}),
+        schema: LazyLock::new(schema),
         deserialize: Box::new(move |mut content| serde_json::from_value(content["spec"].take()).map(make)),
     }
 }
@@ -56,7 +60,7 @@ pub(crate) fn definition_of_content<Content: JsonSchema + DeserializeOwned + 'st
         versions: &["v1"],
         namespaced: true,
         crd: None,
-        schema: schema_of::<Content>(),
+        schema: LazyLock::new(schema_of::<Content>),
         deserialize: Box::new(move |content| serde_json::from_value(content).map(make)),
     }
 }
