@@ -41,7 +41,7 @@ struct Fixture {
 impl Fixture {
     /// Returns `None` if the packages are unavailable.
     async fn new(test: &str, package: &str) -> Option<Self> {
-        let packages = match Packages::prepare(test, &[package]) {
+        let packages = match Packages::prepare(&[package]) {
             Ok(packages) => packages,
             Err(reason) => {
                 skip(&format!("agents::{test}"), &reason, NPM);

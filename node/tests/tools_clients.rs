@@ -65,7 +65,7 @@ impl Fixture {
     /// Returns `None` and skips the test if the packages are unavailable.
     async fn new(test: &str, packages: &[&str]) -> Option<Self> {
         let missing = |reason: &str, needs| skip(&format!("tools_clients::{test}"), reason, needs);
-        let packages = Packages::prepare(test, packages).map_err(|reason| missing(&reason, NPM)).ok()?;
+        let packages = Packages::prepare(packages).map_err(|reason| missing(&reason, NPM)).ok()?;
         let venv = Venv::prepare("mcp").map_err(|reason| missing(&reason, PYTHON)).ok()?;
         let servers = ["files", "web"].map(|name| {
             Server::start(venv.command("mcp_server.py").args(["--name", name]), &["listening on "])

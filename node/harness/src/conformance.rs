@@ -46,7 +46,7 @@ pub type Report = BTreeMap<String, Scenario>;
 impl Suite {
     /// Installs the suite. An error is a reason to skip the test.
     pub fn prepare() -> Result<Self, String> {
-        Packages::prepare("mcp-conformance", &PACKAGES).map(Self)
+        Packages::prepare(&PACKAGES).map(Self)
     }
 
     /// Tests the server at `url` against a revision's required and extension scenarios.
@@ -61,20 +61,26 @@ impl Suite {
         let words = [client.get_program()].into_iter().chain(client.get_args());
         let command = words.map(|word| word.to_str().unwrap()).collect::<Vec<_>>().join(" ");
         let arguments = ["client", "--spec-version", revision, "--scenario", scenario, "--command", &command];
-        let variables: Vec<_> = client.get_envs().filter_map(|(name, value)| Some((name, value?))).collect();
+        let variables: Vec<_> = client.get_envs().collect();
         let (mut report, text) = self.run(&arguments, &variables);
         report.remove(scenario).unwrap_or_else(|| panic!("no result for scenario {scenario}:\n{text}"))
     }
 
-    /// Runs the suite, and returns its results and output.
-    fn run(&self, arguments: &[&str], variables: &[(&OsStr, &OsStr)]) -> (Report, String) {
+    /// Runs the suite, and returns its results and output. A variable without a value is removed.
+    fn run(&self, arguments: &[&str], variables: &[(&OsStr, Option<&OsStr>)]) -> (Report, String) {
         let folder = tempfile::tempdir().unwrap();
         let mut command = self.0.command("conformance");
         // Put the suite's own Node.js first on `PATH`.
         let programs = Path::new(command.get_program()).parent().unwrap().to_owned();
         let others = env::var_os("PATH").unwrap_or_default();
         let path = env::join_paths([programs].into_iter().chain(env::split_paths(&others))).unwrap();
-        command.envs(variables.iter().copied()).env("PATH", path);
+        for (name, value) in variables {
+            match value {
+                Some(value) => command.env(name, value),
+                None => command.env_remove(name),
+            };
+        }
+        command.env("PATH", path);
         command.args(arguments).arg("--output-dir").arg(folder.path());
         let output = run_with_timeout(&mut command, TIMEOUT).unwrap();
         let text = [output.stdout, output.stderr].map(|text| String::from_utf8_lossy(&text).into_owned());

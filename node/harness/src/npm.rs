@@ -18,8 +18,8 @@ pub struct Packages(PathBuf);
 
 impl Packages {
     /// Installs packages given as `name@version`. An error is a reason to skip the test.
-    pub fn prepare(name: &str, packages: &[&str]) -> Result<Self, String> {
-        let folder = ensure_installed(&cache_path("test-packages", name, &packages.join(" "))?, |folder| {
+    pub fn prepare(packages: &[&str]) -> Result<Self, String> {
+        let folder = ensure_installed(&cache_path("test-packages", "npm", &packages.join(" "))?, |folder| {
             let mut install = Command::new("npm");
             install.args(["install", "--no-audit", "--no-fund", "--prefix"]).arg(folder).args(packages);
             run(&mut install)
@@ -41,6 +41,7 @@ impl Packages {
         let path = env::join_paths(iter::once(self.programs()).chain(env::split_paths(&others)));
         let mut command = self.command(program);
         command.env_clear().current_dir(home).env("HOME", home);
+        command.env("NODE_COMPILE_CACHE", self.0.join("bytecode"));
         command.env("PATH", path.expect("no PATH entry contains a separator"));
         command
     }

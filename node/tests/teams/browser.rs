@@ -12,11 +12,7 @@ use tollgate_harness::skip::{PYTHON, skip};
 #[test]
 fn a_team_lead_signs_in_creates_a_key_and_sees_only_their_team() {
     let prepare = || {
-        Ok((
-            on_path("chromium")?,
-            Packages::prepare("openid", &["oidc-provider@8.8.1"])?,
-            Venv::prepare("observed")?,
-        ))
+        Ok((on_path("chromium")?, Packages::prepare(&["oidc-provider@8.8.1"])?, Venv::prepare("observed")?))
     };
     let (_, packages, venv) = match prepare() {
         Ok(prepared) => prepared,
