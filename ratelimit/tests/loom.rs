@@ -5,7 +5,7 @@
 use std::sync::Arc;
 
 use loom::thread;
-use tollgate_ratelimit::wallet::balance::{Balance, Usable};
+use tollgate_ratelimit::wallet::balance::{Balance, Taken, Usable};
 use tollgate_ratelimit::wallet::sync::Swap;
 
 fn balance(allowance: u64, granted: u64) -> Arc<Balance> {
@@ -21,7 +21,7 @@ fn never_more_is_taken_than_was_granted() {
         let takers: Vec<_> = (0..2)
             .map(|_| {
                 let balance = Arc::clone(&balance);
-                thread::spawn(move || balance.take(2, Usable::Lease).map_or(0, |taken| taken.total()))
+                thread::spawn(move || balance.take(2, Usable::Lease).map_or(0, Taken::total))
             })
             .collect();
         let taken: u64 = takers.into_iter().map(|taker| taker.join().unwrap()).sum();
@@ -96,13 +96,13 @@ fn a_lease_is_over_only_when_its_last_word_is_said() {
 fn a_grant_races_with_takers_and_is_installed_once() {
     loom::model(|| {
         let balance = balance(0, 1);
-        let taker = {
+        let spender = {
             let balance = Arc::clone(&balance);
-            thread::spawn(move || balance.take(2, Usable::Lease).map_or(0, |taken| taken.total()))
+            thread::spawn(move || balance.take(2, Usable::Lease).map_or(0, Taken::total))
         };
         assert_eq!(balance.lease.grant(3), 2);
         assert_eq!(balance.lease.grant(3), 0, "the same answer again");
-        let taken = taker.join().unwrap();
+        let taken = spender.join().unwrap();
         assert_eq!(balance.lease.avail() + taken, 3);
     });
 }

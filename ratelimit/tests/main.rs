@@ -1,6 +1,6 @@
 //! This crate's integration tests, as one binary. Each file or folder next to this one is a module of it.
 
-#![expect(clippy::unwrap_used, reason = "a failed unwrap fails the test")]
+#![cfg_attr(not(loom), expect(clippy::unwrap_used, reason = "a failed unwrap fails the test"))]
 
 #[cfg(not(loom))]
 mod garbage;

@@ -61,12 +61,12 @@ mod swap {
 
         /// Returns the current value.
         pub fn load(&self) -> Arc<T> {
-            Arc::clone(&self.0.lock().expect("the lock is never poisoned"))
+            Arc::clone(&self.0.lock().unwrap_or_else(std::sync::PoisonError::into_inner))
         }
 
         /// Replaces the value.
         pub fn store(&self, value: Arc<T>) {
-            *self.0.lock().expect("the lock is never poisoned") = value;
+            *self.0.lock().unwrap_or_else(std::sync::PoisonError::into_inner) = value;
         }
     }
 }
