@@ -96,10 +96,13 @@ pub enum Stamp {
 
 impl<W: Serialize> State<W> {
     fn new(world: W) -> Self {
-        let bytes =
-            postcard::to_extend(&world, Vec::with_capacity(1_024)).expect("a world is plain data").into();
-        Self { world: Arc::new(world), bytes }
+        Self { bytes: serialize(&world), world: Arc::new(world) }
     }
+}
+
+/// Serializes on the stack, because a search spends much of its time here.
+fn serialize<B: for<'a> From<&'a [u8]>>(value: &impl Serialize) -> B {
+    B::from(postcard::to_slice(value, &mut [0; 4_096]).expect("a model's state fits in 4 KiB"))
 }
 
 impl<W> PartialEq for State<W> {

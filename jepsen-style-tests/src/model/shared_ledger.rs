@@ -48,8 +48,7 @@ impl SharedLedger {
 
     /// Applies a command to a copy of the ledger, with `fault` planted if it is given.
     pub(super) fn apply(&self, command: &Command, at: Timestamp, fault: Option<PlantedFault>) -> Transition {
-        let key = (self, command, at, fault.map(|fault| fault as u8));
-        let key = postcard::to_extend(&key, Vec::with_capacity(128)).expect("a command is plain data");
+        let key = super::serialize(&(self, command, at, fault.map(|fault| fault as u8)));
         TRANSITIONS.with_borrow_mut(|transitions| {
             if transitions.len() >= MAX_TRANSITIONS {
                 transitions.clear();
