@@ -159,7 +159,9 @@ impl Driver {
         }
         if self.flushed_at.elapsed() >= FLUSH_INTERVAL {
             self.flushed_at = Instant::now();
-            let _already_logged = blocking(&self.shared, Journal::flush).await;
+            if !shared.journal.is_flushed() {
+                let _already_logged = blocking(&self.shared, Journal::flush).await;
+            }
         }
         if shared.journal.may_have_lost_records.swap(false, Ordering::Relaxed) {
             self.forfeit();

@@ -107,6 +107,12 @@ impl Journal {
         Ok(())
     }
 
+    /// Whether all written records are durable.
+    pub(super) fn is_flushed(&self) -> bool {
+        let active = self.lock();
+        active.flushed == active.bytes
+    }
+
     /// Makes all written records durable. Blocks.
     pub(super) fn flush(&self) -> io::Result<()> {
         let (file, bytes, number) = {
