@@ -52,7 +52,7 @@ impl Venv {
     /// Returns the command that runs a script in `tests/python`.
     pub fn command(&self, script: &str) -> Command {
         let mut command = Command::new(&self.python);
-        command.arg(scripts().join(script)).env("PYTHONUNBUFFERED", "1");
+        command.arg(scripts().join(script)).env("PYTHONUNBUFFERED", "1").env("PYTHONPATH", scripts());
         // Bytecode is cached outside the repository: compiling a client library takes seconds.
         command.env_remove("PYTHONDONTWRITEBYTECODE").env("PYTHONPYCACHEPREFIX", &self.bytecode);
         // The user's own client and proxy settings would affect the test.

@@ -7,11 +7,14 @@ import httpx
 
 ADMIN = os.environ["TEST_ADMIN"]
 
+# Each new client loads the CA certificates, which takes far longer than a request.
+_http = httpx.Client(trust_env=False)
+
 
 def ledger():
     """The ledger as it is now: rows summed by model, each a flat dictionary of counts."""
     sums = {}
-    for row in httpx.get(f"{ADMIN}/v1/ledger", trust_env=False).json()["rows"]:
+    for row in _http.get(f"{ADMIN}/v1/ledger").json()["rows"]:
         of_model = sums.setdefault(row["model"], {"requests": 0, "estimated_requests": 0})
         flat = {**row["usage"], "requests": row["requests"], "estimated_requests": row["estimated_requests"]}
         flat |= {f"estimated_{name}": count for name, count in row["estimated_usage"].items()}

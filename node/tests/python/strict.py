@@ -6,7 +6,6 @@ the same types finds a missing field, a number in a string, and a value that no 
 
 import functools
 
-import httpx
 from pydantic import TypeAdapter
 
 import testbed
@@ -17,7 +16,7 @@ OPENAI = {"authorization": f"Bearer {CLIENT_KEY}"}
 
 def openai_whole(path, body, kind, headers=()):
     """One unstreamed answer to an OpenAI path."""
-    answer = httpx.post(GATEWAY + path, headers={**OPENAI, **dict(headers)}, json=body, trust_env=False)
+    answer = testbed.http.post(GATEWAY + path, headers={**OPENAI, **dict(headers)}, json=body)
     equal(answer.status_code, 200, f"status ({answer.text})")
     return validated(kind, answer.text)
 
@@ -26,7 +25,7 @@ def openai_stream(body):
     """One streamed chat, each chunk by itself, up to the end mark."""
     from openai.types.chat import ChatCompletionChunk
 
-    answer = httpx.post(f"{GATEWAY}/v1/chat/completions", headers=OPENAI, json=body, trust_env=False)
+    answer = testbed.http.post(f"{GATEWAY}/v1/chat/completions", headers=OPENAI, json=body)
     equal(answer.headers["content-type"].split(";")[0], "text/event-stream", f"content type ({answer.text[:200]})")
     events = testbed.events(answer.text)
     equal(events[-1], (None, "[DONE]"), "the end of the stream")
@@ -47,7 +46,7 @@ def response_events():
 
 def responses_stream(body):
     """One streamed response: the types, and that each item is announced, said whole, and repeated at the end."""
-    answer = httpx.post(f"{GATEWAY}/v1/responses", headers=OPENAI, json=body, trust_env=False)
+    answer = testbed.http.post(f"{GATEWAY}/v1/responses", headers=OPENAI, json=body)
     equal(answer.headers["content-type"].split(";")[0], "text/event-stream", f"content type ({answer.text[:200]})")
     found = []
     for name, data in testbed.events(answer.text):
@@ -69,7 +68,7 @@ def openai_error(body, headers, status):
     """One refusal."""
     from openai.types.shared import ErrorObject
 
-    answer = httpx.post(f"{GATEWAY}/v1/chat/completions", headers={**OPENAI, **headers}, json=body, trust_env=False)
+    answer = testbed.http.post(f"{GATEWAY}/v1/chat/completions", headers={**OPENAI, **headers}, json=body)
     equal(answer.status_code, status, f"status ({answer.text})")
     equal(answer.headers["content-type"], "application/json", "content type")
     assert answer.headers["x-request-id"], "no request id"
@@ -82,7 +81,7 @@ def anthropic_whole(body, headers):
     """One unstreamed message."""
     from anthropic.types import Message
 
-    answer = httpx.post(f"{GATEWAY}/v1/messages", headers=headers, json=body, trust_env=False)
+    answer = testbed.http.post(f"{GATEWAY}/v1/messages", headers=headers, json=body)
     equal(answer.status_code, 200, f"status ({answer.text})")
     return validated(Message, answer.text)
 
@@ -91,7 +90,7 @@ def anthropic_stream(body, headers):
     """One streamed message: the types, and the order that the protocol promises."""
     from anthropic.types import RawMessageStreamEvent
 
-    answer = httpx.post(f"{GATEWAY}/v1/messages", headers=headers, json=body, trust_env=False)
+    answer = testbed.http.post(f"{GATEWAY}/v1/messages", headers=headers, json=body)
     equal(answer.headers["content-type"].split(";")[0], "text/event-stream", f"content type ({answer.text[:200]})")
     found = []
     for name, data in testbed.events(answer.text):
@@ -121,7 +120,7 @@ def anthropic_error(body, headers, status):
     """One refusal."""
     from anthropic.types import ErrorResponse
 
-    answer = httpx.post(f"{GATEWAY}/v1/messages", headers=headers, json=body, trust_env=False)
+    answer = testbed.http.post(f"{GATEWAY}/v1/messages", headers=headers, json=body)
     equal(answer.status_code, status, f"status ({answer.text})")
     equal(answer.headers["content-type"], "application/json", "content type")
     assert answer.headers["request-id"], "no request id"
