@@ -91,19 +91,6 @@ fn print_failures(revision: &str, name: &str, scenario: &Scenario) {
     }
 }
 
-#[test]
-fn server() {
-    let Some((suite, venv)) = prepare("server") else { return };
-    for (revision, expected) in [SESSIONS, STATELESS] {
-        let report = report(&suite, &venv, revision, &[]);
-        for (name, scenario) in &report {
-            print_failures(revision, name, scenario);
-        }
-        let passing = report.values().filter(|scenario| scenario.passes()).count();
-        assert_eq!(passing, expected, "{revision}");
-    }
-}
-
 /// A server that responds with plain JSON cannot send notifications or requests before its response. The comparison
 /// must report exactly those scenarios.
 #[test]
@@ -160,10 +147,15 @@ async fn through_one_node_and_through_three() {
     let three = Cluster::start(3, &manifest).await;
     let nodes: Vec<u16> = three.running().map(|node| node.client.address.port()).collect();
     let balancer = Gateway::start(&manifest_for(&nodes, ROUND_ROBIN)).await;
-    for revision in [SESSIONS.0, STATELESS.0] {
+    for (revision, expected) in [SESSIONS, STATELESS] {
         let run =
             |url: &str| tokio::task::block_in_place(|| suite.test_server(revision, &format!("{url}/mcp")));
         let direct = run(server.url(0));
+        for (name, scenario) in &direct {
+            print_failures(revision, name, scenario);
+        }
+        let passing = direct.values().filter(|scenario| scenario.passes()).count();
+        assert_eq!(passing, expected, "{revision} without a gateway");
         for (gateway, what) in [(&one, "one node"), (&balancer, "three nodes")] {
             let through = run(&format!("http://{}", gateway.client.address));
             assert_eq!(regressions(&direct, &through), [""; 0], "{revision} through {what}");
