@@ -171,7 +171,7 @@ impl Driver {
             let _already_logged = blocking(&self.shared, Journal::checkpoint_if_needed).await;
             let ended = std::mem::take(&mut *lock(&shared.unsettled));
             for settlement in ended {
-                shared.settle(settlement);
+                shared.settle(shared.journal.lock(), settlement);
             }
         }
         if self.reopening.is_some() {

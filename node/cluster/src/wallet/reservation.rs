@@ -2,7 +2,7 @@
 
 use std::borrow::Cow;
 use std::pin::Pin;
-use std::sync::Arc;
+use std::sync::{Arc, MutexGuard};
 use std::task::{Context, Poll};
 
 use smallvec::SmallVec;
@@ -18,6 +18,7 @@ use tollgate_ratelimit::wallet::{
 };
 use tollgate_ratelimit::{Row, RowKey, Usage};
 
+use super::journal::JournalFile;
 use super::{DRAINING, INLINE_BUDGETS, JOURNAL_FAILED, ReserveResult, Shared, clock};
 use crate::sync::lock;
 
@@ -153,9 +154,12 @@ impl Reservation {
     pub fn settle(mut self, actual: &[Amount], key: Arc<RowKey>, row: Row) {
         self.cancel_extension();
         let Some(hold) = self.hold.take() else { return };
-        let spending = hold.spend(actual);
         let allotments = Arc::clone(&self.allotments);
-        self.shared.settle(Unsettled { spending, allotments, key, row });
+        // Spending frees the unused amount. The lock keeps other requests and batches from using it until the
+        // settlement is in the journal. Otherwise a restart could charge that amount twice, beyond the lease.
+        let file = self.shared.journal.lock();
+        let spending = hold.spend(actual);
+        self.shared.settle(file, Unsettled { spending, allotments, key, row });
     }
 
     /// Settles one part now at a cost of `actual`, so that its rolling bucket refills while the request runs.
@@ -193,9 +197,9 @@ impl Drop for Reservation {
 }
 
 impl Shared {
-    pub(super) fn settle(&self, ended: Unsettled) {
+    /// Writes a settlement to the journal, unlocks the journal, and records the settlement's row.
+    pub(super) fn settle(&self, mut file: MutexGuard<'_, JournalFile>, ended: Unsettled) {
         let appended = {
-            let mut file = self.journal.lock();
             let parts = ended.spending.parts().map(|part| JournalPart {
                 source: funding_source(part.lease, part.part, &ended.allotments),
                 spent: JournalSpent { leased: part.paid.leased, overrun: part.paid.overrun },
@@ -209,6 +213,7 @@ impl Shared {
             };
             self.journal.append(&mut file, record)
         };
+        drop(file);
         match appended {
             Ok(()) => {
                 ended.spending.record((ended.key, ended.row));
@@ -244,4 +249,53 @@ fn difference(
         None => current,
     });
     added.filter(|part| part.leased + part.allowance > 0)
+}
+
+#[cfg(test)]
+mod tests {
+    use std::sync::Mutex;
+    use std::thread;
+    use std::time::Duration;
+
+    use tokio::sync::Notify;
+    use tollgate_ratelimit::budget::{BucketName, BudgetId, Enforcement, Key};
+    use tollgate_ratelimit::journal::Opened;
+    use tollgate_ratelimit::unit::Unit;
+    use tollgate_ratelimit::wallet::{Settings, Terms, Wallet};
+    use tollgate_ratelimit::window::Refill;
+
+    use super::super::WalletCounters;
+    use super::super::journal::Journal;
+    use super::*;
+
+    #[test]
+    fn the_unused_amount_stays_reserved_until_the_settlement_is_in_the_journal() {
+        let (folder, opened) = (tempfile::tempdir().unwrap(), Opened::default());
+        let shared = Arc::new(Shared {
+            wallet: Wallet::new(opened.session, Settings::default()),
+            journal: Journal::create(folder.path(), 1, opened).unwrap(),
+            waiting: Mutex::default(),
+            unsettled: Mutex::default(),
+            wake: Notify::new(),
+            counters: WalletCounters::default(),
+        });
+        // A bounded budget can be spent without a cluster.
+        let enforcement = Enforcement::Bounded { per_node: 100 };
+        let terms = Terms { unit: Unit::TotalTokens, enforcement, limit: 100, refill: Refill::Rarely };
+        let bucket = BucketName { budget: BudgetId(1), key: Key::default() };
+        let allotments: Arc<[_]> = Arc::from([shared.wallet.allotment(&bucket, &terms).unwrap()]);
+        let reserve =
+            |amount| shared.wallet.reserve(&[Part { allotment: &allotments[0], amount }], clock::now());
+        let key = Arc::new(RowKey { consumer: "c".into(), model: "m".into(), backend: "b".into(), hour: 0 });
+        let intent = Intent { key: Arc::clone(&key), usage: Usage::default(), cost_nano_usd: 0, prices: 0 };
+        let reservation = Reservation::new(&shared, &allotments, reserve(100).unwrap(), &intent).unwrap();
+
+        let file = shared.journal.lock();
+        let settling = thread::spawn(move || reservation.settle(&[40], key, Row::default()));
+        thread::sleep(Duration::from_millis(200));
+        assert!(reserve(60).is_err(), "a restart would still charge the whole reservation");
+        drop(file);
+        settling.join().unwrap();
+        assert!(reserve(60).is_ok());
+    }
 }
