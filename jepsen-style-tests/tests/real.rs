@@ -31,8 +31,8 @@ fn run(line: &str, extra_args: &[&str]) -> Option<String> {
     println!("{printed}{stderr}");
     if !printed.contains("logs in") {
         skip::skip(
-            "real",
-            &stderr,
+            &format!("real {line}"),
+            stderr.trim_end(),
             "Linux, root, iproute2, e2fsprogs, libfaketime, and cargo test --workspace",
         );
         return None;
