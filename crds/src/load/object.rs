@@ -34,7 +34,7 @@ pub(super) struct Origin<'a> {
 struct KindVersion {
     definition: Arc<Definition>,
     version: &'static str,
-    /// Parsed at first use, because compiling the validation rules of all kinds would slow down every command.
+    /// Parsed at first use, because generating the schemas of all kinds would slow down every command.
     shape: OnceLock<Shape>,
 }
 

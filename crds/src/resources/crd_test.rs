@@ -124,10 +124,14 @@ fn limits_reach_the_schema() {
 
 #[test]
 fn the_schema_of_every_kind_is_read() {
+    Shape::read(&crate::resources::metadata_schema()).unwrap().compile_all();
     for definition in definitions() {
         for version in definition.versions {
-            let shape = Shape::read(&definition.schema_for(version));
-            assert!(shape.is_ok(), "{} {version}: {:?}", definition.kind, shape.err());
+            let (kind, schema) = (definition.kind, definition.schema_for(version));
+            let shape = Shape::read(&schema).unwrap_or_else(|error| panic!("{kind} {version}: {error}"));
+            let declared =
+                [r#""rule":""#, r#""pattern":""#].map(|key| schema.to_string().matches(key).count());
+            assert_eq!(shape.compile_all(), declared[0] + declared[1], "{kind} {version}");
         }
     }
 }

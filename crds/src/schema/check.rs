@@ -8,7 +8,7 @@ use cel::{Context, Env};
 use serde_json::{Map, Value};
 
 use super::date_time;
-use super::shape::{ListShape, ObjectShape, Rule, Shape, ShapeKind, StringShape, Uniqueness};
+use super::shape::{Lazy, ListShape, ObjectShape, Rule, Shape, ShapeKind, StringShape, Uniqueness};
 use crate::problem::excerpt;
 
 /// A value that violates the schema.
@@ -147,7 +147,9 @@ impl Checker<'_> {
             self.report(excerpt(value), format!("one of {}", shape.one_of.join(", ")));
         } else if chars < shape.min || chars > shape.max {
             self.report(format!("{chars} characters"), describe_count("character", shape.min, shape.max));
-        } else if let Some(pattern) = shape.pattern.as_ref().filter(|pattern| !pattern.is_match(value)) {
+        } else if let Some(pattern) =
+            shape.pattern.as_ref().map(Lazy::get).filter(|pattern| !pattern.is_match(value))
+        {
             self.report(excerpt(value), format!("a string matching {pattern}"));
         } else if shape.date_time && date_time::parse_unix_seconds(value).is_none() {
             self.report(excerpt(value), "an RFC 3339 timestamp such as 2026-01-31T12:00:00Z".to_owned());
@@ -165,7 +167,7 @@ impl Checker<'_> {
             // The rule's message is a full sentence, written for API servers. The prefix lets it follow the word
             // "expected".
             let expected = || format!("this rule to be met: {}", rule.message);
-            let expected = match (rule.program.execute(&context), &rule.field) {
+            let expected = match (rule.program.get().execute(&context), &rule.field) {
                 (Ok(cel::Value::Bool(true)), _) => continue,
                 (Ok(cel::Value::Bool(false)), Some(field)) => {
                     self.at_key(field, |checker| checker.report(summarize(&value[field]), expected()));

@@ -1,6 +1,7 @@
 //! A structural schema prepared for validation, with its patterns and CEL rules compiled.
 
 use std::collections::BTreeMap;
+use std::sync::OnceLock;
 
 use cel::Program;
 use regex::Regex;
@@ -67,7 +68,7 @@ pub(crate) enum Uniqueness {
 pub(crate) struct StringShape {
     pub(crate) min: usize,
     pub(crate) max: usize,
-    pub(crate) pattern: Option<Regex>,
+    pub(crate) pattern: Option<Lazy<Regex>>,
     pub(crate) one_of: Vec<String>,
     pub(crate) date_time: bool,
 }
@@ -75,20 +76,39 @@ pub(crate) struct StringShape {
 /// A CEL rule over `self`.
 #[derive(Debug)]
 pub(crate) struct Rule {
-    pub(crate) program: Program,
+    pub(crate) program: Lazy<Program>,
     pub(crate) message: String,
     /// The field of `self` to report on failure. If `None`, `self` is reported.
     pub(crate) field: Option<String>,
 }
 
+/// A rule or pattern that is compiled at first use. Most apply to fields that a manifest does not set.
+#[derive(Debug)]
+pub(crate) struct Lazy<T> {
+    source: String,
+    compile: fn(&str) -> Result<T, String>,
+    compiled: OnceLock<T>,
+}
+
+impl<T> Lazy<T> {
+    fn new(source: &str, compile: fn(&str) -> Result<T, String>) -> Self {
+        Self { source: source.to_owned(), compile, compiled: OnceLock::new() }
+    }
+
+    pub(crate) fn get(&self) -> &T {
+        self.compiled
+            .get_or_init(|| (self.compile)(&self.source).expect("a test compiles every built-in schema"))
+    }
+}
+
 impl Shape {
-    /// Compiles a structural schema. Schemas are derived from this crate's types, so an error is a bug. A test compiles
+    /// Reads a structural schema. Schemas are derived from this crate's types, so an error is a bug. A test compiles
     /// them all.
     pub(crate) fn read(schema: &Value) -> Result<Self, String> {
         let kind = match schema["type"].as_str() {
             Some("object") => ShapeKind::Object(object(schema)?),
             Some("array") => ShapeKind::List(list(schema)?),
-            Some("string") => ShapeKind::String(text(schema)?),
+            Some("string") => ShapeKind::String(text(schema)),
             Some("integer") => ShapeKind::Integer {
                 min: schema["minimum"].as_i64().unwrap_or(i64::MIN),
                 max: schema["maximum"].as_i64().unwrap_or(i64::MAX),
@@ -102,6 +122,23 @@ impl Shape {
         let rules = schema["x-kubernetes-validations"].as_array();
         let rules = rules.into_iter().flatten().map(rule).collect::<Result<_, _>>()?;
         Ok(Self { kind, default, rules })
+    }
+
+    /// Compiles all rules and patterns, and returns their number. Panics if one is invalid.
+    #[cfg(test)]
+    pub(crate) fn compile_all(&self) -> usize {
+        for rule in &self.rules {
+            rule.program.get();
+        }
+        let nested = match &self.kind {
+            ShapeKind::Object(object) => {
+                object.fields.values().chain(object.additional.as_deref()).map(Self::compile_all).sum()
+            }
+            ShapeKind::List(list) => list.item.compile_all(),
+            ShapeKind::String(string) => usize::from(string.pattern.as_ref().map(Lazy::get).is_some()),
+            ShapeKind::Any | ShapeKind::Integer { .. } | ShapeKind::Boolean | ShapeKind::IntegerOrString => 0,
+        };
+        self.rules.len() + nested
     }
 }
 
@@ -140,22 +177,22 @@ fn list(schema: &Value) -> Result<ListShape, String> {
     })
 }
 
-fn text(schema: &Value) -> Result<StringShape, String> {
-    let pattern =
-        schema["pattern"].as_str().map(Regex::new).transpose().map_err(|error| error.to_string())?;
-    Ok(StringShape {
+fn text(schema: &Value) -> StringShape {
+    let compile = |text: &str| Regex::new(text).map_err(|error| error.to_string());
+    let pattern = schema["pattern"].as_str().map(|text| Lazy::new(text, compile));
+    StringShape {
         min: bound(&schema["minLength"], 0),
         max: bound(&schema["maxLength"], usize::MAX),
         pattern,
         one_of: strings(&schema["enum"]),
         date_time: schema["format"] == "date-time",
-    })
+    }
 }
 
 fn rule(rule: &Value) -> Result<Rule, String> {
     let text = rule["rule"].as_str().ok_or("validation rule has no expression")?;
     let message = rule["message"].as_str().ok_or("validation rule has no message")?;
-    let program = Program::compile(text).map_err(|error| format!("{text}: {error}"))?;
+    let program = Lazy::new(text, |text| Program::compile(text).map_err(|error| format!("{text}: {error}")));
     let field = rule["fieldPath"].as_str().map(|path| path.trim_start_matches('.').to_owned());
     Ok(Rule { program, message: message.to_owned(), field })
 }
