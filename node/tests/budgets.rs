@@ -2,6 +2,7 @@
 
 use std::time::Duration;
 
+use http::Method;
 use serde_json::Value;
 use tokio::task::JoinSet;
 use tokio::time::sleep;
@@ -407,4 +408,37 @@ async fn long_responses_do_not_hold_back_a_limit_on_requests_per_second() {
         running.spawn(async move { client.send(&request).await.status });
     }
     assert_eq!(running.join_all().await, [200; 6]);
+}
+
+#[tokio::test]
+async fn the_admin_api_sees_a_budget_change_at_once() {
+    let limited =
+        |name, limit| budget(name, &format!("unit: requests, limit: {limit}, window: {{every: day}}"));
+    let (gateway, _simulator) = setup(&limited("first", 1)).await;
+    let limits = async || -> Vec<u64> {
+        let list = gateway.admin_json("/v1/budgets").await;
+        list["budgets"].as_array().unwrap().iter().map(|budget| number(&budget["limit"])).collect()
+    };
+    let apply = async |manifest: String| {
+        let request = TestRequest { method: Method::PUT, ..TestRequest::post("/v1/resources", manifest) };
+        gateway.admin.send(&request).await.expect(200);
+    };
+    assert_eq!(limits().await, [1], "after the start");
+
+    apply(limited("second", 2)).await;
+    let give =
+        TestRequest::post("/v1/budgets/give", r#"{"budget": "second", "amount": "5", "reason": "test"}"#);
+    gateway.admin.send(&give).await.expect(200);
+
+    apply(limited("second", 3)).await;
+    assert_eq!(limits().await, [1, 3], "after a new limit");
+
+    let delete =
+        TestRequest { method: Method::DELETE, ..TestRequest::get("/v1/resources/Budget/default/second") };
+    gateway.admin.send(&delete).await.expect(200);
+    assert_eq!(limits().await, [1], "after a deletion");
+
+    apply(limited("third", 4)).await;
+    let forecast = gateway.admin_json("/v1/budgets/forecast?unused=true").await.to_string();
+    assert!(forecast.contains("third"), "{forecast}");
 }

@@ -25,6 +25,7 @@ use super::principal::Principal;
 use super::reply::{ApiError, JSON, Json, JsonResult};
 use super::route::Call;
 use super::selection::Selection;
+use crate::config::budgets::wait_until_reconciled;
 
 pub(super) const GIVE_PATH: &str = "/v1/budgets/give";
 /// The maximum number of bucket keys listed in an error message.
@@ -99,6 +100,7 @@ pub(super) async fn adjust(Call { admin, principal, uri, body, .. }: Call) -> Js
         ))
     };
     catch_up(member).await.map_err(outcome_unknown)?;
+    wait_until_reconciled(&admin.gateway.config, member).await;
     let (selection, config) = (Selection::new(&admin, &principal, Vec::new()), admin.gateway.config.latest());
     let operator = Operator { principal: &principal, selection: &selection, snapshot: &config.snapshot };
     let entries = member
@@ -110,6 +112,7 @@ pub(super) async fn adjust(Call { admin, principal, uri, body, .. }: Call) -> Js
         let proposal = Proposal::Quota { at: clock::stamp(), commands };
         check_applied(&write_idempotent(member, proposal).await.map_err(outcome_unknown)?)?;
         catch_up(member).await.map_err(outcome_unknown)?;
+        wait_until_reconciled(&admin.gateway.config, member).await;
     }
     member.node.replica().with_state(|state| {
         let ledger = state.quota();

@@ -17,6 +17,7 @@ use super::reply::Json;
 use super::route::Call;
 use super::schemas;
 use super::selection::Selection;
+use crate::config::budgets::wait_until_reconciled;
 
 /// The maximum number of buckets listed per budget.
 const MAX_BUCKETS: usize = 1_000;
@@ -94,6 +95,7 @@ struct BucketStatus {
 
 /// Handles `/v1/budgets`.
 pub(super) async fn list(Call { admin, principal, .. }: Call) -> Json<BudgetList> {
+    wait_until_reconciled(&admin.gateway.config, &admin.gateway.member).await;
     let replica = admin.gateway.member.node.replica();
     // The ledger retains deleted budgets. Do not list them.
     let (now, budgets) = replica.with_state(|state| {

@@ -18,6 +18,7 @@ use tollgate_ratelimit::unit::Unit;
 use super::forecast::{self, BucketForecast};
 use super::reply::{ApiError, Json, JsonResult};
 use super::route::Call;
+use crate::config::budgets::wait_until_reconciled;
 use crate::quota;
 use crate::request::accept::{self, Sample};
 use crate::request::dry_run::{DryRun, Named};
@@ -92,6 +93,7 @@ struct BackendVerdict {
 /// Handles `/v1/explain`.
 pub(super) async fn explain(Call { admin, body, .. }: Call) -> JsonResult<Explanation> {
     let request: ExplainRequest = body.json().await?;
+    wait_until_reconciled(&admin.gateway.config, &admin.gateway.member).await;
     let (gateway, config) = (&admin.gateway, admin.gateway.config.latest());
     let mut explanation = Explanation { model: request.model.clone(), ..Explanation::default() };
     let named = match named_caller(&config.snapshot.quota.consumers, &request) {

@@ -19,6 +19,7 @@ use super::reply::{Json, JsonResult};
 use super::route::{Call, Parameter, Values};
 use super::schemas;
 use super::selection::Selection;
+use crate::config::budgets::wait_until_reconciled;
 
 const DEFAULT_LIMIT: usize = 200;
 
@@ -71,6 +72,7 @@ pub(super) fn parameters() -> Vec<Parameter> {
 /// Handles `/v1/budgets/forecast`.
 pub(super) async fn list(Call { admin, principal, uri, .. }: Call) -> JsonResult<Forecast> {
     let (cluster, listing) = (&admin.gateway.history.cluster, Listing::parse(uri.query(), DEFAULT_LIMIT)?);
+    wait_until_reconciled(&admin.gateway.config, &admin.gateway.member).await;
     let lists_unused = pairs(uri.query()).iter().any(|(name, value)| name == "unused" && value == "true");
     let selection = if lists_unused || principal.scope().is_some() || !listing.filters.is_empty() {
         Selection::new(&admin, &principal, listing.filters.clone())

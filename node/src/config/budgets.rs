@@ -24,6 +24,9 @@ const POLL_INTERVAL: Duration = Duration::from_millis(200);
 const RESYNC_INTERVAL: Duration = Duration::from_mins(1);
 /// Timeout for one call to the cluster.
 const RPC_TIMEOUT: Duration = Duration::from_secs(5);
+/// For this long after a configuration change, readers wait for the ledger to follow it.
+const RECONCILE_TIMEOUT: Duration = Duration::from_secs(5);
+const WAIT_POLL_INTERVAL: Duration = Duration::from_millis(20);
 /// Max commands in one Raft log entry.
 const MAX_COMMANDS: usize = 1_000;
 
@@ -78,6 +81,31 @@ pub(crate) async fn reconcile(config: Config, member: Arc<Member>) {
         let updated = update_ledger(&active, &member).await;
         last = updated.then(|| (inputs, Instant::now()));
     }
+}
+
+/// Waits until this node's replica has the configured budgets and limits, so that a client sees the change that it has
+/// just made. The timeout starts with the change, so a budget that the ledger never accepts does not delay every call.
+pub(crate) async fn wait_until_reconciled(config: &Config, member: &Member) {
+    let Some(changed_at) = config.latest().published_at else { return };
+    while changed_at.elapsed() < RECONCILE_TIMEOUT {
+        let active = config.latest();
+        let wanted = active.snapshot.quota.budgets.all();
+        if member.node.replica().with_state(|state| has_limits(state.quota(), wanted)) {
+            return;
+        }
+        tokio::time::sleep(WAIT_POLL_INTERVAL).await;
+    }
+}
+
+/// Whether the ledger has exactly these budgets, with their limits. This is much cheaper than [`commands`].
+fn has_limits(ledger: &Ledger, wanted: &[CompiledBudget]) -> bool {
+    let has_limit = |CompiledBudget { budget, .. }: &CompiledBudget| {
+        ledger
+            .budget(&budget.name)
+            .is_some_and(|(_, known)| !known.is_retired() && known.limit == budget.limit)
+    };
+    wanted.iter().all(has_limit)
+        && ledger.budgets().filter(|(_, known)| !known.is_retired()).count() == wanted.len()
 }
 
 async fn update_ledger(active: &ActiveConfig, member: &Member) -> bool {

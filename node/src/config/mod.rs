@@ -33,6 +33,7 @@ mod watch;
 
 use std::path::Path;
 use std::sync::Arc;
+use std::time::Instant;
 
 use arc_swap::ArcSwap;
 use hashbrown::HashMap;
@@ -53,6 +54,8 @@ pub(crate) struct ActiveConfig {
     pub(crate) upstreams: HashMap<ResourceName, Arc<Upstream>>,
     /// Incremented each time this node publishes a configuration.
     pub(crate) revision: u64,
+    /// `None` before the first revision.
+    pub(crate) published_at: Option<Instant>,
     /// The resources that it was compiled from.
     pub(crate) view: Arc<store::StoreView>,
     /// When the newest manifest was written, in Unix seconds. Without manifests, when this revision was built.

@@ -2,6 +2,7 @@
 
 use std::path::PathBuf;
 use std::sync::Arc;
+use std::time::Instant;
 
 use tollgate_api::bound;
 use tollgate_cluster::state::resources::ResourceKey;
@@ -153,6 +154,7 @@ impl Publisher {
             snapshot,
             upstreams,
             revision: number,
+            published_at: Some(Instant::now()),
             view: Arc::clone(view),
             written_at_s: written.unwrap_or_else(|| clock::unix_ms() / 1_000),
             problems,
