@@ -18,6 +18,8 @@
 //!    a lost one (see `JournalState::resumed`).
 //! 4. After a restart, flush the old file before sending the batches from `settle_previous_session`, so that a second
 //!    restart reads the same contents.
+//! 5. Write no other record between `WalletReservation::spend` and its `Settled`. Spending frees the unused amount, and
+//!    a restart would charge it twice if another request or a batch had taken it.
 
 pub mod frame;
 pub mod record;
