@@ -10,19 +10,13 @@ pub(crate) const NOT_BUILT: &str = "planted faults need a build with `--features
 /// Plants a fault of the quota core on this thread, or removes it.
 pub(crate) fn plant(fault: Option<PlantedFault>) {
     assert!(fault.is_none() || cfg!(feature = "planted-faults"), "{NOT_BUILT}");
-    #[cfg(feature = "planted-faults")]
     tollgate_ratelimit::fault::plant(fault);
 }
 
 /// Makes `disk` acknowledge writes before they are durable.
-#[cfg(feature = "planted-faults")]
 pub(crate) fn acknowledge_before_durable(disk: &MemoryDisk) {
+    assert_eq!(require(), Ok(()));
     disk.acknowledge_before_durable();
-}
-
-#[cfg(not(feature = "planted-faults"))]
-pub(crate) fn acknowledge_before_durable(_disk: &MemoryDisk) {
-    panic!("{NOT_BUILT}");
 }
 
 /// Rejects the `--fault` option in a build without planted faults.

@@ -161,6 +161,17 @@ fn no_default_build_has_planted_faults() {
     assert!(!packages.contains("planted-faults"), "{packages}");
 }
 
+/// CI builds only with planted faults. That also checks the ordinary build, as long as both compile the same source.
+#[test]
+fn planted_faults_use_no_conditional_compilation() {
+    let is_conditional = |text: &str| {
+        text.replace(r#"cfg!(feature = "planted-faults")"#, "").contains(r#"feature = "planted-faults""#)
+    };
+    let offenders = sources().into_iter().filter(|(path, text)| !is_test(path) && is_conditional(text));
+    let offenders: Vec<_> = offenders.map(|(path, _)| path.display().to_string()).collect();
+    check("test the planted-faults feature with `cfg!`, not with an attribute", &offenders);
+}
+
 #[test]
 fn top_level_modules_have_no_import_cycle() {
     for folder in ACYCLIC {

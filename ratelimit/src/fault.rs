@@ -58,35 +58,25 @@ pub const ALL: [PlantedFault; 16] = [
     PlantedFault::LimitByHearsay,
 ];
 
-#[cfg(feature = "planted-faults")]
 std::thread_local! {
     static PLANTED: std::cell::Cell<Option<PlantedFault>> = const { std::cell::Cell::new(None) };
 }
 
 /// Like `PLANTED`, but for all threads of the process.
-#[cfg(feature = "planted-faults")]
 static EVERYWHERE: std::sync::OnceLock<PlantedFault> = std::sync::OnceLock::new();
 
 /// Plants a fault in the whole process, permanently.
-#[cfg(feature = "planted-faults")]
 pub fn plant_everywhere(fault: PlantedFault) {
     EVERYWHERE.get_or_init(|| fault);
 }
 
 /// Plants a fault on this thread. `None` removes it.
-#[cfg(feature = "planted-faults")]
 pub fn plant(fault: Option<PlantedFault>) {
     PLANTED.set(fault);
 }
 
 /// Whether `fault` is planted.
-#[cfg(feature = "planted-faults")]
+#[inline]
 pub(crate) fn planted(fault: PlantedFault) -> bool {
-    PLANTED.get().or_else(|| EVERYWHERE.get().copied()) == Some(fault)
-}
-
-/// Always false: this build has no planted faults.
-#[cfg(not(feature = "planted-faults"))]
-pub(crate) const fn planted(_fault: PlantedFault) -> bool {
-    false
+    cfg!(feature = "planted-faults") && PLANTED.get().or_else(|| EVERYWHERE.get().copied()) == Some(fault)
 }

@@ -14,31 +14,19 @@ pub enum Planted {
     StaleRead,
 }
 
-#[cfg(feature = "planted-faults")]
 static NAMED: std::sync::LazyLock<String> =
     std::sync::LazyLock::new(|| std::env::var("TOLLGATE_PLANTED_FAULT").unwrap_or_default());
 
 /// Enables the fault named by the environment, if it is defined in `tollgate_ratelimit::fault`.
-#[cfg(feature = "planted-faults")]
 pub(crate) fn plant() {
     use tollgate_ratelimit::fault;
-    if let Some(named) = fault::ALL.into_iter().find(|fault| format!("{fault:?}") == *NAMED) {
+    if COMPILED_IN && let Some(named) = fault::ALL.into_iter().find(|fault| format!("{fault:?}") == *NAMED) {
         fault::plant_everywhere(named);
     }
 }
 
-/// Does nothing in this build.
-#[cfg(not(feature = "planted-faults"))]
-pub(crate) const fn plant() {}
-
 /// Whether this fault is enabled.
-#[cfg(feature = "planted-faults")]
+#[inline]
 pub fn planted(fault: Planted) -> bool {
-    format!("{fault:?}") == *NAMED
-}
-
-/// Whether this fault is enabled. Always `false` in this build.
-#[cfg(not(feature = "planted-faults"))]
-pub const fn planted(_fault: Planted) -> bool {
-    false
+    COMPILED_IN && format!("{fault:?}") == *NAMED
 }

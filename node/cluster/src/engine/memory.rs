@@ -31,7 +31,6 @@ struct DiskState {
     /// Whether every sync fails.
     failing: bool,
     /// Set by `acknowledge_before_durable`: the number of changes that are acknowledged but not durable yet.
-    #[cfg(feature = "planted-faults")]
     late: Option<usize>,
 }
 
@@ -73,7 +72,6 @@ impl MemoryDisk {
         state.make_durable(kept);
         state.unsynced.clear();
         state.crashes += 1;
-        #[cfg(feature = "planted-faults")]
         if state.late.is_some() {
             state.late = Some(0);
         }
@@ -85,9 +83,8 @@ impl MemoryDisk {
     }
 
     /// Plants a fault: a sync returns before its changes are durable. They become durable with the next sync.
-    #[cfg(feature = "planted-faults")]
     pub fn acknowledge_before_durable(&self) {
-        lock(&self.state).late = Some(0);
+        lock(&self.state).late = crate::planted::COMPILED_IN.then_some(0);
     }
 }
 
@@ -98,12 +95,6 @@ impl DiskState {
         }
     }
 
-    #[cfg(not(feature = "planted-faults"))]
-    fn sync(&mut self) {
-        self.make_durable(usize::MAX);
-    }
-
-    #[cfg(feature = "planted-faults")]
     fn sync(&mut self) {
         let count = self.late.unwrap_or(usize::MAX);
         self.make_durable(count);
