@@ -15,8 +15,8 @@ use tollgate_ratelimit::{Command, Ledger, Outcome};
 
 use crate::fixtures::snapshot;
 
-/// The cache of transitions is cleared when it has this many.
-const MAX_TRANSITIONS: usize = 100_000;
+/// The cache of transitions is cleared when it has this many. A larger cache costs more in page faults than it saves.
+const MAX_TRANSITIONS: usize = 10_000;
 
 /// An immutable ledger, identified by a hash of its snapshot.
 #[derive(Clone)]
