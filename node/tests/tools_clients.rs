@@ -15,14 +15,12 @@ use tempfile::TempDir;
 use tollgate_harness::child::Server;
 use tollgate_harness::install::run_with_timeout;
 use tollgate_harness::manifest::{GATEWAY, anthropic, openai, route, rule};
-use tollgate_harness::npm::{CLAUDE_CODE, CODEX, NPM, Packages};
+use tollgate_harness::npm::{CLAUDE_CODE, CODEX, MCP_TOOLS, NPM, Packages};
 use tollgate_harness::python::Venv;
 use tollgate_harness::skip::{PYTHON, skip};
 use tollgate_harness::{Gateway, Simulator, until};
 
 const SDK: [&str; 1] = ["@modelcontextprotocol/client@2.6.0"];
-/// The Inspector and the Node.js version that it needs.
-const INSPECTOR: [&str; 2] = ["@modelcontextprotocol/inspector@2.12.0", "node@22.23.3"];
 const TIMEOUT: Duration = Duration::from_mins(2);
 
 const ROUTE: &str = "---
@@ -173,7 +171,7 @@ async fn typescript_sdk() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn inspector() {
-    let Some(fixture) = Fixture::new("inspector", &INSPECTOR).await else { return };
+    let Some(fixture) = Fixture::new("inspector", &MCP_TOOLS).await else { return };
     let inspect = |arguments: &[&str]| -> Value {
         let mut inspector = fixture.packages.command_at(fixture.home.path(), "mcp-inspector");
         inspector.args(["--cli", &fixture.url("/mcp"), "--transport", "http"]);

@@ -20,10 +20,8 @@ use std::{env, fs};
 use serde_json::Value;
 
 use super::install::run_with_timeout;
-use super::npm::Packages;
+use super::npm::{MCP_TOOLS, Packages};
 
-/// The first suite version that supports revision 2026-07-28, and the Node.js version that it needs.
-const PACKAGES: [&str; 2] = ["@modelcontextprotocol/conformance@0.2.0-alpha.12", "node@22.23.3"];
 /// A run normally takes seconds, but each scenario that gets no response takes 30 s.
 const TIMEOUT: Duration = Duration::from_mins(10);
 /// The length of the timestamp that ends a scenario's directory name: `-2026-07-28T12-34-56-789Z`.
@@ -46,7 +44,7 @@ pub type Report = BTreeMap<String, Scenario>;
 impl Suite {
     /// Installs the suite. An error is a reason to skip the test.
     pub fn prepare() -> Result<Self, String> {
-        Packages::prepare(&PACKAGES).map(Self)
+        Packages::prepare(&MCP_TOOLS).map(Self)
     }
 
     /// Tests the server at `url` against a revision's required and extension scenarios.

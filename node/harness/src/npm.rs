@@ -12,6 +12,12 @@ pub const NPM: &str = "Node.js (20 or newer) with npm, and the npm registry or a
 /// Coding agents that several tests use.
 pub const CLAUDE_CODE: &str = "@anthropic-ai/claude-code@2.1.355";
 pub const CODEX: &str = "@openai/codex@0.177.3";
+/// The first conformance suite that supports revision 2026-07-28, the inspector, and the Node.js version that both need.
+pub const MCP_TOOLS: [&str; 3] = [
+    "@modelcontextprotocol/conformance@0.2.0-alpha.12",
+    "@modelcontextprotocol/inspector@2.12.0",
+    "node@22.23.3",
+];
 
 /// A set of installed packages.
 pub struct Packages(PathBuf);
