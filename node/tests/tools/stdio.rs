@@ -195,3 +195,32 @@ async fn a_session_keeps_its_process_on_every_node() {
     let ann = User { nodes: cluster.running().map(|node| node.client).collect(), ..ann };
     assert_eq!(ann.call("a__echo", json!({"marker": "moved"})).await, "moved");
 }
+
+/// A node serves requests several gossip rounds before it sees its peers, and before they see it.
+#[tokio::test]
+async fn a_session_keeps_its_process_while_nodes_start() {
+    if !has_python("stdio::a_session_keeps_its_process_while_nodes_start") {
+        return;
+    }
+    let folder = files(&json!({"a": program(&[], json!({}))}), "");
+    let mut cluster =
+        Cluster::with_arguments(vec!["-f", folder.path().to_str().unwrap().to_owned().leak()]).await;
+    let node = |cluster: &Cluster, index| cluster.running().nth(index).unwrap().client;
+    let pid =
+        async |user: &User, node| User { nodes: vec![node], ..user.clone() }.state("a").await["pid"].take();
+    let first = node(&cluster, 0);
+    let ann = User::unconnected(vec![first], "ann", SESSIONS).connect().await;
+    let anns = pid(&ann, first).await;
+
+    cluster.stop(2).await;
+    cluster.restart(2).await;
+    assert_eq!(pid(&ann, node(&cluster, 2)).await, anns, "through a restarted node");
+
+    cluster.add().await;
+    let bob = User::unconnected(vec![node(&cluster, 3)], "bob", SESSIONS).connect().await;
+    assert_eq!(pid(&bob, first).await, pid(&bob, node(&cluster, 3)).await, "a session of a new node");
+
+    cluster.arguments.clear();
+    cluster.add().await;
+    assert_eq!(pid(&ann, node(&cluster, 4)).await, anns, "through a new node without the file");
+}

@@ -11,6 +11,7 @@ mod discovery;
 mod format_upgrade;
 mod inquiry;
 mod join_hooks;
+mod liveness;
 mod maintenance;
 mod recovery;
 mod refusals;
@@ -74,6 +75,7 @@ pub struct Node {
     member: Member,
     inquiry: Inquiry,
     gossip: Arc<Gossip>,
+    past_incarnations: liveness::PastIncarnations,
     server: Mutex<Option<Server>>,
     tasks: Mutex<Vec<JoinHandle<()>>>,
     groups: Arc<Groups>,
@@ -115,6 +117,7 @@ impl Node {
             forward: forward.clone(),
             inquiry: inquiry.clone(),
         };
+        let past_incarnations = Arc::default();
         let mut tasks = vec![
             tokio::spawn(upgrade.run()),
             tokio::spawn(controller.run()),
@@ -122,6 +125,7 @@ impl Node {
             tokio::spawn(Groups::run(Arc::downgrade(&groups))),
             tokio::spawn(regional::lifecycle::run(raft.clone(), Arc::clone(&groups.setup))),
             tokio::spawn(discovery::run(Arc::clone(&gossip), replica.clone(), settings.join.clone())),
+            tokio::spawn(liveness::track_incarnations(replica.clone(), Arc::clone(&past_incarnations))),
             tokio::spawn(maintenance::track_addresses(
                 gossip.peers(),
                 (replica.clone(), events.changes()),
@@ -147,6 +151,7 @@ impl Node {
             member,
             inquiry,
             gossip,
+            past_incarnations,
             server: Mutex::new(Some(server)),
             tasks: Mutex::new(tasks),
             groups,

@@ -35,9 +35,8 @@ pub(crate) enum Placement {
 
 /// The node of this region that holds a principal's session. Rendezvous hashing moves few sessions when nodes change.
 pub(crate) fn node_of_principal(gateway: &Gateway, principal: &str) -> Option<u64> {
-    let (peers, region) = (gateway.member.node.gossip().peers(), &gateway.member.node.member().region);
-    let peers = peers.borrow();
-    let nearby = peers.iter().filter(|(_, peer)| peer.info.member.region == *region).map(|(node, _)| *node);
+    let local = &gateway.member.node;
+    let nearby = local.presumed_live(|_, member| member.region == local.member().region).into_iter();
     nearby.max_by_key(|node| hash([principal.as_bytes(), &node.to_le_bytes()]))
 }
 
@@ -51,7 +50,7 @@ pub(crate) async fn dispatch(gateway: &Arc<Gateway>, operation: Operation, place
     if home == local {
         return if is_required { operation.start(gateway) } else { start_anywhere(gateway, operation).await };
     }
-    let is_live = || gateway.member.node.gossip().peers().borrow().contains_key(&home);
+    let is_live = || !gateway.member.node.presumed_live(|node, _| node == home).is_empty();
     if (is_required || is_live())
         && let Some(events) = Box::pin(start_on(gateway, home, &operation)).await
     {
@@ -66,9 +65,8 @@ pub(crate) async fn dispatch(gateway: &Arc<Gateway>, operation: Operation, place
 /// Starts an operation locally or, if this node lacks the stdio server, on the first node that has it.
 async fn start_anywhere(gateway: &Arc<Gateway>, operation: Operation) -> Events {
     if !can_serve(gateway, &operation) {
-        let mut others: Vec<u64> = gateway.member.node.gossip().peers().borrow().keys().copied().collect();
-        others.retain(|node| *node != gateway.member.node.id());
-        for node in others {
+        let local = &gateway.member.node;
+        for node in local.presumed_live(|node, _| node != local.id()) {
             if let Some(events) = Box::pin(start_on(gateway, node, &operation)).await {
                 return events;
             }

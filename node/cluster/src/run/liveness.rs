@@ -1,0 +1,44 @@
+//! Tells a node that is down from one that gossip has not seen yet. A node serves requests several gossip rounds before
+//! it sees its peers, and before they see it.
+
+use std::collections::BTreeMap;
+use std::sync::{Arc, Mutex};
+use std::time::Duration;
+
+use tokio::time::sleep;
+
+use super::Node;
+use crate::raft::replica::Replica;
+use crate::raft::types::Member;
+use crate::sync::lock;
+
+/// After either of two nodes starts, gossip has one to two of these intervals to connect them.
+const GRACE_INTERVAL: Duration = Duration::from_secs(3);
+
+/// The incarnation of each node, as it was at least `GRACE_INTERVAL` ago.
+pub(super) type PastIncarnations = Arc<Mutex<BTreeMap<u64, u64>>>;
+
+/// Runs for as long as the node does.
+pub(super) async fn track_incarnations(replica: Replica, past: PastIncarnations) {
+    loop {
+        let current = replica
+            .with_state(|state| state.nodes().all().map(|(id, node)| (id, node.incarnation)).collect());
+        sleep(GRACE_INTERVAL).await;
+        *lock(&past) = current;
+    }
+}
+
+impl Node {
+    /// Returns the members that match `filter` and that gossip sees, or has not had the time to see.
+    pub fn presumed_live(&self, filter: impl Fn(u64, &Member) -> bool) -> Vec<u64> {
+        let members: Vec<_> = self.replica().with_state(|state| {
+            let matching = state.nodes().all().filter(|(id, node)| filter(*id, &node.member));
+            matching.map(|(id, node)| (id, node.incarnation)).collect()
+        });
+        let view = self.gossip.peers();
+        let (view, past) = (view.borrow(), lock(&self.past_incarnations));
+        let is_live =
+            |(id, incarnation): &(u64, u64)| view.contains_key(id) || past.get(id) != Some(incarnation);
+        members.into_iter().filter(is_live).map(|(id, _)| id).collect()
+    }
+}
