@@ -1,5 +1,8 @@
 //! Three nodes, 64 clients and one strict budget. Under any node fault, the budget is used up but never exceeded, and
 //! the ledger matches what the provider produced.
+//!
+//! The model gets output caps, so the limit holds however slow the nodes are. A reservation that grows can be exceeded
+//! if its node stalls; `fast_providers` and `traffic` test those.
 
 use std::process::Command;
 use std::sync::Arc;
@@ -10,7 +13,7 @@ use serde_json::Value;
 use tokio::task::JoinSet;
 
 use tollgate_harness::cluster::Cluster;
-use tollgate_harness::manifest::{GATEWAY, openai, route, rule, stoppable};
+use tollgate_harness::manifest::{GATEWAY, openai, route, rule};
 use tollgate_harness::{Client, Simulator, TestRequest, TestResponse, until};
 
 const LIMIT: u64 = 100_000;
@@ -29,7 +32,6 @@ fn manifest(simulator: &Simulator) -> String {
     GATEWAY.to_owned()
         + &openai("provider", &simulator.address())
         + &route("all", "", &rule("sim", "{name: provider}", ""))
-        + &stoppable("sim")
         + &budget
 }
 
