@@ -220,8 +220,18 @@ impl Kubernetes {
         self.kubectl(&["apply", "--server-side", "-f", "-"], THIRD_PARTY_CRDS);
         let text = self.kubectl(&["apply", "--server-side", "-f", "-"], &ours);
         assert!(!text.contains("Warning"), "{text}");
-        let established = ["wait", "--for", "condition=established", "--timeout", "5m", "crd", "--all"];
-        self.kubectl(&established, "");
+        self.wait_for_crds().await;
+    }
+
+    /// Waits until all CRDs are established. `kubectl wait` would fail on a CRD that has no conditions yet.
+    pub async fn wait_for_crds(&self) {
+        let statuses =
+            r#"jsonpath={range .items[*]}{.status.conditions[?(@.type=="Established")].status},{end}"#;
+        until("the CRDs to be established", async || {
+            let statuses = self.try_kubectl(&["get", "crd", "-o", statuses], "").ok()?;
+            statuses.split_terminator(',').all(|status| status == "True").then_some(())
+        })
+        .await;
     }
 
     /// Runs kubectl and returns its output. Panics if it fails.

@@ -95,7 +95,7 @@ impl Fixture {
 async fn a_tenant_affects_only_itself() {
     let Some(kubernetes) = started("a_tenant_affects_only_itself").await else { return };
     kubernetes.apply(SECURITY_POLICY_CRD);
-    kubernetes.kubectl(&["wait", "--for", "condition=established", "--timeout", "5m", "crd", "--all"], "");
+    kubernetes.wait_for_crds().await;
     for namespace in ["apps", "other"] {
         kubernetes.kubectl(&["create", "namespace", namespace], "");
     }
