@@ -250,7 +250,7 @@ async fn a_half_written_file_is_not_loaded() {
     let first = GATEWAY.to_owned() + &openai("one", "127.0.0.1:1");
     let gateway = Gateway::start(&first).await;
     let revision = async || gateway.admin_json("/v1/status").await["config"]["revision"].as_u64().unwrap();
-    for attempt in 1..=10 {
+    for attempt in 1..=200 {
         let before = revision().await;
         let mut file = fs::File::create(gateway.file()).unwrap();
         file.write_all(first.as_bytes()).unwrap();

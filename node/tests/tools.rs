@@ -7,8 +7,6 @@ mod protocol;
 mod recovery;
 mod stdio;
 
-use std::time::Duration;
-
 use serde_json::{Value, json};
 
 use tollgate_harness::child::Server;
@@ -222,8 +220,18 @@ async fn calls_are_paid_for_by_who_makes_them() {
     // A call that has started is recorded even if the client disconnects.
     let wait = call("first__wait", &json!({"seconds": 600})).header("mcp-session-id", &bob.session);
     let wait = wait.header("authorization", "Bearer key-of-bob");
-    let abandoned = tokio::time::timeout(Duration::from_secs(5), gateway.send(&wait)).await;
-    assert!(abandoned.is_err(), "{abandoned:?}");
+    let unmetered =
+        GATEWAY.to_owned() + &self::backend("first", servers[0].url(0)) + &route("", &["name: first"]);
+    let unmetered = Gateway::start(&unmetered).await;
+    let observer = Agent::new(&unmetered, None).await;
+    let started = until("the call to start", async || {
+        let waits: Value = observer.call(&unmetered, "first__waits", json!({})).await.0.parse().unwrap();
+        (waits["begun"] == 1).then_some(())
+    });
+    tokio::select! {
+        response = gateway.send(&wait) => panic!("{response:?}"),
+        () = started => {}
+    }
     gateway.ledger_row("wait", 1).await;
     let metrics = gateway.metrics().await;
     assert!(

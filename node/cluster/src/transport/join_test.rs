@@ -197,11 +197,12 @@ async fn unresponsive_seed_is_skipped() {
     let mut addresses = vec![silent.local_addr().unwrap().to_string()];
     addresses.extend(open.addresses());
     let (_data, folder) = empty();
-    let began = std::time::Instant::now();
+    let alone = join(&addresses[..1], &token, JoiningNode::load_or_create(&folder).unwrap(), member()).await;
+    let (error, expected) = (alone.unwrap_err(), CallError::TimedOut { within: HANDSHAKE_TIMEOUT });
+    assert!(error.to_string().contains(&expected.to_string()), "not the short timeout: {error}");
     let admitted =
         join(&addresses, &token, JoiningNode::load_or_create(&folder).unwrap(), member()).await.unwrap();
     assert_eq!(admitted.name().node, 10);
-    assert!(began.elapsed() < ATTEMPT_TIMEOUT, "a silent seed must not use the full timeout");
 }
 
 #[tokio::test]
