@@ -33,7 +33,7 @@ fn run(line: &str, extra_args: &[&str]) -> Option<String> {
         skip::skip(
             &format!("real {line}"),
             stderr.trim_end(),
-            "Linux, root, iproute2, e2fsprogs, libfaketime, and cargo test --workspace",
+            "Linux, root, iproute2, e2fsprogs, libfaketime, and the binaries that deploy/test builds",
         );
         return None;
     }
