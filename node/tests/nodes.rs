@@ -277,6 +277,7 @@ async fn cluster_secrets_rotate_without_a_restart() {
     let stored_token = || std::fs::read_to_string(folder.join("join-token")).unwrap_or_default();
     let first = stored_token();
     // One node is down during all rotations.
+    let down = id(cluster.nodes[2].as_ref().expect("it runs")).await;
     cluster.kill(2);
     let other = cluster.nodes[1].as_ref().expect("it runs");
 
@@ -293,7 +294,9 @@ async fn cluster_secrets_rotate_without_a_restart() {
     let (code, output) = tollgate(any, &["rotate", "join-token"]).await;
     assert!(code == 0 && output.contains(stored_token().trim()) && !stored_token().is_empty(), "{output}");
     let (code, output) = tollgate(any, &["rotate", "gossip-key"]).await;
-    assert!(code == 0 && output.contains("away"), "{output}");
+    assert_eq!(code, 0, "{output}");
+    let rotated: serde_json::Value = output.parse().unwrap();
+    assert!(rotated["away"].as_array().unwrap().contains(&down.into()), "{output}");
 
     // That node restarts and a new node joins. Every node must see all the others.
     cluster.restart(2).await;
