@@ -73,17 +73,23 @@ pub struct Kubernetes {
 }
 
 impl Programs {
-    /// Finds or installs the programs. An error names the missing one and is a reason to skip the test.
+    /// Finds or installs the programs. An error names the missing one and is a reason to skip the test. Panics if a
+    /// variable has a wrong path.
     fn find() -> Result<Self, String> {
         let folder = std::env::var_os(ASSETS_VARIABLE).filter(|folder| !folder.is_empty()).map(PathBuf::from);
         let find = |(program, variable): (&str, &str)| {
             let named = std::env::var_os(variable).filter(|path| !path.is_empty()).map(PathBuf::from);
-            let path = named.or_else(|| Some(folder.as_ref()?.join(program)));
-            let path = path.map_or_else(|| on_path(program), Ok).or_else(|missing| {
+            let named = named.map(|path| (variable, path));
+            if let Some((variable, path)) =
+                named.or_else(|| Some((ASSETS_VARIABLE, folder.as_ref()?.join(program))))
+            {
+                assert!(path.is_file(), "{variable}: {} is not a file", path.display());
+                return Ok(path);
+            }
+            on_path(program).or_else(|missing| {
                 let installed = from_conda_forge("kubernetes", &PACKAGES);
                 installed.map(|folder| folder.join(program)).map_err(|error| format!("{missing}; {error}"))
-            })?;
-            path.is_file().then_some(path.clone()).ok_or_else(|| format!("{} does not exist", path.display()))
+            })
         };
         let [server, etcd, kubectl] = PROGRAM_VARIABLES.map(find);
         Ok(Self { server: server?, etcd: etcd?, kubectl: kubectl? })
