@@ -9,11 +9,11 @@ mod region_sim;
 mod sim;
 mod tidy;
 
-/// Whether this build has planted faults. If not, reports `test` as skipped.
-fn has_planted_faults(test: &str) -> bool {
+/// Whether this build has planted faults. If not, reports the test as skipped.
+fn has_planted_faults() -> bool {
     let built = cfg!(feature = "planted-faults");
     if !built {
-        tollgate_harness::skip::skip(test, "this build has no planted faults", "--features planted-faults");
+        tollgate_harness::skip::skip("this build has no planted faults", "--features planted-faults");
     }
     built
 }

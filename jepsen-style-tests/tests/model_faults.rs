@@ -38,7 +38,7 @@ fn silence_ledger_panics() {
 
 #[test]
 fn every_planted_fault_violates_a_property() {
-    if !crate::has_planted_faults("model_faults") {
+    if !crate::has_planted_faults() {
         return;
     }
     silence_ledger_panics();
@@ -61,7 +61,7 @@ fn every_planted_fault_violates_a_property() {
 /// Stricter properties detect most faults before any overspending. The limit property must detect these faults too.
 #[test]
 fn faults_that_overspend_violate_the_limit_property() {
-    if !crate::has_planted_faults("model_faults") {
+    if !crate::has_planted_faults() {
         return;
     }
     silence_ledger_panics();

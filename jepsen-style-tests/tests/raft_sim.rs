@@ -65,7 +65,7 @@ const DETECTED_WITHIN: [(RaftFault, u64); ALL.len()] = [
 
 #[test]
 fn every_planted_fault_is_detected() {
-    if !crate::has_planted_faults("raft_sim") {
+    if !crate::has_planted_faults() {
         return;
     }
     for (planted, max_seeds) in DETECTED_WITHIN {

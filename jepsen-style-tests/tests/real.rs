@@ -31,7 +31,6 @@ fn run(line: &str, extra_args: &[&str]) -> Option<String> {
     println!("{printed}{stderr}");
     if !printed.contains("logs in") {
         skip::skip(
-            &format!("real {line}"),
             stderr.trim_end(),
             "Linux, root, iproute2, e2fsprogs, libfaketime, and the binaries that deploy/test builds",
         );
@@ -98,7 +97,7 @@ fn faults_of_a_regional_group_violate_no_property() {
 }
 
 fn assert_violates(line: &str, property: &str) {
-    if !crate::has_planted_faults("real") {
+    if !crate::has_planted_faults() {
         return;
     }
     let Some(printed) = run(line, &[]) else { return };
@@ -134,7 +133,7 @@ fn planted_spending_without_a_lease_is_caught() {
 #[test]
 fn the_version_says_whether_faults_are_planted() {
     let Ok(output) = Command::new(tollgate_harness::binary()).arg("--version").output() else {
-        return skip::skip("real::version", "`tollgate` is not built", "--workspace");
+        return skip::skip("`tollgate` is not built", "--workspace");
     };
     let version = String::from_utf8_lossy(&output.stdout);
     assert_eq!(version.contains("planted faults"), cfg!(feature = "planted-faults"), "{version}");

@@ -58,7 +58,7 @@ const DETECTED_WITHIN: [(PlantedFault, u64); ALL.len()] = [
 
 #[test]
 fn every_planted_fault_is_detected() {
-    if !crate::has_planted_faults("sim") {
+    if !crate::has_planted_faults() {
         return;
     }
     for fault in ALL {

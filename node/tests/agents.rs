@@ -40,11 +40,11 @@ struct Fixture {
 
 impl Fixture {
     /// Returns `None` if the packages are unavailable.
-    async fn new(test: &str, package: &str) -> Option<Self> {
+    async fn new(package: &str) -> Option<Self> {
         let packages = match Packages::prepare(&[package]) {
             Ok(packages) => packages,
             Err(reason) => {
-                skip(&format!("agents::{test}"), &reason, NPM);
+                skip(&reason, NPM);
                 return None;
             }
         };
@@ -92,7 +92,7 @@ fn stdout_of(command: &mut Command) -> String {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn claude_code() {
-    let Some(fixture) = Fixture::new("claude_code", CLAUDE_CODE).await else { return };
+    let Some(fixture) = Fixture::new(CLAUDE_CODE).await else { return };
     let mut session: Option<String> = None;
     for model in MODELS.into_iter().chain([SMALL_CONTEXT]) {
         let mut claude = fixture.command("claude");
@@ -123,13 +123,13 @@ fn read_nested_files(folder: &std::path::Path) -> Vec<String> {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn codex() {
-    let Some(fixture) = Fixture::new("codex", CODEX).await else { return };
+    let Some(fixture) = Fixture::new(CODEX).await else { return };
     run_codex(&fixture, "");
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn codex_over_websocket() {
-    let Some(fixture) = Fixture::new("codex_over_websocket", CODEX).await else { return };
+    let Some(fixture) = Fixture::new(CODEX).await else { return };
     run_codex(&fixture, "supports_websockets = true");
     fixture
         .gateway

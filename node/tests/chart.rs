@@ -49,15 +49,14 @@ async fn chart_crds_match_the_crds_command() {
 
 #[tokio::test]
 async fn what_it_renders_is_taken_by_an_api_server() {
-    const TEST: &str = "kubernetes::chart::what_it_renders_is_taken_by_an_api_server";
     let kubernetes = match Kubernetes::start().await {
         Ok(kubernetes) => kubernetes,
-        Err(reason) => return skip(TEST, &reason, NEEDS),
+        Err(reason) => return skip(&reason, NEEDS),
     };
     for values in ["default", "full"] {
         let all = match rendered(values) {
             Ok(all) => all,
-            Err(reason) => return skip(TEST, &reason, PYTHON),
+            Err(reason) => return skip(&reason, PYTHON),
         };
         let mut accepted = BTreeSet::new();
         // The API server already has the CRDs.
@@ -84,7 +83,7 @@ fn it_has_no_fields_that_kubernetes_does_not_know() {
     for values in ["default", "full"] {
         let all = match rendered(values) {
             Ok(all) => all,
-            Err(reason) => return skip("chart::it_has_no_unknown_fields", &reason, PYTHON),
+            Err(reason) => return skip(&reason, PYTHON),
         };
         let mut kinds = BTreeSet::new();
         for one in all {
@@ -116,7 +115,7 @@ fn it_has_no_fields_that_kubernetes_does_not_know() {
 fn rendering_twice_gives_the_same_objects_in_the_release_namespace() {
     let (first, second) = match (rendered("full"), rendered("full")) {
         (Ok(first), Ok(second)) => (first, second),
-        (Err(reason), _) | (_, Err(reason)) => return skip("chart::rendering_twice", &reason, PYTHON),
+        (Err(reason), _) | (_, Err(reason)) => return skip(&reason, PYTHON),
     };
     assert!(first.len() == second.len() && first.iter().all(|one| second.contains(one)));
     let cluster_scoped = ["ClusterRole", "ClusterRoleBinding", "GatewayClass", "CustomResourceDefinition"];
@@ -134,7 +133,7 @@ fn read<T: DeserializeOwned + Serialize>(object: &Value) -> Value {
 fn the_role_covers_exactly_the_watched_kinds() {
     let all = match rendered("default") {
         Ok(all) => all,
-        Err(reason) => return skip("chart::its_role", &reason, PYTHON),
+        Err(reason) => return skip(&reason, PYTHON),
     };
     let plural = |kind: &str| {
         let name = kind.to_lowercase();
@@ -200,7 +199,7 @@ async fn pods_become_one_cluster_and_a_founder_without_its_volume_joins_it() {
     let kubernetes = match Kubernetes::start().await {
         Ok(kubernetes) => kubernetes,
         Err(reason) => {
-            return skip("kubernetes::chart::pods_become_one_cluster", &reason, NEEDS);
+            return skip(&reason, NEEDS);
         }
     };
     kubernetes.apply("apiVersion: v1\nkind: Secret\nmetadata: {name: tg-join}\n");

@@ -32,58 +32,52 @@ const TIMEOUT: Duration = Duration::from_mins(10);
 
 #[test]
 fn openai_current() {
-    drive("openai_current", "openai-current", "openai_client.py");
+    drive("openai-current", "openai_client.py");
 }
 
 #[test]
 fn openai_older() {
-    drive("openai_older", "openai-older", "openai_client.py");
+    drive("openai-older", "openai_client.py");
 }
 
 #[test]
 fn anthropic_current() {
-    drive("anthropic_current", "anthropic-current", "anthropic_client.py");
+    drive("anthropic-current", "anthropic_client.py");
 }
 
 #[test]
 fn cohere_current() {
-    drive("cohere_current", "cohere-current", "cohere_client.py");
+    drive("cohere-current", "cohere_client.py");
 }
 
 #[test]
 fn gemini_current() {
-    drive("gemini_current", "gemini-current", "gemini_client.py");
+    drive("gemini-current", "gemini_client.py");
 }
 
 #[test]
 fn langchain() {
-    drive("langchain", "langchain", "langchain_clients.py");
+    drive("langchain", "langchain_clients.py");
 }
 
 /// Amazon's SDK accepts the simulator's Bedrock API.
 #[test]
 fn amazon() {
-    drive("amazon", "published", "amazon_client.py");
+    drive("published", "amazon_client.py");
 }
 
 /// Checks the golden files without calling a provider.
 #[test]
 fn golden_pairs() {
-    drive("golden_pairs", "published", "golden.py");
+    drive("published", "golden.py");
 }
 
 /// Opt-in: the OpenAPI document is not in the repository, and the generated requests take minutes.
 #[test]
 fn openai_description() {
     match std::env::var("TOLLGATE_TEST_OPENAPI") {
-        Ok(file) => drive_with(
-            "openai_description",
-            "published",
-            "openapi_cases.py",
-            &[("TEST_OPENAPI", file.as_str())],
-        ),
+        Ok(file) => drive_with("published", "openapi_cases.py", &[("TEST_OPENAPI", file.as_str())]),
         Err(_) => report_skip(
-            "clients::openai_description",
             "OpenAI's API description was not specified",
             "TOLLGATE_TEST_OPENAPI=FILE, the description as JSON",
         ),
@@ -92,19 +86,19 @@ fn openai_description() {
 
 #[test]
 fn anthropic_older() {
-    drive("anthropic_older", "anthropic-older", "anthropic_client.py");
+    drive("anthropic-older", "anthropic_client.py");
 }
 
 /// Runs all cases of one client.
-fn drive(test: &str, venv: &str, script: &str) {
-    drive_with(test, venv, script, &[]);
+fn drive(venv: &str, script: &str) {
+    drive_with(venv, script, &[]);
 }
 
 /// The same with further variables for the script.
-fn drive_with(test: &str, venv: &str, script: &str, variables: &[(&str, &str)]) {
+fn drive_with(venv: &str, script: &str, variables: &[(&str, &str)]) {
     let venv = match Venv::prepare(venv) {
         Ok(venv) => venv,
-        Err(reason) => return skip(&format!("clients::{test}"), &reason, PYTHON),
+        Err(reason) => return skip(&reason, PYTHON),
     };
     let mut simulate = Command::new(env!("CARGO_BIN_EXE_tollgate"));
     simulate.args(["simulate-provider", "--listen", "127.0.0.1:0"]);

@@ -17,7 +17,7 @@ use tollgate_harness::skip::{PYTHON, skip};
 async fn the_openai_sdk_works_at_real_sizes() {
     let venv = match Venv::prepare("openai-current") {
         Ok(venv) => venv,
-        Err(reason) => return skip("everyday", &reason, PYTHON),
+        Err(reason) => return skip(&reason, PYTHON),
     };
     let mock = Mock::start(respond).await;
     let (_, from_manifest) = include_str!("../../README.md").split_once("# tollgate.yaml").unwrap();

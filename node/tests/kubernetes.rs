@@ -25,9 +25,9 @@ use tollgate_harness::manifest::{GATEWAY, backend, openai, rule};
 use tollgate_harness::{Client, Gateway, Simulator, TestRequest, until};
 
 /// Starts an API server, or reports the test as skipped and returns `None`.
-async fn started(test: &str) -> Option<Kubernetes> {
+async fn started() -> Option<Kubernetes> {
     let started = Kubernetes::start().await;
-    started.map_err(|reason| skip::skip(&format!("kubernetes::{test}"), &reason, NEEDS)).ok()
+    started.map_err(|reason| skip::skip(&reason, NEEDS)).ok()
 }
 
 async fn gateway(kubernetes: &Kubernetes) -> Gateway {
@@ -74,7 +74,7 @@ async fn count(gateway: &Gateway, metric: &str) -> u64 {
 
 #[tokio::test]
 async fn windows_are_refused_when_they_are_applied() {
-    let Some(kubernetes) = started("windows_are_refused_when_they_are_applied").await else { return };
+    let Some(kubernetes) = started().await else { return };
     #[rustfmt::skip]
     let rows = [
         ("{every: month, day: 15, hour: 9}",            None),
@@ -109,7 +109,7 @@ async fn windows_are_refused_when_they_are_applied() {
 
 #[tokio::test]
 async fn manifests_serve_from_kubectl_apply_to_kubectl_delete() {
-    let Some(kubernetes) = started("manifests_serve_from_kubectl_apply_to_kubectl_delete").await else {
+    let Some(kubernetes) = started().await else {
         return;
     };
     let (simulator, gateway) = (Simulator::start(&[]).await, gateway(&kubernetes).await);
@@ -183,7 +183,7 @@ async fn manifests_serve_from_kubectl_apply_to_kubectl_delete() {
 
 #[tokio::test]
 async fn a_key_is_rotated_under_load_without_a_failed_request() {
-    let Some(kubernetes) = started("a_key_is_rotated_under_load_without_a_failed_request").await else {
+    let Some(kubernetes) = started().await else {
         return;
     };
     let (simulator, gateway) = (Simulator::start(&[]).await, gateway(&kubernetes).await);
@@ -226,7 +226,7 @@ async fn a_key_is_rotated_under_load_without_a_failed_request() {
 
 #[tokio::test]
 async fn an_api_server_that_is_away_changes_nothing_and_what_was_missed_is_made_good() {
-    let Some(mut kubernetes) = started("an_api_server_that_is_away_changes_nothing").await else { return };
+    let Some(mut kubernetes) = started().await else { return };
     let (simulator, gateway) = (Simulator::start(&[]).await, gateway(&kubernetes).await);
     let second = route("second", ("tollgate", "second", "provider"));
     kubernetes.apply(&(base_manifest(&simulator) + &second));
@@ -254,7 +254,7 @@ async fn an_api_server_that_is_away_changes_nothing_and_what_was_missed_is_made_
 
 #[tokio::test]
 async fn the_next_leader_follows_on_and_takes_nothing_away_that_is_there() {
-    let Some(kubernetes) = started("the_next_leader_follows_on").await else { return };
+    let Some(kubernetes) = started().await else { return };
     let simulator = Simulator::start(&[]).await;
     kubernetes.apply(&(base_manifest(&simulator) + &route("second", ("tollgate", "second", "provider"))));
     let mut cluster = Cluster::with_kubernetes([(); 3].map(|()| ("", kubernetes.kubeconfig()))).await;
@@ -285,7 +285,7 @@ async fn the_next_leader_follows_on_and_takes_nothing_away_that_is_there() {
 #[ignore = "long campaign: measures how fast 2,000 routes propagate"]
 async fn two_thousand_routes_are_served() {
     const AT_ONCE: usize = 2_000;
-    let Some(kubernetes) = started("two_thousand_routes_are_served").await else { return };
+    let Some(kubernetes) = started().await else { return };
     let simulator = Simulator::start(&[]).await;
     kubernetes.apply(&base_manifest(&simulator));
     let cluster = Cluster::with_kubernetes([(); 3].map(|()| ("", kubernetes.kubeconfig()))).await;
@@ -341,7 +341,7 @@ async fn two_thousand_routes_are_served() {
 
 #[tokio::test]
 async fn what_must_not_be_seen_does_not_stop_the_rest() {
-    let Some(kubernetes) = started("what_must_not_be_seen_does_not_stop_the_rest").await else { return };
+    let Some(kubernetes) = started().await else { return };
     let simulator = Simulator::start(&["--no-auth"]).await;
     let gateway = gateway_with(&kubernetes.kubeconfig_without_secrets()).await;
     let open = backend("open", "{name: OpenAI}", &simulator.address());
@@ -356,7 +356,7 @@ async fn what_must_not_be_seen_does_not_stop_the_rest() {
 
 #[tokio::test]
 async fn a_word_from_the_api_server_is_noticed() {
-    let Some(mut kubernetes) = started("a_word_from_the_api_server_is_noticed").await else { return };
+    let Some(mut kubernetes) = started().await else { return };
     let gateway = gateway(&kubernetes).await;
     let age = "tollgate_kubernetes_event_age{kind=\"AIGatewayRoute\"}";
     until("silence", async || (count(&gateway, age).await >= 2).then_some(())).await;

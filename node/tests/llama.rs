@@ -25,7 +25,7 @@ fn the_ledger_agrees_with_the_servers_own_counters() {
     let venv = match Venv::prepare("llama") {
         Ok(venv) => venv,
         Err(reason) => {
-            return skip("llama::the_ledger_agrees_with_the_servers_own_counters", &reason, PYTHON);
+            return skip(&reason, PYTHON);
         }
     };
     let folder = tempfile::tempdir().expect("a temporary folder");

@@ -71,10 +71,9 @@ spec:
 ";
 
 /// Returns `None` and skips the test if a dependency is unavailable.
-fn prepare(test: &str) -> Option<(Suite, Venv)> {
-    let missing = |reason: &str, needs| skip(&format!("mcp_conformance::{test}"), reason, needs);
-    let suite = Suite::prepare().map_err(|reason| missing(&reason, NPM)).ok()?;
-    let venv = Venv::prepare("mcp").map_err(|reason| missing(&reason, PYTHON)).ok()?;
+fn prepare() -> Option<(Suite, Venv)> {
+    let suite = Suite::prepare().map_err(|reason| skip(&reason, NPM)).ok()?;
+    let venv = Venv::prepare("mcp").map_err(|reason| skip(&reason, PYTHON)).ok()?;
     Some((suite, venv))
 }
 
@@ -95,7 +94,7 @@ fn print_failures(revision: &str, name: &str, scenario: &Scenario) {
 /// must report exactly those scenarios.
 #[test]
 fn comparison() {
-    let Some((suite, venv)) = prepare("comparison") else { return };
+    let Some((suite, venv)) = prepare() else { return };
     let direct = report(&suite, &venv, SESSIONS.0, &[]);
     assert_eq!(regressions(&direct, &direct), [""; 0]);
     let lost = regressions(&direct, &report(&suite, &venv, SESSIONS.0, &["--json"]));
@@ -139,7 +138,7 @@ spec:
 
 #[tokio::test(flavor = "multi_thread")]
 async fn through_one_node_and_through_three() {
-    let Some((suite, venv)) = prepare("through_one_node_and_through_three") else { return };
+    let Some((suite, venv)) = prepare() else { return };
     let server = Server::start(&mut venv.command("mcp_server.py"), &["listening on "]);
     let port = |url: &str| url.rsplit(':').next().unwrap().parse().unwrap();
     let manifest = manifest_for(&[port(server.url(0))], TOOLS);
@@ -165,7 +164,7 @@ async fn through_one_node_and_through_three() {
 
 #[test]
 fn client() {
-    let Some((suite, venv)) = prepare("client") else { return };
+    let Some((suite, venv)) = prepare() else { return };
     let folder = tempfile::tempdir().unwrap();
     let manifest = folder.path().join("route.yaml");
     std::fs::write(&manifest, ROUTE).unwrap();

@@ -90,7 +90,7 @@ fn the_tarball_installs_under_a_prefix() {
 #[test]
 fn a_debian_package_has_the_service() {
     if !is_installed("dpkg-deb") {
-        return skip::skip("packages::deb", "there is no dpkg-deb", "Debian's dpkg");
+        return skip::skip("there is no dpkg-deb", "Debian's dpkg");
     }
     let folder = tempfile::tempdir().unwrap();
     let artifact = build_package("deb", folder.path());
@@ -109,7 +109,7 @@ fn a_debian_package_has_the_service() {
 #[test]
 fn pip_installs_the_wheel() {
     if !is_installed("python3") {
-        return skip::skip("packages::wheel", "there is no python3", skip::PYTHON);
+        return skip::skip("there is no python3", skip::PYTHON);
     }
     let folder = tempfile::tempdir().unwrap();
     let artifact = build_package("wheel", folder.path());

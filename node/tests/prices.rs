@@ -28,14 +28,14 @@ const TIMEOUT: Duration = Duration::from_mins(1);
 const CLIENTS: usize = 8;
 
 /// Returns the output of a script in `python/`, or `None` if Python is unavailable.
-fn run_script(test: &str, script: &str, arguments: &[(&str, &str)]) -> Option<String> {
+fn run_script(script: &str, arguments: &[(&str, &str)]) -> Option<String> {
     match Venv::prepare("prices") {
         Ok(venv) => {
             let script = Script { name: script, environment: arguments, timeout: TIMEOUT };
             Some(venv.run(&script).unwrap_or_else(|output| panic!("{output}")))
         }
         Err(reason) => {
-            skip(&format!("prices::{test}"), &reason, PYTHON);
+            skip(&reason, PYTHON);
             None
         }
     }
@@ -51,7 +51,7 @@ fn the_tests_use_the_version_that_the_catalog_was_made_from() {
 #[tokio::test]
 async fn every_token_priced_model_of_the_package_has_a_price() {
     let arguments = [("PRICE_CASES", "names")];
-    let Some(names) = run_script("every_token_priced_model", "price_cases.py", &arguments) else { return };
+    let Some(names) = run_script("price_cases.py", &arguments) else { return };
     assert!(names.lines().count() > 2_000, "{names}");
     let manifest = manifest("127.0.0.1:1", &TokenEndpoint::start(3_600).await);
     let (snapshot, _) = tollgate_crds::compile(&tollgate_crds::parse("prices.yaml", &manifest, &|_| None).0);
@@ -68,7 +68,7 @@ async fn every_token_priced_model_of_the_package_has_a_price() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn ledger_costs_match_the_package() {
-    let Some(cases) = run_script("the_ledger_books", "price_cases.py", &[]) else { return };
+    let Some(cases) = run_script("price_cases.py", &[]) else { return };
     let cases: Vec<Value> = cases.lines().map(|line| serde_json::from_str(line).unwrap()).collect();
     assert!(cases.len() > 1_000, "{}", cases.len());
     let google = TokenEndpoint::start(3_600).await;

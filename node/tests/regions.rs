@@ -311,7 +311,7 @@ async fn the_partition_timeout_applies_to_the_whole_cluster() {
 #[tokio::test]
 async fn nodes_that_boot_a_day_ahead_do_not_start_the_next_window() {
     let Some(faketime) = faketime() else {
-        return skip("regions", "a clock must be set ahead", "libfaketime");
+        return skip("a clock must be set ahead", "libfaketime");
     };
     let hour = (jiff::Timestamp::now().to_zoned(jiff::tz::TimeZone::UTC).hour() + 12) % 24;
     let window = format!("window: {{every: day, hour: {hour}}}");

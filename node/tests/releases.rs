@@ -20,11 +20,7 @@ const SPENT: u64 = 8;
 #[tokio::test]
 async fn data_folders_of_every_release_open() {
     let Some(faketime) = faketime() else {
-        return skip(
-            "releases",
-            "the stored certificates expire, so the clock must be set back",
-            "libfaketime",
-        );
+        return skip("the stored certificates expire, so the clock must be set back", "libfaketime");
     };
     let mut provider = Process::start(&["simulate-provider", "--listen", "127.0.0.1:19100"], &[]);
     provider.announced("listening on ").await;

@@ -30,7 +30,7 @@ fn gemini_names_are_classified() {
 fn check(sdk: &str, min_counts: [(&str, usize); 4]) {
     let venv = match Venv::prepare(&format!("{sdk}-current")) {
         Ok(venv) => venv,
-        Err(reason) => return skip(&format!("sdk_types::{sdk}_names_are_classified"), &reason, PYTHON),
+        Err(reason) => return skip(&reason, PYTHON),
     };
     let script = Script { name: "sdk_names.py", environment: &[("TEST_SDK", sdk)], timeout: TIMEOUT };
     let output = venv.run(&script).unwrap_or_else(|output| panic!("{output}"));

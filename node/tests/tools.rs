@@ -22,11 +22,11 @@ use tollgate_harness::{Gateway, TestRequest, TestResponse, until};
 const VERSION: &str = "2025-11-25";
 
 /// Starts the MCP servers. Returns `None` and skips the test if Python is unavailable.
-fn servers(test: &str, all: &[&[&str]]) -> Option<Vec<Server>> {
+fn servers(all: &[&[&str]]) -> Option<Vec<Server>> {
     let venv = match Venv::prepare("mcp") {
         Ok(venv) => venv,
         Err(reason) => {
-            skip(&format!("tools::{test}"), &reason, PYTHON);
+            skip(&reason, PYTHON);
             return None;
         }
     };
@@ -124,8 +124,7 @@ impl Agent {
 async fn several_servers_are_one_and_a_dead_one_holds_up_nobody() {
     let flags: [&[&str]; 2] =
         [&["--name", "first", "--page", "7"], &["--name", "second", "--require-key", "sesame"]];
-    let test = "several_servers_are_one_and_a_dead_one_holds_up_nobody";
-    let Some(servers) = servers(test, &flags) else { return };
+    let Some(servers) = servers(&flags) else { return };
     let backends = [
         "name: first, toolSelector: {exclude: [wait]}",
         "name: second, toolSelector: {include: [echo, headers]}, securityPolicy: {apiKey: {inline: sesame}}",
@@ -181,7 +180,7 @@ spec: {match: {user: ann}, limit: 0.50 USD, window: {every: day}}
 
 #[tokio::test]
 async fn calls_are_paid_for_by_who_makes_them() {
-    let Some(servers) = servers("calls_are_paid_for_by_who_makes_them", &[&["--name", "first"]]) else {
+    let Some(servers) = servers(&[&["--name", "first"]]) else {
         return;
     };
     let manifest =
@@ -242,7 +241,7 @@ async fn calls_are_paid_for_by_who_makes_them() {
 
 #[tokio::test]
 async fn a_session_outlives_its_node() {
-    let Some(servers) = servers("a_session_outlives_its_node", &[&["--name", "first"]]) else { return };
+    let Some(servers) = servers(&[&["--name", "first"]]) else { return };
     let manifest = GATEWAY.to_owned() + &backend("first", servers[0].url(0)) + &route("", &["name: first"]);
     let mut cluster = Cluster::start(3, &manifest).await;
     let agent = Agent::new(cluster.nodes[0].as_ref().unwrap(), None).await;
@@ -257,8 +256,7 @@ const SERVER_TOKEN: &str = "token-for-the-server";
 
 #[tokio::test]
 async fn users_prove_themselves_and_their_tokens_stay_here() {
-    let Some(servers) = servers("users_prove_themselves_and_their_tokens_stay_here", &[&["--name", "first"]])
-    else {
+    let Some(servers) = servers(&[&["--name", "first"]]) else {
         return;
     };
     let pair = key_pair();

@@ -61,10 +61,9 @@ struct Fixture {
 
 impl Fixture {
     /// Returns `None` and skips the test if the packages are unavailable.
-    async fn new(test: &str, packages: &[&str]) -> Option<Self> {
-        let missing = |reason: &str, needs| skip(&format!("tools_clients::{test}"), reason, needs);
-        let packages = Packages::prepare(packages).map_err(|reason| missing(&reason, NPM)).ok()?;
-        let venv = Venv::prepare("mcp").map_err(|reason| missing(&reason, PYTHON)).ok()?;
+    async fn new(packages: &[&str]) -> Option<Self> {
+        let packages = Packages::prepare(packages).map_err(|reason| skip(&reason, NPM)).ok()?;
+        let venv = Venv::prepare("mcp").map_err(|reason| skip(&reason, PYTHON)).ok()?;
         let servers = ["files", "web"].map(|name| {
             Server::start(venv.command("mcp_server.py").args(["--name", name]), &["listening on "])
         });
@@ -138,7 +137,7 @@ fn events(command: &mut Command) -> Vec<Value> {
 /// Covers both session-based and stateless revisions.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn typescript_sdk() {
-    let Some(mut fixture) = Fixture::new("typescript_sdk", &SDK).await else { return };
+    let Some(mut fixture) = Fixture::new(&SDK).await else { return };
     for (mode, revision) in [("legacy", "2025-11-25"), ("auto", "2026-07-28")] {
         let mut client = fixture.packages.script("mcp_client.cjs");
         client.env("KEY", KEY).args([&fixture.url("/mcp"), mode]);
@@ -171,7 +170,7 @@ async fn typescript_sdk() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn inspector() {
-    let Some(fixture) = Fixture::new("inspector", &MCP_TOOLS).await else { return };
+    let Some(fixture) = Fixture::new(&MCP_TOOLS).await else { return };
     let inspect = |arguments: &[&str]| -> Value {
         let mut inspector = fixture.packages.command_at(fixture.home.path(), "mcp-inspector");
         inspector.args(["--cli", &fixture.url("/mcp"), "--transport", "http"]);
@@ -188,7 +187,7 @@ async fn inspector() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn claude_code() {
-    let Some(fixture) = Fixture::new("claude_code", &[CLAUDE_CODE]).await else { return };
+    let Some(fixture) = Fixture::new(&[CLAUDE_CODE]).await else { return };
     let headers = json!({"Authorization": format!("Bearer {KEY}")});
     let server = json!({"type": "http", "url": fixture.url("/mcp"), "headers": headers});
     let config = json!({"mcpServers": {"tollgate": server}}).to_string();
@@ -212,7 +211,7 @@ async fn claude_code() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn codex() {
-    let Some(fixture) = Fixture::new("codex", &[CODEX]).await else { return };
+    let Some(fixture) = Fixture::new(&[CODEX]).await else { return };
     let home = fixture.home.path().join("codex");
     std::fs::create_dir(&home).unwrap();
     let config = format!(

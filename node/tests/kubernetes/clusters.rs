@@ -91,7 +91,7 @@ async fn move_leader(cluster: &mut Cluster, is_wanted: impl Fn(usize) -> bool) {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn the_config_cluster_decides_whichever_region_leads() {
-    let (Some(mut eu), Some(us)) = (started("two_clusters").await, started("two_clusters").await) else {
+    let (Some(mut eu), Some(us)) = (started().await, started().await) else {
         return;
     };
     let (eu_server, us_server) =

@@ -27,7 +27,7 @@ pub(super) const SERVICE: &str = "---\napiVersion: v1\nkind: Service\nmetadata: 
 
 #[tokio::test]
 async fn requests_go_to_the_endpoints_of_a_service_that_are_ready() {
-    let Some(kubernetes) = started("requests_go_to_the_endpoints_of_a_service").await else { return };
+    let Some(kubernetes) = started().await else { return };
     let (old, new) = (Simulator::start(&["--no-auth"]).await, Simulator::start(&["--no-auth"]).await);
     let gateway = gateway(&kubernetes).await;
     let all = GATEWAY.to_owned() + SERVICE + &route("all", ("tollgate", "sim", "models"));
@@ -64,7 +64,7 @@ async fn requests_go_to_the_endpoints_of_a_service_that_are_ready() {
 
 #[tokio::test]
 async fn a_pool_is_followed_pod_by_pod_and_told_so() {
-    let Some(kubernetes) = started("a_pool_is_followed_pod_by_pod").await else { return };
+    let Some(kubernetes) = started().await else { return };
     let simulator = Simulator::start(&["--no-auth"]).await;
     let gateway = gateway(&kubernetes).await;
     let pool = |name: &str| {
@@ -113,7 +113,7 @@ async fn a_pool_is_followed_pod_by_pod_and_told_so() {
 
 #[tokio::test]
 async fn a_service_that_may_not_be_looked_into_is_called_by_its_name() {
-    let Some(kubernetes) = started("a_service_that_may_not_be_looked_into").await else { return };
+    let Some(kubernetes) = started().await else { return };
     let gateway = gateway_with(&kubernetes.kubeconfig_without_secrets()).await;
     kubernetes.apply(&(GATEWAY.to_owned() + SERVICE + &route("all", ("tollgate", "sim", "models"))));
     // The Service's DNS name does not resolve here.

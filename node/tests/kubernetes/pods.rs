@@ -64,7 +64,7 @@ impl StatefulSet {
 
 #[tokio::test]
 async fn scaling_and_a_lost_volume_need_no_operator() {
-    let Some(kubernetes) = started("scaling_and_a_lost_volume_need_no_operator").await else { return };
+    let Some(kubernetes) = started().await else { return };
     for name in ["join", "admin"] {
         kubernetes.kubectl(&["create", "secret", "generic", name], "");
     }

@@ -93,7 +93,7 @@ impl Fixture {
 
 #[tokio::test]
 async fn a_tenant_affects_only_itself() {
-    let Some(kubernetes) = started("a_tenant_affects_only_itself").await else { return };
+    let Some(kubernetes) = started().await else { return };
     kubernetes.apply(SECURITY_POLICY_CRD);
     kubernetes.wait_for_crds().await;
     for namespace in ["apps", "other"] {

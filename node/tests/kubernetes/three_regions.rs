@@ -61,13 +61,12 @@ async fn run_pod(kubernetes: &Kubernetes, (region, address): (&str, &str), volum
 
 #[tokio::test]
 async fn the_manuals_commands_install_three_regions() {
-    const TEST: &str = "the_manuals_commands_install_three_regions";
     let install = |_| from_conda_forge("helm", &["kubernetes-helm=4"]).map(|folder| folder.join("helm"));
     let helm = match on_path("helm").or_else(install) {
         Ok(helm) => helm,
-        Err(reason) => return skip(TEST, &reason, "helm on PATH, or micromamba"),
+        Err(reason) => return skip(&reason, "helm on PATH, or micromamba"),
     };
-    let (Some(eu), Some(us), Some(ap)) = tokio::join!(started(TEST), started(TEST), started(TEST)) else {
+    let (Some(eu), Some(us), Some(ap)) = tokio::join!(started(), started(), started()) else {
         return;
     };
     let (clusters, work) = ([eu, us, ap], tempfile::tempdir().unwrap());

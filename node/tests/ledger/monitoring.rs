@@ -109,7 +109,7 @@ fn real_programs_accept_the_output_of_three_nodes() {
     const NEEDS: &str = "python3, chromium, and either micromamba or prometheus and rclone 1.65 or newer";
     let (path, venv) = match search_path().and_then(|path| Ok((path, Venv::prepare("observed")?))) {
         Ok(found) => found,
-        Err(reason) => return skip("ledger::monitoring", &reason, NEEDS),
+        Err(reason) => return skip(&reason, NEEDS),
     };
     let script = Script {
         name: "observed.py",

@@ -40,7 +40,7 @@ async fn wait_for_files(data: &Path, volumes: usize) {
 #[tokio::test]
 async fn expired_volumes_leave_queries_and_the_disk_of_a_node_that_was_away() {
     let Some(faketime) = faketime() else {
-        return skip("ledger::retention", "an old volume needs a clock that is set back", "libfaketime");
+        return skip("an old volume needs a clock that is set back", "libfaketime");
     };
     let past = [
         ("LD_PRELOAD", faketime.to_str().unwrap()),

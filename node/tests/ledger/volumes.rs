@@ -82,7 +82,7 @@ async fn volumes_are_queryable_on_every_node_and_survive_file_loss() {
     };
     match Venv::prepare("duckdb") {
         Ok(venv) => drop(venv.run(&script).unwrap()),
-        Err(why) => skip("ledger::volumes", &why, PYTHON),
+        Err(why) => skip(&why, PYTHON),
     }
 }
 

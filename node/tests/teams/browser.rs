@@ -17,7 +17,7 @@ fn a_team_lead_signs_in_creates_a_key_and_sees_only_their_team() {
     let (_, packages, venv) = match prepare() {
         Ok(prepared) => prepared,
         Err::<_, String>(reason) => {
-            return skip("teams::browser", &reason, &format!("chromium; {PYTHON}; {NPM}"));
+            return skip(&reason, &format!("chromium; {PYTHON}; {NPM}"));
         }
     };
     let url = format!("http://127.0.0.1:{}", ports::reserve());

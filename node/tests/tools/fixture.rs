@@ -23,9 +23,9 @@ const RESPONSE_TIMEOUT: Duration = Duration::from_secs(90);
 const MOCK: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/tests/python/mcp_mock.py");
 
 /// Returns `false` and skips the test if Python is unavailable.
-pub(super) fn has_python(test: &str) -> bool {
+pub(super) fn has_python() -> bool {
     let found = Command::new("python3").arg("--version").output();
-    found.inspect_err(|error| skip(&format!("tools::{test}"), &error.to_string(), PYTHON)).is_ok()
+    found.inspect_err(|error| skip(&error.to_string(), PYTHON)).is_ok()
 }
 
 pub(super) fn http_server(arguments: &[&str]) -> Server {

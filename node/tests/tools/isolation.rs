@@ -22,7 +22,7 @@ const SERVERS: [&str; 6] = ["http", "modern", "legacy", "stdio", "modern-stdio",
 /// other runs.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn no_marker_reaches_another_user() {
-    if !has_python("isolation::no_marker_reaches_another_user") {
+    if !has_python() {
         return;
     }
     let seed = std::env::var("TOLLGATE_TEST_SEED").map_or(1, |seed| seed.parse().unwrap());
@@ -112,7 +112,7 @@ async fn run_steps(user: &User, plan: Vec<(&str, u8)>, marker: String) -> Vec<(&
 
 #[tokio::test]
 async fn an_answer_reaches_only_its_own_question_and_only_once() {
-    if !has_python("isolation::an_answer_reaches_only_its_own_question_and_only_once") {
+    if !has_python() {
         return;
     }
     let server = http_server(&["http"]);
@@ -135,7 +135,7 @@ async fn an_answer_reaches_only_its_own_question_and_only_once() {
 
 #[tokio::test]
 async fn forwarded_credentials_make_a_principal() {
-    if !has_python("isolation::forwarded_credentials_make_a_principal") {
+    if !has_python() {
         return;
     }
     let server = http_server(&["http"]);
@@ -165,7 +165,7 @@ async fn forwarded_credentials_make_a_principal() {
 
 #[tokio::test]
 async fn subscriptions_are_authorized_and_a_revoked_keys_streams_end() {
-    if !has_python("isolation::subscriptions_are_authorized_and_a_revoked_keys_streams_end") {
+    if !has_python() {
         return;
     }
     let server = http_server(&["http"]);
@@ -204,7 +204,7 @@ async fn subscriptions_are_authorized_and_a_revoked_keys_streams_end() {
 
 #[tokio::test]
 async fn a_token_must_name_this_resource_and_is_exchanged_again_if_rejected() {
-    if !has_python("isolation::a_token_must_name_this_resource_and_is_exchanged_again_if_rejected") {
+    if !has_python() {
         return;
     }
     let (server, pair) = (http_server(&["http"]), key_pair());

@@ -24,7 +24,7 @@ async fn calls_by_tool(gateway: &Gateway, total: u64) -> Value {
 
 #[tokio::test]
 async fn a_call_is_charged_once_and_only_if_it_ran() {
-    if !has_python("protocol::a_call_is_charged_once_and_only_if_it_ran") {
+    if !has_python() {
         return;
     }
     let http = [&["http"][..], &["http", "--stateless"]].map(http_server);
@@ -51,7 +51,7 @@ async fn a_call_is_charged_once_and_only_if_it_ran() {
 
 #[tokio::test]
 async fn each_message_of_a_batch_is_authorized_and_charged() {
-    if !has_python("protocol::each_message_of_a_batch_is_authorized_and_charged") {
+    if !has_python() {
         return;
     }
     let budget = "---\nkind: Budget\nmetadata: {name: two}\nspec: {unit: requests, limit: 2, window: {lifetime: true}}\n";
@@ -84,7 +84,7 @@ async fn each_message_of_a_batch_is_authorized_and_charged() {
 
 #[tokio::test]
 async fn a_server_gets_its_headers_and_its_questions_are_answered() {
-    if !has_python("protocol::a_server_gets_its_headers_and_its_questions_are_answered") {
+    if !has_python() {
         return;
     }
     let http = [&["http"][..], &["http", "--stateless"]].map(http_server);
@@ -107,7 +107,7 @@ async fn a_server_gets_its_headers_and_its_questions_are_answered() {
 
 #[tokio::test]
 async fn limits_on_models_and_arguments_leave_other_tools_usable() {
-    if !has_python("protocol::limits_on_models_and_arguments_leave_other_tools_usable") {
+    if !has_python() {
         return;
     }
     let server = http_server(&["http"]);
@@ -156,7 +156,7 @@ async fn a_resumed_response_has_the_clients_names() {
 
 #[tokio::test]
 async fn an_unprefixed_name_is_listed_once_and_reaches_the_server_that_has_it() {
-    if !has_python("protocol::an_unprefixed_name_is_listed_once_and_reaches_the_server_that_has_it") {
+    if !has_python() {
         return;
     }
     let servers = [http_server(&["http"]), http_server(&["sse"])];

@@ -10,7 +10,7 @@ const TOOLS_CHANGED: &str = "notifications/tools/list_changed";
 
 #[tokio::test]
 async fn the_next_call_and_list_work_after_a_restart_or_a_failure() {
-    if !has_python("recovery::the_next_call_and_list_work_after_a_restart_or_a_failure") {
+    if !has_python() {
         return;
     }
     let servers = [&["http"][..], &["http", "--stateless"], &["sse"]].map(http_server);
@@ -34,7 +34,7 @@ async fn the_next_call_and_list_work_after_a_restart_or_a_failure() {
 
 #[tokio::test]
 async fn a_slow_server_is_skipped_and_announced() {
-    if !has_python("recovery::a_slow_server_is_skipped_and_announced") {
+    if !has_python() {
         return;
     }
     let (server, gate) = (http_server(&["http"]), tempfile::tempdir().unwrap());
@@ -56,7 +56,7 @@ async fn a_slow_server_is_skipped_and_announced() {
 
 #[tokio::test]
 async fn sessions_are_reused_and_closed() {
-    if !has_python("recovery::sessions_are_reused_and_closed") {
+    if !has_python() {
         return;
     }
     let server = http_server(&["http"]);

@@ -19,7 +19,7 @@ async fn exits(pid: &Value) {
 
 #[tokio::test]
 async fn each_principal_has_a_process_within_the_limit() {
-    if !has_python("stdio::each_principal_has_a_process_within_the_limit") {
+    if !has_python() {
         return;
     }
     let servers = json!({
@@ -66,7 +66,7 @@ async fn each_principal_has_a_process_within_the_limit() {
 
 #[tokio::test]
 async fn a_process_is_stopped_gracefully_with_its_children() {
-    if !has_python("stdio::a_process_is_stopped_gracefully_with_its_children") {
+    if !has_python() {
         return;
     }
     let saved = tempfile::tempdir().unwrap();
@@ -96,7 +96,7 @@ async fn a_process_is_stopped_gracefully_with_its_children() {
 
 #[tokio::test]
 async fn a_crash_answers_every_call_and_a_hung_process_is_replaced() {
-    if !has_python("stdio::a_crash_answers_every_call_and_a_hung_process_is_replaced") {
+    if !has_python() {
         return;
     }
     let (gateway, _folder) = start(&json!({"a": program(&[], json!({}))}), "").await;
@@ -122,7 +122,7 @@ async fn a_crash_answers_every_call_and_a_hung_process_is_replaced() {
 
 #[tokio::test]
 async fn each_clients_roots_apply_within_the_directories_in_the_arguments() {
-    if !has_python("stdio::each_clients_roots_apply_within_the_directories_in_the_arguments") {
+    if !has_python() {
         return;
     }
     let allowed = tempfile::tempdir().unwrap();
@@ -143,7 +143,7 @@ async fn each_clients_roots_apply_within_the_directories_in_the_arguments() {
 
 #[tokio::test]
 async fn a_session_keeps_its_process_on_every_node() {
-    if !has_python("stdio::a_session_keeps_its_process_on_every_node") {
+    if !has_python() {
         return;
     }
     let server = http_server(&["http"]);
@@ -199,7 +199,7 @@ async fn a_session_keeps_its_process_on_every_node() {
 /// A node serves requests several gossip rounds before it sees its peers, and before they see it.
 #[tokio::test]
 async fn a_session_keeps_its_process_while_nodes_start() {
-    if !has_python("stdio::a_session_keeps_its_process_while_nodes_start") {
+    if !has_python() {
         return;
     }
     let folder = files(&json!({"a": program(&[], json!({}))}), "");

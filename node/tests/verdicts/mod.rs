@@ -24,7 +24,7 @@ const CONCURRENCY: usize = 16;
 async fn we_take_what_an_api_server_takes_and_nothing_else() {
     let kubernetes = match Kubernetes::start().await {
         Ok(kubernetes) => kubernetes,
-        Err(reason) => return skip::skip("kubernetes::verdicts", &reason, NEEDS),
+        Err(reason) => return skip::skip(&reason, NEEDS),
     };
     let client = kubernetes.client().await;
     let (mut mismatches, mut known) = (Vec::new(), BTreeMap::new());

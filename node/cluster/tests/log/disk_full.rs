@@ -31,7 +31,7 @@ fn file_size_limit_fails_the_log_without_data_loss() {
 fn full_disk_fails_the_log_without_data_loss() {
     let rig = match Rig::new(DISK_BYTES) {
         Ok(rig) => rig,
-        Err(reason) => return rig::skip("a full disk", &reason),
+        Err(reason) => return rig::skip(&reason),
     };
     let log = rig.inner().join("log");
     let ballast = rig.inner().join("ballast");

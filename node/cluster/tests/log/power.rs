@@ -72,7 +72,7 @@ impl Cuts {
         match Rig::new(DISK_BYTES) {
             Ok(rig) => Some(Self { rig, lives: cuts.div_ceil(CUTS_EACH) }),
             Err(reason) => {
-                rig::skip("power cuts", &reason);
+                rig::skip(&reason);
                 None
             }
         }

@@ -27,8 +27,11 @@ pub(crate) struct Rig {
 }
 
 impl Rig {
-    /// Mounts a file system of `bytes` bytes. Returns the command's error if this machine does not allow that.
+    /// Mounts a file system of `bytes` bytes. Returns the reason if this machine does not allow that.
     pub(crate) fn new(bytes: u64) -> Result<Self, String> {
+        if !rustix::process::geteuid().is_root() {
+            return Err("root is required to mount a file system".to_owned());
+        }
         let folder =
             if Path::new(MEMORY).is_dir() { tempfile::tempdir_in(MEMORY) } else { tempfile::tempdir() };
         let rig = Self { folder: folder.map_err(|error| error.to_string())? };
@@ -99,8 +102,8 @@ fn command(name: &str, arguments: &[&str]) -> Result<(), String> {
 }
 
 /// Reports that a test was skipped, and what it requires.
-pub(crate) fn skip(trial: &str, reason: &str) {
-    tollgate_harness::skip::skip(trial, reason, "root, loop devices, mkfs.ext4 and fsfreeze");
+pub(crate) fn skip(reason: &str) {
+    tollgate_harness::skip::skip(reason, "root, loop devices, mkfs.ext4 and fsfreeze");
 }
 
 /// Writes a line to stderr, bypassing the harness's output capture.
