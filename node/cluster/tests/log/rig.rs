@@ -10,9 +10,10 @@
 //! or not, and nothing that was only in memory. This is the mildest power cut: the drive never loses its cache.
 
 use std::fs::{self, File};
-use std::io::Write;
+use std::io::{PipeWriter, Write};
+use std::os::unix::process::CommandExt;
 use std::path::{Path, PathBuf};
-use std::process::Command;
+use std::process::{Child, Command, Stdio};
 
 use tempfile::TempDir;
 
@@ -20,10 +21,24 @@ use tempfile::TempDir;
 const OUTER_BYTES: u64 = 200 << 20;
 /// The images are kept in memory if possible, because the machine's own disk is not under test.
 const MEMORY: &str = "/dev/shm";
+/// Copies the inner disk to `$2`.
+const CUT: &str = r#"
+    fsfreeze -f "$1/outer" || exit
+    cp --sparse=always "$1/outer/inner.img" "$2"; copied=$?
+    fsfreeze -u "$1/outer" && exit $copied"#;
+/// Waits for the end of its input, then removes the rig. Some of the folders may not be mounted.
+const CLEANUP: &str = r#"
+    read -r line
+    for name in inspected inner outer; do umount -l "$1/$name"; done
+    rm -rf "$1""#;
 
 /// Both file systems, mounted.
 pub(crate) struct Rig {
     folder: TempDir,
+    /// Runs `CLEANUP`, even if the test is killed.
+    cleanup: Child,
+    /// The input of `cleanup`. A running `CUT` also keeps it open.
+    in_use: Option<PipeWriter>,
 }
 
 impl Rig {
@@ -34,7 +49,10 @@ impl Rig {
         }
         let folder =
             if Path::new(MEMORY).is_dir() { tempfile::tempdir_in(MEMORY) } else { tempfile::tempdir() };
-        let rig = Self { folder: folder.map_err(|error| error.to_string())? };
+        let folder = folder.map_err(|error| error.to_string())?;
+        let (input, in_use) = std::io::pipe().unwrap();
+        let cleanup = script(CLEANUP, folder.path()).stdin(input).stderr(Stdio::null()).spawn().unwrap();
+        let rig = Self { folder, cleanup, in_use: Some(in_use) };
         // From here on, dropping `rig` unmounts whatever was mounted.
         make_disk(&rig.path("outer.img"), bytes + OUTER_BYTES)?;
         mount(&rig.path("outer.img"), &rig.path("outer"))?;
@@ -51,11 +69,9 @@ impl Rig {
     /// Copies the disk's current content to an image file.
     pub(crate) fn cut(&self, number: usize) -> PathBuf {
         let image = self.path(&format!("cut-{number}.img"));
-        let outer = self.path("outer");
-        command("fsfreeze", &["-f", text(&outer)]).unwrap();
-        let copied = command("cp", &["--sparse=always", text(&self.path("outer/inner.img")), text(&image)]);
-        command("fsfreeze", &["-u", text(&outer)]).unwrap();
-        copied.unwrap();
+        let in_use = self.in_use.as_ref().unwrap().try_clone().unwrap();
+        let output = script(CUT, self.folder.path()).arg(&image).stdin(in_use).output().unwrap();
+        assert!(output.status.success(), "{output:?}");
         image
     }
 
@@ -76,13 +92,17 @@ impl Rig {
 
 impl Drop for Rig {
     fn drop(&mut self) {
-        let outer = self.path("outer");
-        // Ignore errors: some of these may never have been frozen or mounted.
-        drop(command("fsfreeze", &["-u", text(&outer)]));
-        drop(command("umount", &["-l", text(&self.path("inspected"))]));
-        drop(command("umount", &["-l", text(&self.inner())]));
-        drop(command("umount", &["-l", text(&outer)]));
+        self.in_use = None;
+        drop(self.cleanup.wait());
     }
+}
+
+/// A shell script with `folder` as `$1`. It has its own process group, so that Ctrl-C does not stop it: a file system
+/// that stays frozen blocks every program that syncs.
+fn script(source: &str, folder: &Path) -> Command {
+    let mut shell = Command::new("sh");
+    shell.args(["-c", source, "sh"]).arg(folder).stdout(Stdio::null()).process_group(0);
+    shell
 }
 
 fn make_disk(image: &Path, bytes: u64) -> Result<(), String> {
