@@ -1,11 +1,9 @@
 //! Strict budgets with providers that generate faster than a node can extend its lease or cancel the request.
 
 use serde_json::Value;
-use tempfile::TempDir;
 use tokio::task::JoinSet;
 
 use tollgate_harness::cluster::Cluster;
-use tollgate_harness::gateway::Settings;
 use tollgate_harness::manifest::{GATEWAY, openai, route, rule, stoppable};
 use tollgate_harness::{Gateway, Simulator, TestRequest, until};
 
@@ -20,13 +18,6 @@ fn manifest(simulator: &Simulator, unit: &str, limit: u64) -> String {
             "---\napiVersion: tollgate.dev/v1alpha1\nkind: Budget\nmetadata: {{name: all}}\nspec: \
              {{unit: {unit}, limit: {limit}, window: {{lifetime: true}}, enforcement: strict}}\n"
         )
-}
-
-/// Keeps the node's data in memory where possible, because an extension times out while the disk stalls.
-async fn start_in_memory(manifest: &str) -> (Gateway, TempDir) {
-    let data = tempfile::tempdir_in("/dev/shm").or_else(|_| tempfile::tempdir()).unwrap();
-    let arguments = ["--data", data.path().to_str().unwrap()];
-    (Gateway::with(Settings { manifest, arguments: &arguments, ..Settings::default() }).await, data)
 }
 
 #[tokio::test]
@@ -44,7 +35,7 @@ async fn the_limit_is_never_exceeded() {
     let mut exceeded = Vec::new();
     for (rate, streamed, max_written, why) in rows {
         let simulator = Simulator::start(&["--rate", rate, "--tokens", "20000"]).await;
-        let (gateway, _data) = start_in_memory(&manifest(&simulator, "outputTokens", LIMIT)).await;
+        let gateway = Gateway::start(&manifest(&simulator, "outputTokens", LIMIT)).await;
         let request = TestRequest::chat(MODEL).with("stream", streamed);
         until("the budget to be used up", async || {
             (gateway.send(&request).await.status == 429).then_some(())
@@ -70,7 +61,7 @@ async fn no_response_is_truncated_while_the_last_grant_is_in_transit() {
         + &stoppable("*")
         + "---\nkind: Budget\nmetadata: {name: each}\n\
            spec: {per: [model], unit: outputTokens, limit: 1000, window: {lifetime: true}}\n";
-    let (gateway, _data) = start_in_memory(&manifest).await;
+    let gateway = Gateway::start(&manifest).await;
     for number in 0..100 {
         let request = TestRequest::chat(&format!("model-{number}")).with("stream", number % 2 == 0);
         gateway.send(&request).await.expect(200);

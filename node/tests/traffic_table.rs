@@ -97,7 +97,13 @@ async fn exchange(gateway: &Gateway, model: &str, case: &Case, backend: &Mock) -
     } else {
         case.client.payload(&response) == payload
     };
-    assert!(is_intact, "{} bytes differ from what was sent: {:.500}", response.body.len(), response.text());
+    let tail = String::from_utf8_lossy(&response.body[response.body.len().saturating_sub(500)..]);
+    assert!(
+        is_intact,
+        "the response of {} bytes differs: {:.500} ... {tail}",
+        response.body.len(),
+        response.text()
+    );
     is_gathered
 }
 

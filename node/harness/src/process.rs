@@ -59,7 +59,7 @@ impl Process {
         if arguments.first() == Some(&"run") && !arguments.contains(&"--cluster") {
             command.args(["--cluster", "127.0.0.1:0"]);
         }
-        let data = tempfile::tempdir().unwrap();
+        let data = crate::data_folder();
         let mut child = command
             .env("TOLLGATE_DATA", data.path())
             .envs(variables.iter().copied())
