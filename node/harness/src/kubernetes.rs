@@ -83,7 +83,9 @@ impl Programs {
             if let Some((variable, path)) =
                 named.or_else(|| Some((ASSETS_VARIABLE, folder.as_ref()?.join(program))))
             {
-                assert!(path.is_file(), "{variable}: {} is not a file", path.display());
+                let is_program =
+                    path.is_file() && rustix::fs::access(&path, rustix::fs::Access::EXEC_OK).is_ok();
+                assert!(is_program, "{variable}: {} is not an executable file", path.display());
                 return Ok(path);
             }
             on_path(program).or_else(|missing| {
@@ -210,7 +212,11 @@ impl Kubernetes {
         let client = self.client().await;
         crate::until_within(Duration::from_mins(5), "an API server", async || {
             let exit = self.server.as_mut().unwrap().try_wait().unwrap();
-            assert!(exit.is_none(), "{}", fs::read_to_string(self.path("server.log")).unwrap());
+            assert!(
+                exit.is_none(),
+                "kube-apiserver exited: {}",
+                fs::read_to_string(self.path("server.log")).unwrap()
+            );
             tokio::time::sleep(Duration::from_millis(100)).await;
             client.request_text(http::Request::get("/readyz").body(Vec::new()).unwrap()).await.ok()
         })
