@@ -8,13 +8,19 @@
 //! Unedited fields keep their order, whitespace and number formatting. A body without edits is returned as the same
 //! `Bytes`. Field names are compared after unescaping.
 
+mod splice;
+
 use std::cell::OnceCell;
 use std::ops::Range;
 
 use bytes::Bytes;
 use serde::de::IgnoredAny;
 
-use crate::scan;
+use crate::scan::{self, Member};
+pub(crate) use splice::Splice;
+
+/// An object with more members is scanned again for each use, because its index could be larger than its text.
+const MAX_INDEXED_MEMBERS: usize = 256;
 
 /// A body stored as a sequence of slices, so that unchanged parts are never copied.
 #[derive(Clone, Debug, Default, PartialEq)]
@@ -107,17 +113,23 @@ pub(crate) fn json_list<'a>(elements: impl Iterator<Item = &'a [u8]>) -> Bytes {
 /// A JSON object with pending edits. A body that is not an object is left unchanged.
 pub(crate) struct Draft {
     body: Bytes,
-    /// Scanned lazily, because most bodies are forwarded unchanged.
-    object: OnceCell<Option<scan::Object>>,
+    /// Built lazily, because most bodies are forwarded unchanged. `None` if there are too many members.
+    index: OnceCell<Option<Vec<Position>>>,
     /// The new value of each edited field, or `None` to remove it. The last edit of a field wins.
     changes: Vec<(String, Option<Bytes>)>,
     /// Fast path: the only edit is a numeric field that the body is known not to have.
     addition: Option<(&'static str, u64)>,
 }
 
+/// Where a member's name and value are.
+struct Position {
+    key: Range<usize>,
+    value: Range<usize>,
+}
+
 impl Draft {
     pub(crate) fn read(body: Bytes) -> Self {
-        Self { body, object: OnceCell::new(), changes: Vec::new(), addition: None }
+        Self { body, index: OnceCell::new(), changes: Vec::new(), addition: None }
     }
 
     /// The JSON value of `field` after the edits. For a duplicate field the last value wins, as in most parsers.
@@ -128,9 +140,8 @@ impl Draft {
         if let Some((_, change)) = self.changes.iter().find(|(name, _)| name == field) {
             return change.clone();
         }
-        let object = self.object()?;
-        let member = object.members.iter().rfind(|member| self.is_named(member, field))?;
-        Some(self.body.slice(member.value.clone()))
+        let member = self.members().filter(|member| member.is(field)).last()?;
+        Some(self.body.slice(scan::range(&self.body, member.value)))
     }
 
     /// Replaces `field` in place, or appends it. `value` must be JSON.
@@ -175,10 +186,30 @@ impl Draft {
             return appended;
         }
         self.flush_addition();
-        match self.object() {
-            Some(object) => Writer::new(&self, object).write(),
-            None => Segments::from(self.body),
+        match scan::after(&self.body, scan::skip_space(&self.body, 0), b'{') {
+            Some(start) if self.body.trim_ascii_end().ends_with(b"}") => self.write(start),
+            Some(_) | None => Segments::from(self.body),
         }
+    }
+
+    /// Applies the edits in one pass over the members, which begin at `start`.
+    fn write(&self, start: usize) -> Segments {
+        let (mut splice, mut applied) = (Splice::new(&self.body), vec![false; self.changes.len()]);
+        let kept_end = splice.retain(self.members(), |splice, member| {
+            let Some(at) = self.changes.iter().position(|(field, _)| member.is(field)) else { return true };
+            // The duplicates of a replaced field are removed.
+            let value = self.changes[at].1.clone().filter(|_| !std::mem::replace(&mut applied[at], true));
+            value.map(|value| splice.replace(member.value, value)).is_some()
+        });
+        let (end, mut comma) = kept_end.map_or((start, &b""[..]), |end| (end, b","));
+        for ((field, value), applied) in self.changes.iter().zip(applied) {
+            if let (Some(value), false) = (value, applied) {
+                splice.replace_range(end..end, Bytes::from([comma, &key(field)].concat()));
+                splice.replace_range(end..end, value.clone());
+                comma = b",";
+            }
+        }
+        splice.finish()
     }
 
     /// Fast path: appends `addition` after the last member, without scanning the body.
@@ -207,85 +238,21 @@ impl Draft {
         }
     }
 
-    fn object(&self) -> Option<&scan::Object> {
-        self.object.get_or_init(|| scan::object(&self.body)).as_ref()
-    }
-
-    fn is_named(&self, member: &scan::Member, field: &str) -> bool {
-        scan::key_is(&self.body[member.key.clone()], field)
-    }
-}
-
-/// Applies the edits in one pass over the members, splitting the body at each edit.
-struct Writer<'a> {
-    draft: &'a Draft,
-    object: &'a scan::Object,
-    /// Everything before this offset has been written or removed.
-    cursor: usize,
-    /// The end offset of the last retained member.
-    kept_end: Option<usize>,
-    out: Segments,
-}
-
-impl<'a> Writer<'a> {
-    fn new(draft: &'a Draft, object: &'a scan::Object) -> Self {
-        Self { draft, object, cursor: 0, kept_end: None, out: Segments(Vec::new()) }
-    }
-
-    fn write(mut self) -> Segments {
-        let changes = &self.draft.changes;
-        let mut applied = vec![false; changes.len()];
-        for (index, member) in self.object.members.iter().enumerate() {
-            let change = changes.iter().position(|(field, _)| self.draft.is_named(member, field));
-            match change.map(|change| (change, &changes[change].1)) {
-                None => self.kept_end = Some(member.value.end),
-                Some((change, Some(value))) if !applied[change] => {
-                    applied[change] = true;
-                    self.replace(member.value.clone(), value.clone());
-                    self.kept_end = Some(member.value.end);
-                }
-                // A removed field, or a duplicate of a replaced one.
-                Some(_) => self.remove_member(index),
-            }
-        }
-
-        for ((field, value), applied) in changes.iter().zip(applied) {
-            if let (Some(value), false) = (value, applied) {
-                self.append(field, value.clone());
-            }
-        }
-        self.out.push(self.draft.body.slice(self.cursor..));
-        self.out
-    }
-
-    fn replace(&mut self, range: Range<usize>, with: Bytes) {
-        if range.start > self.cursor {
-            self.out.push(self.draft.body.slice(self.cursor..range.start));
-        }
-        self.out.push(with);
-        self.cursor = range.end;
-    }
-
-    /// Removes a member with the preceding comma, or with the following comma if no earlier member is retained.
-    fn remove_member(&mut self, index: usize) {
-        let members = &self.object.members;
-        let member = &members[index];
-        let range = match (self.kept_end, members.get(index + 1)) {
-            (Some(kept_end), _) => kept_end..member.value.end,
-            (None, Some(next)) => member.key.start..next.key.start,
-            (None, None) => member.key.start..member.value.end,
-        };
-        self.replace(range, Bytes::new());
-    }
-
-    /// Adds a member after the last retained one.
-    fn append(&mut self, field: &str, value: Bytes) {
-        let end = self.cursor.max(self.kept_end.unwrap_or(self.object.open + 1));
-        self.replace(end..end, Bytes::new());
-        let comma = if self.kept_end.is_some() { &b","[..] } else { b"" };
-        self.out.push(Bytes::from([comma, &key(field)].concat()));
-        self.out.push(value);
-        self.kept_end = Some(self.cursor);
+    fn members(&self) -> impl Iterator<Item = Member<'_>> {
+        let body = &*self.body;
+        let index = self.index.get_or_init(|| {
+            let positions = scan::members(body).take(MAX_INDEXED_MEMBERS + 1).map(|member| Position {
+                key: scan::range(body, member.key),
+                value: scan::range(body, member.value),
+            });
+            Some(positions.collect::<Vec<_>>()).filter(|index| index.len() <= MAX_INDEXED_MEMBERS)
+        });
+        let indexed = index.iter().flatten().map(|Position { key, value }| Member {
+            key: &body[key.clone()],
+            value: &body[value.clone()],
+            json: &body[key.start..value.end],
+        });
+        indexed.chain(scan::members(if index.is_none() { body } else { b"" }))
     }
 }
 

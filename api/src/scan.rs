@@ -1,56 +1,81 @@
-//! Locates the members of a JSON object. The text should already be validated. On invalid JSON the scan stops, and
-//! never panics.
+//! Iterates over the members of a JSON object and the elements of an array, without allocating. The text should already
+//! be validated. On invalid JSON the scan stops, and never panics.
 
 mod string;
 pub(crate) mod validate;
 
+use std::borrow::Cow;
+use std::iter;
 use std::ops::Range;
 
 pub(crate) use string::{backslashes, string_end, to_escape};
 
-/// The byte offsets of an object's parts.
-#[derive(Debug, PartialEq, Eq)]
-pub(crate) struct Object {
-    /// The offset of the opening brace.
-    pub(crate) open: usize,
-    /// The members in source order. Names may repeat.
-    pub(crate) members: Vec<Member>,
+/// A member of an object, as raw JSON.
+#[derive(Clone, Copy)]
+pub(crate) struct Member<'a> {
+    /// The name, including quotes.
+    pub(crate) key: &'a [u8],
+    pub(crate) value: &'a [u8],
+    /// The name, the colon and the value.
+    pub(crate) json: &'a [u8],
 }
 
-/// The byte ranges of a member's name, including quotes, and of its value, excluding whitespace.
-#[derive(Debug, PartialEq, Eq)]
-pub(crate) struct Member {
-    pub(crate) key: Range<usize>,
-    pub(crate) value: Range<usize>,
+impl Member<'_> {
+    pub(crate) fn is(&self, name: &str) -> bool {
+        key_is(self.key, name)
+    }
 }
 
-/// Scans `text` as an object. Returns `None` if it is not one.
-pub(crate) fn object(text: &[u8]) -> Option<Object> {
-    let open = skip_space(text, 0);
-    let mut at = skip_space(text, after(text, open, b'{')?);
-    let mut members = Vec::new();
-    if text.get(at) == Some(&b'}') {
-        return Some(Object { open, members });
+impl AsRef<[u8]> for Member<'_> {
+    fn as_ref(&self) -> &[u8] {
+        self.json
     }
-    loop {
-        let key = at..string_end(text, at)?;
-        let colon = skip_space(text, key.end);
-        let start = skip_space(text, after(text, colon, b':')?);
-        let value = start..value_end(text, start)?;
-        at = skip_space(text, value.end);
-        members.push(Member { key, value });
-        match text.get(at)? {
-            b',' => at = skip_space(text, at + 1),
-            b'}' => return Some(Object { open, members }),
-            _ => return None,
-        }
-    }
+}
+
+/// The members of `object` in source order, or none if it is not an object. Names may repeat.
+pub(crate) fn members(object: &[u8]) -> impl Iterator<Item = Member<'_>> {
+    let mut next = after(object, skip_space(object, 0), b'{');
+    iter::from_fn(move || {
+        let start = skip_space(object, next.take()?);
+        let key_end = string_end(object, start)?;
+        let value = skip_space(object, after(object, skip_space(object, key_end), b':')?);
+        let end = value_end(object, value)?;
+        next = after(object, skip_space(object, end), b',');
+        Some(Member { key: &object[start..key_end], value: &object[value..end], json: &object[start..end] })
+    })
+}
+
+/// The value of the member `name`. If the name is repeated, the last member is used, as in most parsers.
+pub(crate) fn member<'a>(object: &'a [u8], name: &str) -> Option<&'a [u8]> {
+    members(object).filter(|member| member.is(name)).last().map(|member| member.value)
+}
+
+/// The elements of `array`, or none if it is not an array.
+pub(crate) fn elements(array: &[u8]) -> impl Iterator<Item = &[u8]> {
+    let mut next = after(array, skip_space(array, 0), b'[');
+    iter::from_fn(move || {
+        let start = skip_space(array, next.take()?);
+        let end = value_end(array, start).filter(|end| *end > start)?;
+        next = after(array, skip_space(array, end), b',');
+        Some(&array[start..end])
+    })
+}
+
+/// Decodes a JSON string. Returns `None` for other values.
+pub(crate) fn text(json: &[u8]) -> Option<Cow<'_, str>> {
+    crate::slice::string(std::str::from_utf8(json).ok()?)
+}
+
+/// The position of `part`, which must borrow from `text`.
+pub(crate) fn range(text: &[u8], part: &[u8]) -> Range<usize> {
+    let start = part.as_ptr().addr() - text.as_ptr().addr();
+    start..start + part.len()
 }
 
 /// Whether `key`, a raw JSON string with its quotes, equals `field`.
 pub(crate) fn key_is(key: &[u8], field: &str) -> bool {
     if key.contains(&b'\\') {
-        return serde_json::from_slice::<String>(key).is_ok_and(|name| name == field);
+        return text(key).is_some_and(|name| name == field);
     }
     key.strip_prefix(b"\"").and_then(|rest| rest.strip_suffix(b"\"")) == Some(field.as_bytes())
 }

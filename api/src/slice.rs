@@ -379,6 +379,18 @@ pub(crate) fn text_bytes(json: &str) -> Option<u64> {
     u64::try_from(bytes).ok()
 }
 
+/// The offsets and decoded characters of a JSON string's content. An unpaired surrogate is not decoded.
+pub(crate) fn char_indices(text: &str) -> impl Iterator<Item = (usize, char)> {
+    let mut next = 0;
+    iter::from_fn(move || {
+        let (at, first) = (next, text[next..].chars().next()?);
+        let escape = if first == '\\' { escaped(&text[at..]) } else { None };
+        let (char, length) = escape.unwrap_or((first, first.len_utf8()));
+        next += length;
+        Some((at, char))
+    })
+}
+
 /// Decodes the escape at the start of `text`. Returns the character and the escape's length (RFC 8259, section 7).
 #[inline]
 fn escaped(text: &str) -> Option<(char, usize)> {

@@ -2,8 +2,6 @@
 
 use std::borrow::Cow;
 
-use smallvec::SmallVec;
-
 use super::classes::{self, ContentClass};
 use super::counter::TextCounter;
 use super::{skip, tools};
@@ -28,8 +26,10 @@ pub(super) enum PromptLevel {
 #[derive(Default)]
 struct Part<'a> {
     kind: Cow<'a, str>,
-    /// The members that may hold or reference a file.
-    files: SmallVec<[JsonCursor<'a>; 2]>,
+    /// The first member that may hold or reference a file.
+    file: Option<JsonCursor<'a>>,
+    /// The part itself, if it has more such members.
+    with_more_files: Option<JsonCursor<'a>>,
     detail: Option<Cow<'a, str>>,
     has_id: bool,
     has_content: bool,
@@ -67,7 +67,7 @@ impl PromptLevel {
 }
 
 fn object_cost(object: &mut JsonCursor<'_>, counter: &mut TextCounter<'_>, depth: usize) -> u64 {
-    let (mut sum, mut part) = (0, Part::default());
+    let (mut sum, mut part, start) = (0, Part::default(), *object);
     object.members(|name, value| {
         let lookahead = *value;
         sum += match name {
@@ -87,9 +87,9 @@ fn object_cost(object: &mut JsonCursor<'_>, counter: &mut TextCounter<'_>, depth
                 counter.add_encrypted(value.take_raw());
                 0
             }
-            "image_url" | "source" | "input_audio" | "file" | "file_data" | "file_id" | "file_url"
-            | "result" => {
-                part.files.push(lookahead);
+            _ if is_file_member(name) => {
+                part.with_more_files = part.file.map(|_| start);
+                part.file.get_or_insert(lookahead);
                 skip(value)
             }
             // Tools can be added in the middle of a conversation.
@@ -109,24 +109,42 @@ fn object_cost(object: &mut JsonCursor<'_>, counter: &mut TextCounter<'_>, depth
     sum + part.cost(counter, depth)
 }
 
+fn is_file_member(name: &str) -> bool {
+    matches!(
+        name,
+        "image_url" | "source" | "input_audio" | "file" | "file_data" | "file_id" | "file_url" | "result"
+    )
+}
+
 impl Part<'_> {
+    /// Sums `cost` over the members that may hold or reference a file.
+    fn sum_files(&self, mut cost: impl FnMut(JsonCursor<'_>) -> u64) -> u64 {
+        let Some(mut part) = self.with_more_files else { return self.file.map_or(0, cost) };
+        let mut sum = 0;
+        part.members(|name, value| {
+            sum += if is_file_member(name) && !value.is_null() { cost(*value) } else { 0 };
+            value.take_raw();
+        });
+        sum
+    }
+
     /// Records the files and references of the part, and returns the tokens of those members that are text.
     fn cost(self, counter: &mut TextCounter<'_>, depth: usize) -> u64 {
         // OpenAI loads an item from its store if the request has only the ID.
         let is_stored = self.has_id && !self.has_content && matches!(&*self.kind, "" | "reasoning");
         match classes::content_type(&self.kind) {
             Some(ContentClass::Image) => {
-                let image = self.files.first().copied();
+                let image = self.file;
                 let detail = self.detail.or_else(|| image?.member_text("detail"));
                 counter.add_image(image.and_then(inline_data).as_deref(), detail.as_deref());
                 0
             }
             Some(class @ (ContentClass::Audio | ContentClass::File)) => {
-                self.files.into_iter().map(|file| file_cost(class, file, counter, depth)).sum()
+                self.sum_files(|file| file_cost(class, file, counter, depth))
             }
             class @ (Some(ContentClass::Text | ContentClass::Reference) | None) => {
                 counter.found.has_references |= is_stored || class != Some(ContentClass::Text);
-                self.files.into_iter().map(|mut text| counter.raw_json(&mut text)).sum()
+                self.sum_files(|mut text| counter.raw_json(&mut text))
             }
         }
     }

@@ -6,10 +6,10 @@
 
 use bytes::Bytes;
 use memchr::memmem;
-use serde_json::Value;
 
 use crate::canonical::{Content, Role, Turn};
-use crate::edit::Draft;
+use crate::edit::{Draft, Splice};
+use crate::{scan, slice};
 
 const PREFIX: &str = "x-anthropic-billing-header:";
 
@@ -18,7 +18,8 @@ pub(super) fn remove_from_turns(turns: &mut [Turn]) {
     for turn in turns.iter_mut().filter(|turn| turn.role == Role::System) {
         turn.parts.retain_mut(|part| {
             let Content::Text(text) = &mut part.content else { return true };
-            !(strip(text) && text.is_empty())
+            let length = line_length(text.char_indices(), text.len());
+            length.inspect(|length| text.replace_range(..*length, "")).is_none() || !text.is_empty()
         });
     }
 }
@@ -26,27 +27,39 @@ pub(super) fn remove_from_turns(turns: &mut [Turn]) {
 /// Removes the line from a passthrough Messages request.
 pub(super) fn remove_from_body(draft: &mut Draft) {
     let system = draft.value("system").filter(|system| memmem::find(system, PREFIX.as_bytes()).is_some());
-    let Some(Ok(mut system)) = system.map(|system| serde_json::from_slice::<Value>(&system)) else { return };
-    let is_emptied = |text: &mut Value| {
-        let Value::String(text) = text else { return false };
-        strip(text) && text.is_empty()
-    };
-    let is_empty = if let Value::Array(blocks) = &mut system {
-        blocks.retain_mut(|block| !block.get_mut("text").is_some_and(is_emptied));
-        blocks.is_empty()
+    let Some(system) = system else { return };
+    let mut splice = Splice::new(&system);
+    let is_kept = if system.starts_with(b"[") {
+        let keep = |splice: &mut Splice<'_>, block| {
+            scan::member(block, "text").is_none_or(|text| strip(splice, text))
+        };
+        splice.retain(scan::elements(&system), keep).is_some()
     } else {
-        is_emptied(&mut system)
+        strip(&mut splice, &system)
     };
-    if is_empty {
+    if !is_kept {
         draft.remove("system");
-    } else {
-        draft.set("system", Bytes::from(system.to_string()));
+    } else if let Some(system) = splice.changed() {
+        draft.set("system", system);
     }
 }
 
-/// Returns whether `text` started with the line.
-fn strip(text: &mut String) -> bool {
-    let Some(line) = text.trim_start().strip_prefix(PREFIX) else { return false };
-    *text = line.split_once('\n').map_or("", |(_, rest)| rest.trim_start()).to_owned();
+/// Removes the line from a JSON string. Returns false, without an edit, if nothing else is in the string.
+fn strip(splice: &mut Splice<'_>, json: &[u8]) -> bool {
+    let text = std::str::from_utf8(json).ok().and_then(|json| json.strip_prefix('"')?.strip_suffix('"'));
+    let Some(text) = text else { return true };
+    match line_length(slice::char_indices(text), text.len()) {
+        Some(length) if length == text.len() => return false,
+        Some(length) => splice.replace(&text.as_bytes()[..length], Bytes::new()),
+        None => {}
+    }
     true
+}
+
+/// If a text of `length` bytes starts with the line, the length of the line and of the whitespace around it.
+fn line_length(chars: impl Iterator<Item = (usize, char)>, length: usize) -> Option<usize> {
+    let mut chars = chars.skip_while(|(_, char)| char.is_whitespace());
+    let has_prefix = chars.by_ref().take(PREFIX.len()).map(|(_, char)| char).eq(PREFIX.chars());
+    let mut rest = chars.skip_while(|(_, char)| *char != '\n');
+    has_prefix.then(|| rest.find(|(_, char)| !char.is_whitespace()).map_or(length, |(at, _)| at))
 }

@@ -83,10 +83,10 @@ pub(super) fn record_missing(hints: &[&Hint], body: &[u8], dropped: &mut Dropped
 
 fn member_names(object: &[u8], depth: usize) -> BTreeSet<String> {
     let mut names = BTreeSet::new();
-    for member in scan::object(object).into_iter().flat_map(|object| object.members) {
-        let name = dropped::normalize(String::from_utf8_lossy(&object[member.key]).trim_matches('"'));
+    for member in scan::members(object) {
+        let name = dropped::normalize(String::from_utf8_lossy(member.key).trim_matches('"'));
         if depth > 0 && SETTINGS.contains(&&*name) {
-            names.extend(member_names(&object[member.value], depth - 1));
+            names.extend(member_names(member.value, depth - 1));
         }
         names.insert(name);
     }

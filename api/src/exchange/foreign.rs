@@ -2,14 +2,12 @@
 //! it did not sign, and tool call IDs with unsupported characters. All other bytes are preserved, because the prompt
 //! cache depends on them.
 
-use std::ops::Range;
-
 use bytes::Bytes;
 use memchr::memmem;
 
 use super::adapt::plain_id;
-use crate::edit::Draft;
-use crate::scan::{self, after, skip_space, value_end};
+use crate::edit::{Draft, Splice};
+use crate::scan::{self, after, skip_space, string_end};
 
 const SIGNATURE: &[u8] = b"\"signature\"";
 const CALL_ID: &[u8] = b"\"tool_use_id\"";
@@ -21,7 +19,7 @@ pub(super) fn sanitize(draft: &mut Draft, body: &[u8]) {
     }
     let Some(messages) = draft.value("messages") else { return };
     let Some(Repaired { text, lost_last_thinking }) = repair(&messages) else { return };
-    draft.set("messages", Bytes::from(text));
+    draft.set("messages", text);
     // With a thinking budget, Claude requires the thinking block that preceded the pending tool call.
     let thinking = draft.value("thinking").unwrap_or_default();
     if lost_last_thinking && memmem::find(&thinking, b"\"enabled\"").is_some() {
@@ -32,11 +30,11 @@ pub(super) fn sanitize(draft: &mut Draft, body: &[u8]) {
 /// A fast check for foreign signatures and IDs, so that most bodies need no parsing.
 fn may_need_repair(body: &[u8]) -> bool {
     let is_any = |name: &[u8], is_foreign: fn(&[u8]) -> bool| {
-        let values = memmem::find_iter(body, name).filter_map(|at| {
+        let mut values = memmem::find_iter(body, name).filter_map(|at| {
             let start = skip_space(body, after(body, skip_space(body, at + name.len()), b':')?);
-            Some(&body[start..value_end(body, start)?])
+            Some(&body[start..string_end(body, start)?])
         });
-        values.filter(|value| value.starts_with(b"\"")).any(is_foreign)
+        values.any(is_foreign)
     };
     is_any(SIGNATURE, is_foreign_signature) || is_any(CALL_ID, |id| renamed(id).is_some())
 }
@@ -48,118 +46,72 @@ fn is_foreign_signature(value: &[u8]) -> bool {
 
 /// Rewrites a quoted ID so that Claude accepts it. Returns `None` if the ID is already valid.
 fn renamed(value: &[u8]) -> Option<String> {
-    let id: String = serde_json::from_slice(value).ok()?;
+    let id = scan::text(value)?;
     let plain = plain_id(&id);
     (*plain != *id).then(|| format!("\"{plain}\""))
 }
 
 #[derive(Debug, PartialEq, Eq)]
 struct Repaired {
-    text: Vec<u8>,
+    text: Bytes,
     /// The last message has tool results, and a thinking block was removed from the turn that made those calls.
     lost_last_thinking: bool,
 }
 
 /// Repairs a JSON array of messages. Returns `None` if nothing changes or `text` is not such an array.
-fn repair(text: &[u8]) -> Option<Repaired> {
-    let mut output: Vec<Vec<u8>> = Vec::new();
-    let (mut is_changed, mut lost, mut has_results) = (false, false, false);
-    for message in elements(text, 0)? {
-        let message = &text[message];
-        let object = scan::object(message)?;
-        let content =
-            object.members.iter().find(|member| scan::key_is(&message[member.key.clone()], "content"));
-        let Some(blocks) = content.and_then(|content| elements(message, content.value.start)) else {
-            output.push(message.to_vec());
-            (lost, has_results) = (false, false);
-            continue;
-        };
-        let content_range = content?.value.clone();
-        let classified: Vec<Block> =
-            blocks.iter().map(|block| Block::read(&message[block.clone()])).collect();
-        let role = object.members.iter().find(|member| scan::key_is(&message[member.key.clone()], "role"));
-        if role.is_some_and(|role| &message[role.value.clone()] == b"\"assistant\"") {
-            lost = classified.contains(&Block::ForeignThinking);
+fn repair(text: &Bytes) -> Option<Repaired> {
+    let (mut splice, mut lost, mut has_results) = (Splice::new(text), false, false);
+    splice.retain(scan::elements(text), |splice, message| {
+        let first = |name| scan::members(message).find(|member| member.is(name)).map(|member| member.value);
+        let Some(content) = first("content").filter(|content| content.starts_with(b"[")) else { return true };
+        let has = |is_match: fn(Block<'_>) -> bool| scan::elements(content).map(Block::read).any(is_match);
+        let has_foreign = has(|block| block == Block::ForeignThinking);
+        if first("role").is_some_and(|role| role == b"\"assistant\"") {
+            lost = has_foreign;
         }
-        has_results = classified.iter().any(|block| matches!(block, Block::ToolResult(_)));
-        if classified
-            .iter()
-            .all(|block| matches!(block, Block::Unchanged | Block::ToolCall(None) | Block::ToolResult(None)))
-        {
-            output.push(message.to_vec());
-            continue;
-        }
-        is_changed = true;
-        let written = blocks.iter().zip(classified).filter_map(|(block, classified)| {
-            let block = &message[block.clone()];
-            match classified {
-                Block::ForeignThinking => None,
-                Block::Unchanged => Some(block.to_vec()),
-                Block::ToolCall(id) | Block::ToolResult(id) => Some(id.map_or_else(
-                    || block.to_vec(),
-                    |(at, id)| [&block[..at.start], id.as_bytes(), &block[at.end..]].concat(),
-                )),
-            }
-        });
-        let written: Vec<Vec<u8>> = written.collect();
+        has_results = has(|block| matches!(block, Block::ToolResult(_)));
         // Claude rejects a message with empty content.
-        if !written.is_empty() {
-            let content = written.join(&b","[..]);
-            output.push(
-                [&message[..content_range.start], b"[", &content, b"]", &message[content_range.end..]]
-                    .concat(),
-            );
+        if has_foreign && !has(|block| block != Block::ForeignThinking) {
+            return false;
         }
-    }
-    let text = [&b"["[..], &output.join(&b","[..]), b"]"].concat();
-    is_changed.then_some(Repaired { text, lost_last_thinking: lost && has_results })
+        splice.retain(scan::elements(content), |splice, block| {
+            let block = Block::read(block);
+            if let Block::ToolCall(Some(id)) | Block::ToolResult(Some(id)) = block
+                && let Some(plain) = renamed(id)
+            {
+                splice.replace(id, plain.into());
+            }
+            block != Block::ForeignThinking
+        });
+        true
+    });
+    Some(Repaired { text: splice.changed()?, lost_last_thinking: lost && has_results })
 }
 
-/// A content block, classified by the repair that it needs.
-#[derive(Debug, PartialEq, Eq)]
-enum Block {
+/// A content block, classified by the repair that it may need.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum Block<'a> {
     Unchanged,
     /// A thinking block that is unsigned or signed by another vendor.
     ForeignThinking,
-    /// A tool call, with the range and replacement of its ID if the ID is invalid.
-    ToolCall(Option<(Range<usize>, String)>),
-    /// A tool result, with the same ID replacement.
-    ToolResult(Option<(Range<usize>, String)>),
+    /// A tool call with its quoted ID.
+    ToolCall(Option<&'a [u8]>),
+    /// A tool result with the quoted ID of its call.
+    ToolResult(Option<&'a [u8]>),
 }
 
-impl Block {
-    fn read(text: &[u8]) -> Self {
-        let Some(object) = scan::object(text) else { return Self::Unchanged };
-        let member = |name: &str| {
-            let found = object.members.iter().rfind(|member| scan::key_is(&text[member.key.clone()], name));
-            found.map(|member| member.value.clone())
-        };
-        let id = |name: &str| member(name).and_then(|at| Some((at.clone(), renamed(&text[at])?)));
-        match member("type").map(|kind| &text[kind]) {
-            Some(b"\"thinking\"") => {
-                let signature = member("signature").map_or(&b"\"\""[..], |signature| &text[signature]);
-                if is_foreign_signature(signature) { Self::ForeignThinking } else { Self::Unchanged }
+impl<'a> Block<'a> {
+    fn read(text: &'a [u8]) -> Self {
+        let member = |name| scan::member(text, name);
+        match member("type") {
+            Some(b"\"thinking\"") if member("signature").is_none_or(is_foreign_signature) => {
+                Self::ForeignThinking
             }
-            Some(b"\"tool_use\"") => Self::ToolCall(id("id")),
-            Some(b"\"tool_result\"") => Self::ToolResult(id("tool_use_id")),
+            Some(b"\"tool_use\"") => Self::ToolCall(member("id")),
+            Some(b"\"tool_result\"") => Self::ToolResult(member("tool_use_id")),
             _ => Self::Unchanged,
         }
     }
-}
-
-/// The byte ranges of the elements of the array at `start`, or `None` if it is not an array.
-fn elements(text: &[u8], start: usize) -> Option<Vec<Range<usize>>> {
-    let mut at = skip_space(text, after(text, skip_space(text, start), b'[')?);
-    let mut elements = Vec::new();
-    while text.get(at)? != &b']' {
-        let end = value_end(text, at)?;
-        elements.push(at..end);
-        at = skip_space(text, end);
-        if text.get(at) == Some(&b',') {
-            at = skip_space(text, at + 1);
-        }
-    }
-    Some(elements)
 }
 
 #[cfg(test)]
@@ -202,7 +154,7 @@ mod tests {
     fn truncated_bodies_never_panic() {
         let body = r#"{"messages":[{"role":"assistant","content":[{"type":"thinking","signature":"","x":[1,{}]}]},{"content":null},7]}"#;
         for end in 0..body.len() {
-            let _whatever = repair(&body.as_bytes()[end..]);
+            let _whatever = repair(&Bytes::from(&body[end..]));
             sent(&body[..end]);
         }
     }

@@ -125,20 +125,24 @@ pub fn find(text: &[u8]) -> Vec<Field<'_>> {
 
 /// Whether a JSON object has a member with this name.
 pub fn has_member(text: &[u8], name: &str) -> bool {
-    let members = scan::object(text).map(|object| object.members).unwrap_or_default();
-    members.into_iter().any(|member| scan::key_is(&text[member.key], name))
+    scan::members(text).any(|member| member.is(name))
 }
 
 /// Returns `text` with new values for some of its fields, which must be in order. `None` if there are none.
 pub fn replace<'a>(text: &[u8], changes: impl Iterator<Item = (&'a Field<'a>, String)>) -> Option<Vec<u8>> {
-    let (mut parts, mut copied) = (Vec::new(), 0);
-    for (field, value) in changes {
-        let quoted = serde_json::Value::from(value).to_string().into_bytes();
-        parts.extend([Cow::Borrowed(&text[copied..field.range.start]), Cow::Owned(quoted)]);
-        copied = field.range.end;
+    let quote = |value: String| serde_json::Value::from(value).to_string().into_boxed_str();
+    let changes: Vec<_> = changes.map(|(field, value)| (&field.range, quote(value))).collect();
+    changes.first()?;
+    let length =
+        changes.iter().fold(text.len(), |length, (range, quoted)| length + quoted.len() - range.len());
+    let (mut out, mut copied) = (Vec::with_capacity(length), 0);
+    for (range, quoted) in changes {
+        out.extend_from_slice(&text[copied..range.start]);
+        out.extend_from_slice(quoted.as_bytes());
+        copied = range.end;
     }
-    parts.push(Cow::Borrowed(&text[copied..]));
-    (copied > 0).then(|| parts.concat())
+    out.extend_from_slice(&text[copied..]);
+    Some(out)
 }
 
 fn field<'a>(

@@ -6,10 +6,10 @@ use std::borrow::Cow;
 use bytes::Bytes;
 use memchr::memmem;
 use serde::Deserialize;
-use serde::de::IgnoredAny;
 use serde_json::value::RawValue;
 
-use crate::edit::{Draft, json_list};
+use crate::edit::{Draft, Splice};
+use crate::scan;
 
 /// What follows the type prefix in an ID such as `msg_tgi1x5f…_0`.
 const MARKER: &str = "_tgi";
@@ -17,24 +17,34 @@ const MARKER: &str = "_tgi";
 const ENVELOPE: &str = "dG9sbGdhdGU6";
 
 /// The members that identify an item.
-#[derive(Deserialize)]
+#[derive(Default)]
 struct Head<'a> {
-    #[serde(borrow)]
-    r#type: Option<Cow<'a, str>>,
-    id: Option<String>,
-    role: Option<IgnoredAny>,
-    #[serde(borrow)]
-    encrypted_content: Option<Cow<'a, str>>,
+    kind: Option<Cow<'a, str>>,
+    id: Option<Cow<'a, str>>,
+    has_role: bool,
+    is_wrapped: bool,
 }
 
 impl<'a> Head<'a> {
-    fn of(item: &'a RawValue) -> Option<Self> {
-        serde_json::from_str(item.get()).ok()
+    fn of(item: &'a [u8]) -> Self {
+        let mut head = Self::default();
+        for member in scan::members(item).filter(|member| member.value != b"null") {
+            match scan::text(member.key).as_deref() {
+                Some("type") => head.kind = scan::text(member.value),
+                Some("id") => head.id = scan::text(member.value),
+                Some("role") => head.has_role = true,
+                Some("encrypted_content") => {
+                    head.is_wrapped = scan::text(member.value).is_some_and(|text| text.starts_with(ENVELOPE));
+                }
+                Some(_) | None => {}
+            }
+        }
+        head
     }
 
     /// The ID, if the item is a reference to an item of the gateway. A reference may omit its type.
-    fn reference(self) -> Option<String> {
-        let is_reference = self.r#type.map_or(self.role.is_none(), |kind| kind == "item_reference");
+    fn reference(self) -> Option<Cow<'a, str>> {
+        let is_reference = self.kind.map_or(!self.has_role, |kind| kind == "item_reference");
         self.id.filter(|id| is_reference && node_of(id).is_some())
     }
 }
@@ -65,7 +75,7 @@ pub fn finished(text: &[u8]) -> Vec<(String, &str)> {
     let json = text.strip_prefix(b"event: response.output_item.done\ndata: ").unwrap_or(text);
     let holder = json.starts_with(b"{").then(|| serde_json::from_slice::<Holder<'_>>(json).ok()).flatten();
     let items = holder.into_iter().flat_map(|holder| holder.output.into_iter().chain(holder.item));
-    items.filter_map(|item| Some((Head::of(item)?.id?, item.get()))).collect()
+    items.filter_map(|item| Some((Head::of(item.get().as_bytes()).id?.into_owned(), item.get()))).collect()
 }
 
 /// The IDs of the gateway's items that a request refers to, in order.
@@ -74,13 +84,18 @@ pub fn references(body: &Bytes) -> Vec<String> {
         return Vec::new();
     }
     let input = Draft::read(body.clone()).value("input").unwrap_or_default();
-    elements(&input).into_iter().filter_map(|item| Head::of(item)?.reference()).collect()
+    scan::elements(&input).filter_map(|item| Head::of(item).reference()).map(Cow::into_owned).collect()
 }
 
 /// Replaces the references in a request with the items that `find` returns.
 pub fn expand(body: &Bytes, find: impl Fn(&str) -> Option<Bytes>) -> Bytes {
     let mut draft = Draft::read(body.clone());
-    edit_input(&mut draft, |item| Head::of(item)?.reference().and_then(|id| find(&id)));
+    edit_input(&mut draft, |splice, item| {
+        if let Some(stored) = Head::of(item).reference().and_then(|id| find(&id)) {
+            splice.replace(item, stored);
+        }
+        true
+    });
     draft.finish().concat()
 }
 
@@ -90,32 +105,25 @@ pub(crate) fn remove_foreign(draft: &mut Draft, body: &[u8]) {
     if [MARKER, ENVELOPE].iter().all(|word| memmem::find(body, word.as_bytes()).is_none()) {
         return;
     }
-    edit_input(draft, |item| {
-        let Head { r#type, id, encrypted_content, .. } = Head::of(item)?;
-        let is_wrapped = encrypted_content.is_some_and(|content| content.starts_with(ENVELOPE));
+    edit_input(draft, |splice, item| {
+        let Head { kind, id, is_wrapped, .. } = Head::of(item);
         if !is_wrapped && id.as_deref().and_then(node_of).is_none() {
-            return None;
+            return true;
         }
-        if r#type.is_some_and(|kind| kind == "reasoning") {
-            return Some(Bytes::new());
+        if kind.is_some_and(|kind| kind == "reasoning") {
+            return false;
         }
-        let mut item = Draft::read(item.get().to_owned().into());
-        item.remove("id");
-        Some(item.finish().concat())
+        splice.retain(scan::members(item), |_, member| !member.is("id"));
+        true
     });
 }
 
-/// Replaces each input item for which `edit` returns a text. An empty text removes the item.
-fn edit_input(draft: &mut Draft, edit: impl Fn(&RawValue) -> Option<Bytes>) {
+/// Lets `keep` edit each input item, and removes those for which it returns false.
+fn edit_input(draft: &mut Draft, keep: impl Fn(&mut Splice<'_>, &[u8]) -> bool) {
     let input = draft.value("input").unwrap_or_default();
-    let items = elements(&input);
-    let edits: Vec<_> = items.iter().map(|item| edit(item)).collect();
-    if edits.iter().any(Option::is_some) {
-        let items = edits.iter().zip(items).map(|(new, old)| new.as_deref().unwrap_or(old.get().as_bytes()));
-        draft.set("input", json_list(items.filter(|item| !item.is_empty())));
+    let mut splice = Splice::new(&input);
+    splice.retain(scan::elements(&input), keep);
+    if let Some(input) = splice.changed() {
+        draft.set("input", input);
     }
-}
-
-fn elements(list: &[u8]) -> Vec<&RawValue> {
-    serde_json::from_slice(list).unwrap_or_default()
 }

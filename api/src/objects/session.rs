@@ -4,7 +4,7 @@ use crc32fast::Hasher;
 use http::HeaderMap;
 
 use crate::endpoint::Endpoint;
-use crate::scan;
+use crate::scan::{self, Member};
 
 /// The headers in which Codex names its session. Claude Code and other agents send one that ends in `-session-id`.
 const CODEX_HEADERS: [&str; 4] = ["session-id", "thread-id", "session_id", "conversation_id"];
@@ -29,12 +29,9 @@ pub fn hash(consumer: &str, endpoint: Endpoint, headers: &HeaderMap, body: &[u8]
         hasher.update(value.as_bytes());
         return Some(hasher.finalize());
     }
-    let members = members(body);
-    let field = |names: &[&str]| {
-        let mut named = members.iter().filter(|(key, _)| names.iter().any(|name| scan::key_is(key, name)));
-        named.find(|(_, value)| !matches!(*value, b"null" | b"\"\"")).map(|(_, value)| *value)
-    };
-    if let Some(key) = field(&["prompt_cache_key"]) {
+    let [cache_key, system, messages] =
+        first_values(body, [&["prompt_cache_key"], &SYSTEM_FIELDS, &MESSAGE_FIELDS]);
+    if let Some(key) = cache_key {
         hasher.update(key);
         return Some(hasher.finalize());
     }
@@ -42,50 +39,48 @@ pub fn hash(consumer: &str, endpoint: Endpoint, headers: &HeaderMap, body: &[u8]
     if body.len() < MIN_CACHED_BYTES && endpoint != Endpoint::Responses {
         return None;
     }
-    field(&SYSTEM_FIELDS).inspect(|system| add_text(system, MAX_DEPTH, &mut hasher));
-    for message in elements(field(&MESSAGE_FIELDS)?) {
+    system.inspect(|system| add_text(system, MAX_DEPTH, &mut hasher));
+    let messages = messages?;
+    for message in scan::elements(messages).chain(Some(messages).filter(|one| !one.starts_with(b"["))) {
         add_text(message, MAX_DEPTH, &mut hasher);
-        if !self::members(message).iter().any(|member| is_system_role(*member)) {
+        if !scan::members(message).any(is_system_role) {
             break;
         }
     }
     Some(hasher.finalize())
 }
 
-fn is_system_role((key, value): (&[u8], &[u8])) -> bool {
-    scan::key_is(key, "role") && matches!(value, b"\"system\"" | b"\"developer\"")
+/// For each group of names, the first value that is neither null nor empty.
+fn first_values<'a, const N: usize>(object: &'a [u8], groups: [&[&str]; N]) -> [Option<&'a [u8]>; N] {
+    let mut values = [None; N];
+    for member in scan::members(object).filter(|member| !matches!(member.value, b"null" | b"\"\"")) {
+        if let Some(group) = groups.iter().position(|names| names.iter().any(|name| member.is(name))) {
+            values[group].get_or_insert(member.value);
+        }
+    }
+    values
+}
+
+fn is_system_role(member: Member<'_>) -> bool {
+    member.is("role") && matches!(member.value, b"\"system\"" | b"\"developer\"")
 }
 
 /// Adds only the text, because clients move cache markers and turn strings into blocks between turns.
 fn add_text(value: &[u8], depth: u8, hasher: &mut Hasher) {
     match (value.first(), depth.checked_sub(1)) {
         (Some(b'"'), _) => hasher.update(value),
-        (Some(b'['), Some(depth)) => elements(value).for_each(|element| add_text(element, depth, hasher)),
+        (Some(b'['), Some(depth)) => {
+            scan::elements(value).for_each(|element| add_text(element, depth, hasher));
+        }
         (Some(b'{'), Some(depth)) => {
-            for (key, value) in members(value) {
-                if ["text", "content", "parts"].iter().any(|name| scan::key_is(key, name)) {
-                    add_text(value, depth, hasher);
+            for member in scan::members(value) {
+                if ["text", "content", "parts"].iter().any(|name| member.is(name)) {
+                    add_text(member.value, depth, hasher);
                 }
             }
         }
         _ => {}
     }
-}
-
-fn members(object: &[u8]) -> Vec<(&[u8], &[u8])> {
-    let members = scan::object(object).map(|object| object.members).unwrap_or_default();
-    members.into_iter().map(|member| (&object[member.key], &object[member.value])).collect()
-}
-
-/// The elements of an array. Any other value is its own only element.
-fn elements(array: &[u8]) -> impl Iterator<Item = &[u8]> {
-    let mut next = Some(scan::after(array, 0, b'[').unwrap_or(0));
-    std::iter::from_fn(move || {
-        let start = scan::skip_space(array, next?);
-        let end = scan::value_end(array, start).filter(|end| *end > start)?;
-        next = scan::after(array, scan::skip_space(array, end), b',');
-        Some(&array[start..end])
-    })
 }
 
 #[cfg(test)]

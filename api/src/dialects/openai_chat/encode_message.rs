@@ -41,8 +41,8 @@ pub(in crate::dialects) enum Message<'a> {
         reasoning_content: Option<Cow<'a, str>>,
         #[serde(skip_serializing_if = "Vec::is_empty")]
         tool_calls: Vec<CallWritten<'a>>,
-        #[serde(skip_serializing_if = "Vec::is_empty")]
-        reasoning_details: Vec<serde_json::Value>,
+        #[serde(skip_serializing_if = "Option::is_none")]
+        reasoning_details: Option<Box<serde_json::value::RawValue>>,
         #[serde(skip_serializing_if = "Vec::is_empty")]
         thinking_blocks: Vec<serde_json::Value>,
     },
@@ -200,7 +200,7 @@ fn assistant(
     }
     let reasoning_details = signatures.details(turn);
     for (call, extra_content) in
-        tool_calls.iter_mut().zip(signatures.extra_contents(turn, !reasoning_details.is_empty()))
+        tool_calls.iter_mut().zip(signatures.extra_contents(turn, reasoning_details.is_some()))
     {
         call.extra_content = extra_content;
     }

@@ -14,7 +14,8 @@ use serde_json::{Value, json};
 
 use crate::canonical::{Content, Part};
 use crate::dialects::gemini::{self, SKIP_SIGNATURE_VALIDATION};
-use crate::edit::{Draft, json_list};
+use crate::edit::{Draft, Splice, json_list};
+use crate::scan;
 use crate::tokenizer::is_openai_model;
 
 const DETAILS_PREFIX: &str = "details:";
@@ -60,12 +61,20 @@ impl SignatureReplay {
     }
 
     /// The `reasoning_details` of an assistant turn.
-    pub(super) fn details(self, turn: &[Part]) -> Vec<Value> {
+    pub(super) fn details(self, turn: &[Part]) -> Option<Box<RawValue>> {
         let decode = |signature: &str| {
             let json = BASE64_STANDARD.decode(signature.strip_prefix(DETAILS_PREFIX)?).ok()?;
-            serde_json::from_slice::<Vec<Value>>(&json).ok()
+            let list = RawValue::from_string(String::from_utf8(json).ok()?).ok()?;
+            Some(list).filter(|list| scan::elements(list.get().as_bytes()).next().is_some())
         };
-        turn.iter().filter(|_| self.details).filter_map(signature).filter_map(decode).flatten().collect()
+        let lists: Vec<_> =
+            turn.iter().filter(|_| self.details).filter_map(signature).filter_map(decode).collect();
+        if lists.len() <= 1 {
+            return lists.into_iter().next();
+        }
+        let joined = json_list(lists.iter().map(|list| &list.get().as_bytes()[1..list.get().len() - 1]));
+        drop(lists);
+        serde_json::from_slice(&joined).ok()
     }
 
     /// The `extra_content` of each tool call of an assistant turn. A signature belongs to the call that follows it.
@@ -92,34 +101,27 @@ pub(crate) fn add_placeholders(draft: &mut Draft, body: &[u8], model: &str) -> b
     if !gemini::requires_signatures(model) || memmem::find(body, b"\"tool_calls\"").is_none() {
         return false;
     }
-    let signed = draft.value("messages").and_then(|messages| {
-        let messages: Vec<&RawValue> = serde_json::from_slice(&messages).ok()?;
-        let signed: Vec<_> = messages.iter().map(|message| with_placeholder(message)).collect();
-        let kept =
-            signed.iter().zip(&messages).map(|(new, old)| new.as_deref().unwrap_or(old.get().as_bytes()));
-        signed.iter().any(Option::is_some).then(|| json_list(kept))
-    });
-    signed.map(|messages| draft.set("messages", messages)).is_some()
+    let messages = draft.value("messages").unwrap_or_default();
+    let placeholder = Bytes::from(extra_content(SKIP_SIGNATURE_VALIDATION).to_string());
+    let mut splice = Splice::new(&messages);
+    for call in scan::elements(&messages).filter_map(unsigned_call) {
+        let has_members =
+            splice.retain(scan::members(call), |_, member| !member.is("extra_content")).is_some();
+        let end = &call[call.len() - 1..][..0];
+        splice.replace(end, if has_members { r#","extra_content":"# } else { r#""extra_content":"# }.into());
+        splice.replace(end, placeholder.clone());
+    }
+    splice.changed().map(|messages| draft.set("messages", messages)).is_some()
 }
 
-/// Returns `None` if the message has no tool calls, or has a signature in any known form.
-fn with_placeholder(message: &RawValue) -> Option<Bytes> {
-    let text = message.get();
+/// The first tool call of a message, unless the message has a signature in any known form.
+fn unsigned_call(message: &[u8]) -> Option<&[u8]> {
+    let call = scan::elements(scan::member(message, "tool_calls")?).next()?;
     // LiteLLM's proxy puts the signature into the call's ID.
     let is_signed = ["\"thought_signature\"", "\"reasoning.encrypted\"", "__thought__"]
         .iter()
-        .any(|sign| text.contains(sign));
-    let mut draft = Draft::read(Bytes::from(text.to_owned()));
-    let calls = draft.value("tool_calls").filter(|_| !is_signed)?;
-    let calls: Vec<&RawValue> = serde_json::from_slice(&calls).ok()?;
-    let mut first = Draft::read(Bytes::from(calls.first()?.get().to_owned()));
-    first.set("extra_content", extra_content(SKIP_SIGNATURE_VALIDATION).to_string().into());
-    let first = first.finish().concat();
-    draft.set(
-        "tool_calls",
-        json_list([&*first].into_iter().chain(calls[1..].iter().map(|call| call.get().as_bytes()))),
-    );
-    Some(draft.finish().concat())
+        .any(|sign| memmem::find(message, sign.as_bytes()).is_some());
+    (!is_signed && call.starts_with(b"{")).then_some(call)
 }
 
 fn extra_content(signature: &str) -> Value {
