@@ -18,6 +18,7 @@ pub mod edit;
 pub mod endpoint;
 pub mod error;
 pub mod exchange;
+pub mod json;
 pub mod limit_refusal;
 pub mod mcp;
 pub mod modalities;

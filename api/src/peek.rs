@@ -8,20 +8,19 @@
 mod end_user;
 pub(crate) mod gemini;
 
-use std::fmt;
+use std::borrow::Cow;
 use std::ops::Range;
+use std::str::FromStr;
 
 use serde::Deserialize;
-use serde::de::{Deserializer, IgnoredAny, MapAccess, Visitor};
-use serde_json::value::RawValue;
 
-use crate::borrowed::Text;
 use crate::dropped::Dropped;
 use crate::endpoint::Endpoint;
 use crate::error::Malformed;
 use crate::form::{self, Form};
-use crate::scan;
+use crate::json::{self, excerpt};
 use crate::terms::{BillingTerms, TermValue};
+use crate::{scan, slice};
 
 /// The model of a moderation request that names none, according to the `openai` package.
 const DEFAULT_MODERATION_MODEL: &str = "omni-moderation-latest";
@@ -72,7 +71,7 @@ pub struct PathParams {
 
 /// Like [`peek`], for a Gemini request, whose model and stream flag are in the path.
 pub fn peek_gemini(params: &PathParams, body: &[u8]) -> Result<Peek, Malformed> {
-    gemini::peek(params, utf8(body)?)
+    gemini::peek(params, body)
 }
 
 /// Like [`peek`], but also accepts a multipart form if the endpoint supports one.
@@ -114,14 +113,14 @@ fn peek_form(endpoint: Endpoint, form: Form, body: &[u8]) -> Result<Peek, Malfor
 
 /// Validates that `body` is one complete JSON object and extracts the fields. Duplicates of these fields are refused.
 pub fn peek(endpoint: Endpoint, body: &[u8]) -> Result<Peek, Malformed> {
-    let text = utf8(body)?;
-    let fields = Fields::of(text)?;
+    let mut fields = Fields::default();
+    json::object(body, |name, value| fields.insert(name, value))?;
     if let Some((param, message)) = fields.ambiguous {
         return Err(Malformed::at(param, message));
     }
 
     let stream = if endpoint == Endpoint::Speech {
-        fields.read::<String>("stream_format", "a string")?.as_deref() == Some("sse")
+        fields.text("stream_format")?.as_deref() == Some("sse")
     } else {
         supports_stream(endpoint) && fields.read("stream", "a boolean")?.unwrap_or(false)
     };
@@ -141,7 +140,7 @@ pub fn peek(endpoint: Endpoint, body: &[u8]) -> Result<Peek, Malformed> {
             DEFAULT_MODERATION_MODEL.to_owned()
         }
         Err(missing) => {
-            stored_prompt(endpoint, text).filter(|_| fields.value("model").is_none()).ok_or(missing)?
+            stored_prompt(endpoint, body).filter(|_| fields.value("model").is_none()).ok_or(missing)?
         }
         Ok(model) if endpoint == Endpoint::CreateCache => {
             model.rsplit_once("models/").map_or(&*model, |(_, name)| name).to_owned()
@@ -150,7 +149,7 @@ pub fn peek(endpoint: Endpoint, body: &[u8]) -> Result<Peek, Malformed> {
     };
     let mut terms = fields.terms(endpoint);
     terms.tier = terms.tier.or(fields.completion_window().filter(|_| background).unwrap_or_default());
-    let end_user = fields.end_user(endpoint, text);
+    let end_user = fields.end_user(endpoint, body);
     Ok(Peek {
         model,
         stream,
@@ -166,18 +165,11 @@ pub fn peek(endpoint: Endpoint, body: &[u8]) -> Result<Peek, Malformed> {
 }
 
 /// The ID of a prompt stored at OpenAI. A request that has one does not need a model.
-fn stored_prompt(endpoint: Endpoint, body: &str) -> Option<String> {
-    #[derive(Deserialize)]
-    struct PromptRequest {
-        prompt: Prompt,
-    }
-    #[derive(Deserialize)]
-    struct Prompt {
-        id: String,
-    }
+fn stored_prompt(endpoint: Endpoint, body: &[u8]) -> Option<String> {
     let takes_prompts = matches!(endpoint, Endpoint::Responses | Endpoint::InputTokens);
-    let request: PromptRequest = serde_json::from_str(body).ok().filter(|_| takes_prompts)?;
-    Some(request.prompt.id).filter(|id| !id.is_empty())
+    let prompt = scan::unique_member(body, &["prompt"]).ok()?.filter(|_| takes_prompts)?;
+    let id = scan::text(scan::unique_member(prompt, &["id"]).ok()??)?;
+    Some(id.into_owned()).filter(|id| !id.is_empty())
 }
 
 /// Whether the endpoint supports the `stream` field. Other endpoints ignore it.
@@ -214,12 +206,6 @@ pub(crate) const fn output_cap_fields(endpoint: Endpoint) -> &'static [&'static 
     }
 }
 
-fn utf8(body: &[u8]) -> Result<&str, Malformed> {
-    simdutf8::compat::from_utf8(body).map_err(|error| {
-        Malformed::new(format!("the body must be JSON in UTF-8; byte {} is not UTF-8", error.valid_up_to()))
-    })
-}
-
 /// All fields that are read at any endpoint.
 const FIELDS: [&str; 15] = [
     "model",
@@ -247,37 +233,10 @@ struct Fields<'a> {
     ambiguous: Option<(&'static str, String)>,
 }
 
-#[derive(Deserialize)]
-struct StreamOptions {
-    include_usage: Option<bool>,
-}
-
-fn index_of(key: &str) -> Option<usize> {
-    FIELDS.iter().position(|field| key.eq_ignore_ascii_case(field))
-}
-
 impl<'a> Fields<'a> {
-    fn of(text: &'a str) -> Result<Self, Malformed> {
-        let mut fields = Self::default();
-        let is_usual = scan::validate::object(text, |key, value| {
-            let key = Some(&key[1..key.len() - 1]).filter(|key| !key.contains('\\'))?;
-            if let Some(index) = index_of(key) {
-                fields.insert(key, index, value);
-            }
-            Some(())
-        });
-        if is_usual.is_some() {
-            return Ok(fields);
-        }
-        serde_json::from_str(text).map_err(|error| {
-            let expected = if error.is_data() { "a JSON object" } else { "valid JSON" };
-            Malformed::new(format!("the body is not {expected}: {error}"))
-        })
-    }
-
     fn model(&self) -> Result<String, Malformed> {
-        match self.read::<String>("model", "a string")? {
-            Some(model) if !model.is_empty() => Ok(model),
+        match self.text("model")? {
+            Some(model) if !model.is_empty() => Ok(model.into_owned()),
             Some(_) => Err(Malformed::at("model", "`model` must not be empty")),
             None => Err(Malformed::at("model", "`model` is required: set it to the name of a model")),
         }
@@ -287,9 +246,14 @@ impl<'a> Fields<'a> {
         if !matches!(endpoint, Endpoint::ChatCompletions | Endpoint::Completions) {
             return Ok(false);
         }
-        let options: Option<StreamOptions> =
-            self.read("stream_options", "an object whose `include_usage` is a boolean, given once")?;
-        Ok(options.and_then(|options| options.include_usage).unwrap_or(false))
+        let expected = "an object whose `include_usage` is a boolean, given once";
+        let wants_usage = self.parse("stream_options", expected, |options| {
+            let flag = scan::unique_member(options.as_bytes(), &["include_usage"]).ok()?;
+            let is_valid =
+                options.starts_with('{') && matches!(flag, None | Some(b"true" | b"false" | b"null"));
+            is_valid.then_some(matches!(flag, Some(b"true")))
+        });
+        Ok(wants_usage?.unwrap_or(false))
     }
 
     /// Values are not validated here, because the provider rejects unknown ones.
@@ -321,15 +285,31 @@ impl<'a> Fields<'a> {
         FIELDS.iter().position(|known| *known == field).and_then(|index| self.values[index])
     }
 
-    /// The value of `field`, where null counts as absent.
-    fn read<T: Deserialize<'a>>(&self, field: &'static str, expected: &str) -> Result<Option<T>, Malformed> {
-        let Some(value) = self.value(field) else { return Ok(None) };
-        serde_json::from_str(value).map_err(|_| {
-            Malformed::at(field, format!("`{field}` must be {expected}, not `{}`", excerpt(value)))
-        })
+    /// The value of a string field.
+    fn text(&self, field: &'static str) -> Result<Option<Cow<'a, str>>, Malformed> {
+        self.parse(field, "a string", slice::string)
     }
 
-    fn insert(&mut self, key: &str, index: usize, value: &'a str) {
+    /// The value of a boolean or integer field.
+    fn read<T: FromStr>(&self, field: &'static str, expected: &str) -> Result<Option<T>, Malformed> {
+        self.parse(field, expected, |value| value.parse().ok())
+    }
+
+    /// The value of `field`, where null counts as absent.
+    fn parse<T>(
+        &self,
+        field: &'static str,
+        expected: &str,
+        parse: impl FnOnce(&'a str) -> Option<T>,
+    ) -> Result<Option<T>, Malformed> {
+        let Some(value) = self.value(field).filter(|value| *value != "null") else { return Ok(None) };
+        let invalid =
+            || Malformed::at(field, format!("`{field}` must be {expected}, not `{}`", excerpt(value)));
+        parse(value).map(Some).ok_or_else(invalid)
+    }
+
+    fn insert(&mut self, key: &str, value: &'a str) {
+        let Some(index) = FIELDS.iter().position(|field| key.eq_ignore_ascii_case(field)) else { return };
         let field = FIELDS[index];
         let problem = if key != field {
             Some(format!("`{key}` differs from the field `{field}` in letter case only"))
@@ -342,42 +322,6 @@ impl<'a> Fields<'a> {
             Some(problem) => self.ambiguous = self.ambiguous.take().or(Some((field, problem))),
             None => self.values[index] = Some(value),
         }
-    }
-}
-
-impl<'de> Deserialize<'de> for Fields<'de> {
-    fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
-        deserializer.deserialize_map(FieldsVisitor)
-    }
-}
-
-struct FieldsVisitor;
-
-impl<'de> Visitor<'de> for FieldsVisitor {
-    type Value = Fields<'de>;
-
-    fn expecting(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str("an object")
-    }
-
-    fn visit_map<A: MapAccess<'de>>(self, mut map: A) -> Result<Fields<'de>, A::Error> {
-        let mut fields = Fields::default();
-        while let Some(key) = map.next_key::<Text<'de>>()? {
-            match index_of(&key) {
-                Some(index) => fields.insert(&key, index, map.next_value::<&RawValue>()?.get()),
-                None => drop(map.next_value::<IgnoredAny>()?),
-            }
-        }
-        Ok(fields)
-    }
-}
-
-/// Truncates `text` for use in an error message.
-fn excerpt(text: &str) -> String {
-    const CHARS: usize = 40;
-    match text.char_indices().nth(CHARS) {
-        Some((end, _)) => format!("{}…", &text[..end]),
-        None => text.to_owned(),
     }
 }
 

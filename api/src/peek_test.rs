@@ -85,7 +85,7 @@ fn errors_report_position_and_field() {
 #[test]
 fn deep_nesting_does_not_overflow_the_stack() {
     let deep = format!("{{\"model\":\"m\",\"x\":{}{}}}", "[".repeat(200_000), "]".repeat(200_000));
-    assert_eq!(peek(ChatCompletions, deep.as_bytes()), Ok(peeked(false, None, false)));
+    assert!(peek(ChatCompletions, deep.as_bytes()).unwrap_err().message.contains("at most 100"));
 }
 
 #[test]

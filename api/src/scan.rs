@@ -50,6 +50,16 @@ pub(crate) fn member<'a>(object: &'a [u8], name: &str) -> Option<&'a [u8]> {
     members(object).filter(|member| member.is(name)).last().map(|member| member.value)
 }
 
+/// A member appears twice, so parsers may disagree on its value.
+pub(crate) struct Duplicate;
+
+/// The value of the only member that has one of `names`.
+pub(crate) fn unique_member<'a>(object: &'a [u8], names: &[&str]) -> Result<Option<&'a [u8]>, Duplicate> {
+    let mut found = members(object).filter(|member| names.iter().any(|name| member.is(name)));
+    let first = found.next().map(|member| member.value);
+    found.next().map_or(Ok(first), |_| Err(Duplicate))
+}
+
 /// The elements of `array`, or none if it is not an array.
 pub(crate) fn elements(array: &[u8]) -> impl Iterator<Item = &[u8]> {
     let mut next = after(array, skip_space(array, 0), b'[');

@@ -36,6 +36,7 @@ pub enum Kind {
 impl Message {
     /// Parses and validates a message.
     pub fn read(body: &[u8]) -> Result<Self, JsonRpcError> {
+        check_depth(body)?;
         let fields: Fields = serde_json::from_slice(body).map_err(|error| {
             if error.is_data() {
                 JsonRpcError::invalid(format!("a message must be a JSON object: {error}"))
@@ -50,6 +51,9 @@ impl Message {
     pub fn read_batch(body: &[u8]) -> Option<Result<Vec<Self>, JsonRpcError>> {
         if body.trim_ascii_start().first() != Some(&b'[') {
             return None;
+        }
+        if let Err(error) = check_depth(body) {
+            return Some(Err(error));
         }
         Some(match serde_json::from_slice::<Vec<&RawValue>>(body) {
             Ok(batch) if (1..=MAX_BATCH_MESSAGES).contains(&batch.len()) => {
@@ -233,6 +237,10 @@ impl<'de> Deserialize<'de> for Message {
         Self::from_fields(Fields::deserialize(deserializer)?)
             .map_err(|error| de::Error::custom(error.message))
     }
+}
+
+fn check_depth(body: &[u8]) -> Result<(), JsonRpcError> {
+    crate::json::check_depth(body).map_err(|error| JsonRpcError::invalid(error.message))
 }
 
 /// Whether `name` differs only in case from a member that the gateway inspects. Some servers match names

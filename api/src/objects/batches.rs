@@ -3,6 +3,7 @@
 //!
 //! A member that appears twice is an error, because a provider might read the other one.
 
+use std::borrow::Cow;
 use std::ops::Range;
 
 use serde::Deserialize;
@@ -11,6 +12,7 @@ use serde_json::value::RawValue;
 
 use crate::endpoint::{Dialect, Endpoint};
 use crate::error::Malformed;
+use crate::{json, scan};
 
 /// Anthropic's limit. OpenAI's is 50,000.
 pub const MAX_REQUESTS: u64 = 100_000;
@@ -43,107 +45,110 @@ pub enum Progress {
     Inline(Vec<Range<usize>>),
 }
 
-#[derive(Deserialize)]
-struct List<T> {
-    requests: T,
-}
-
-#[derive(Deserialize)]
-struct Request<'a> {
-    #[serde(borrow, alias = "request")]
-    params: &'a RawValue,
-}
-
-#[derive(Deserialize)]
-struct InputLine<'a> {
-    url: String,
-    #[serde(borrow)]
-    body: &'a RawValue,
-}
-
-impl<'a> InputLine<'a> {
-    fn parse(line: &'a [u8]) -> Result<Self, Malformed> {
-        parse(line.strip_prefix("\u{feff}".as_bytes()).unwrap_or(line))
-    }
-}
-
 /// Returns the endpoint that a new batch calls, and its requests.
 pub fn input(dialect: Dialect, body: &[u8]) -> Result<(Endpoint, Input), Malformed> {
-    #[derive(Deserialize)]
-    struct OpenAi<'a> {
-        endpoint: String,
-        #[serde(borrow)]
-        input_file_id: &'a RawValue,
-    }
-    #[derive(Deserialize)]
-    struct Gemini<'a> {
-        #[serde(borrow)]
-        batch: GeminiBatch<'a>,
-    }
-    #[derive(Deserialize)]
-    struct GeminiBatch<'a> {
-        #[serde(borrow, alias = "inputConfig")]
-        input_config: List<Option<List<Vec<Request<'a>>>>>,
-    }
-    let inline = |requests: Vec<Request<'_>>| {
-        Input::Inline(requests.iter().map(|one| range(body, one.params)).collect())
-    };
     match dialect {
-        Dialect::Anthropic => Ok((Endpoint::Messages, inline(parse::<List<_>>(body)?.requests))),
+        Dialect::Anthropic => {
+            let [requests] = read(body, ["requests"])?;
+            Ok((Endpoint::Messages, inline(body, required(requests, "requests")?)?))
+        }
         Dialect::Gemini => {
-            let no_file = || {
-                Malformed::at(
-                    "inputConfig",
-                    "send the requests inline: Google does not let a gateway read an uploaded file",
-                )
-            };
-            let list =
-                parse::<Gemini<'_>>(body).map_err(|error| if has_file(body) { no_file() } else { error })?;
+            let [batch] = read(body, ["batch"])?;
+            let config = nested(required(batch, "batch")?, &["inputConfig", "input_config"])?;
+            let list = nested(required(config, "inputConfig")?, &["requests"])?.ok_or_else(|| {
+                let message = "send the requests inline: Google does not let a gateway read an uploaded file";
+                Malformed::at("inputConfig", message)
+            })?;
             Ok((
                 Endpoint::GenerateContent,
-                inline(list.batch.input_config.requests.ok_or_else(no_file)?.requests),
+                inline(body, required(nested(list, &["requests"])?, "requests")?)?,
             ))
         }
         Dialect::OpenAi | Dialect::Cohere => {
-            let OpenAi { endpoint: path, input_file_id } = parse(body)?;
-            Ok((
-                endpoint(&path)?,
-                Input::File(parse(input_file_id.get().as_bytes())?, range(body, input_file_id)),
-            ))
+            let [path, file] = read(body, ["endpoint", "input_file_id"])?;
+            let range = scan::range(body, required(file, "input_file_id")?);
+            Ok((endpoint(&text(path, "endpoint")?)?, Input::File(text(file, "input_file_id")?.into(), range)))
         }
     }
 }
 
-fn has_file(body: &[u8]) -> bool {
-    ["\"fileName\"", "\"file_name\""].iter().any(|name| memchr::memmem::find(body, name.as_bytes()).is_some())
+/// Locates the requests in `list`, which is part of `body`.
+fn inline(body: &[u8], list: &[u8]) -> Result<Input, Malformed> {
+    if !list.starts_with(b"[") {
+        return Err(Malformed::at("requests", "`requests` must be an array"));
+    }
+    let mut requests = Vec::new();
+    for (count, element) in (1..).zip(scan::elements(list)) {
+        if count > MAX_REQUESTS {
+            return Err(Malformed::at(
+                "requests",
+                format!("a batch can have at most {MAX_REQUESTS} requests"),
+            ));
+        }
+        requests.push(scan::range(body, required(nested(element, &["params", "request"])?, "params")?));
+    }
+    Ok(Input::Inline(requests))
 }
 
 /// The endpoint that a line of OpenAI's input file calls.
 pub fn endpoint_of_line(line: &[u8]) -> Result<Endpoint, Malformed> {
-    endpoint(&InputLine::parse(line)?.url)
+    Ok(read_line(line)?.0)
 }
 
 /// Returns where the request is in a line of OpenAI's input file.
 pub fn request_of_line(expected: Endpoint, line: &[u8]) -> Result<Range<usize>, Malformed> {
-    let InputLine { url, body } = InputLine::parse(line)?;
-    if endpoint(&url)? != expected {
+    let (endpoint, request) = read_line(line)?;
+    if endpoint != expected {
         return Err(Malformed::at(
             "url",
             format!("`url` must be the batch's endpoint, `{}`", expected.path()),
         ));
     }
-    Ok(range(line, body))
+    Ok(request)
+}
+
+fn read_line(line: &[u8]) -> Result<(Endpoint, Range<usize>), Malformed> {
+    let [url, body] = read(line.strip_prefix("\u{feff}".as_bytes()).unwrap_or(line), ["url", "body"])?;
+    Ok((endpoint(&text(url, "url")?)?, scan::range(line, required(body, "body")?)))
 }
 
 /// The `model` of a request, or of the `batch` in a Gemini body. Gemini has it in the path, and allows it in both.
 pub fn named_models(request: &[u8]) -> Result<Vec<String>, Malformed> {
-    #[derive(Deserialize)]
-    struct Named {
-        model: Option<String>,
-        batch: Option<Box<Named>>,
-    }
-    let Named { model, batch } = parse(request)?;
-    Ok(model.into_iter().chain(batch.and_then(|batch| batch.model)).collect())
+    let [model, batch] = read(request, ["model", "batch"])?;
+    let models = model.into_iter().chain(nested(batch.unwrap_or_default(), &["model"])?);
+    models.map(|model| text(Some(model), "model").map(Cow::into_owned)).collect()
+}
+
+/// Validates a client's object and returns the values of `names`. Null counts as absent.
+fn read<'a, const N: usize>(object: &'a [u8], names: [&str; N]) -> Result<[Option<&'a [u8]>; N], Malformed> {
+    let (mut values, mut duplicate) = ([None; N], None);
+    json::object(object, |name, value| {
+        if let Some(at) = names.iter().position(|wanted| *wanted == name)
+            && values[at].replace(value.as_bytes()).is_some()
+        {
+            duplicate = Some(names[at]);
+        }
+    })?;
+    let values = values.map(|value| value.filter(|value| *value != b"null"));
+    duplicate.map_or(Ok(values), |name| Err(given_twice(name)))
+}
+
+/// Like `read`, for one member, in any of its spellings, of an object that is already validated.
+fn nested<'a>(object: &'a [u8], spellings: &[&str]) -> Result<Option<&'a [u8]>, Malformed> {
+    let value = scan::unique_member(object, spellings).map_err(|_| given_twice(spellings[0]))?;
+    Ok(value.filter(|value| *value != b"null"))
+}
+
+fn given_twice(name: &str) -> Malformed {
+    Malformed::new(format!("`{name}` is given twice"))
+}
+
+fn required<'a>(value: Option<&'a [u8]>, name: &str) -> Result<&'a [u8], Malformed> {
+    value.ok_or_else(|| Malformed::new(format!("`{name}` is required")))
+}
+
+fn text<'a>(value: Option<&'a [u8]>, name: &str) -> Result<Cow<'a, str>, Malformed> {
+    scan::text(required(value, name)?).ok_or_else(|| Malformed::new(format!("`{name}` must be a string")))
 }
 
 /// The provider's ID of a batch.
@@ -255,8 +260,7 @@ fn parse<'a, T: Deserialize<'a>>(text: &'a [u8]) -> Result<T, Malformed> {
 
 /// `part` must borrow from `text`.
 fn range(text: &[u8], part: &RawValue) -> Range<usize> {
-    let start = part.get().as_ptr().addr() - text.as_ptr().addr();
-    start..start + part.get().len()
+    scan::range(text, part.get().as_bytes())
 }
 
 #[cfg(test)]

@@ -1,44 +1,89 @@
 //! Adds a prefix to the name in a request that creates or renames an object.
 
 use bytes::Bytes;
-use serde_json::{Map, Value};
+use serde_json::Value;
 
-use crate::edit::Draft;
 use crate::error::Malformed;
+use crate::{json, scan};
 
-/// Parses a request body. An empty body counts as an empty object.
-pub fn parse(body: &[u8]) -> Result<Map<String, Value>, Malformed> {
-    let parsed = serde_json::from_slice(if body.is_empty() { b"{}" } else { body });
-    parsed.map_err(|error| Malformed::new(format!("the body is not a JSON object: {error}")))
+/// Google accepts both spellings.
+const DISPLAY_NAME: [&str; 2] = ["displayName", "display_name"];
+
+/// Checks that a request body is a JSON object. An empty body counts as one.
+pub fn parse(body: &[u8]) -> Result<(), Malformed> {
+    if body.is_empty() { Ok(()) } else { json::object(body, |_, _| {}) }
 }
 
 /// Returns `body` with `prefix` before the value of `field`, which is added if it is missing.
 pub fn mark(body: &[u8], field: &str, prefix: &str) -> Result<Bytes, Malformed> {
-    let mut object = parse(body)?;
-    let name = prefix.to_owned() + object.get(field).and_then(Value::as_str).unwrap_or_default();
-    object.insert(field.to_owned(), name.into());
-    Ok(Value::Object(object).to_string().into())
+    parse(body)?;
+    Ok(with_name(body, &[field], prefix).into())
 }
 
-/// Like `mark`, for a valid JSON object with Google's display name in either spelling. Nothing else is parsed.
+/// Like `mark`, for a valid JSON object with Google's display name in either spelling.
+#[expect(clippy::needless_pass_by_value, reason = "the result replaces the body")]
 pub fn mark_display_name(body: Bytes, prefix: &str) -> Bytes {
-    let mut draft = Draft::read(body);
-    let name = draft.value("displayName").or_else(|| draft.value("display_name"));
-    let name: String = name.and_then(|name| serde_json::from_slice(&name).ok()).unwrap_or_default();
-    draft.remove("display_name");
-    draft.set("displayName", Value::from(format!("{prefix}{name}")).to_string().into());
-    draft.finish().concat()
+    with_name(&body, &DISPLAY_NAME, prefix).into()
 }
 
 /// Marks the file in the request that starts an upload at Google.
 pub fn mark_upload(body: &[u8], prefix: &str) -> Result<Bytes, Malformed> {
-    let file = parse(body)?.remove("file").filter(Value::is_object).unwrap_or(Value::Object(Map::new()));
+    parse(body)?;
+    let file = scan::member(body, "file").unwrap_or_default();
     // The ID of a deleted file would give access to the next file with the same name.
-    if !file["name"].is_null() {
+    if scan::members(file).any(|member| member.is("name") && member.value != b"null") {
         return Err(Malformed::at(
             "file.name",
             "a file's `name` cannot be chosen; set `displayName` instead",
         ));
     }
-    Ok([&b"{\"file\":"[..], &mark_display_name(file.to_string().into(), prefix), b"}"].concat().into())
+    let mut marked = with_name(file, &DISPLAY_NAME, prefix);
+    marked.splice(..0, *b"{\"file\":");
+    marked.push(b'}');
+    Ok(marked.into())
+}
+
+/// Copies `object` with exactly one name, in the first of `spellings`. Any other value counts as an empty object.
+fn with_name(object: &[u8], spellings: &[&str], prefix: &str) -> Vec<u8> {
+    /// Room for an envelope around the object.
+    const SPARE_BYTES: usize = 16;
+    let name = spellings.iter().find_map(|spelling| scan::member(object, spelling));
+    let name_and_quote = name.and_then(|name| name.strip_prefix(b"\"")).unwrap_or(b"\"");
+    let start = format!("{}:{}", Value::from(spellings[0]), Value::from(prefix));
+    let mut out = Vec::with_capacity(object.len() + start.len() + SPARE_BYTES);
+    out.push(b'{');
+    for member in scan::members(object).filter(|member| !spellings.iter().any(|name| member.is(name))) {
+        out.extend_from_slice(member.json);
+        out.push(b',');
+    }
+    out.extend_from_slice(&start.as_bytes()[..start.len() - 1]);
+    out.extend_from_slice(name_and_quote);
+    out.push(b'}');
+    out
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn an_object_gets_exactly_one_name_with_the_prefix() {
+        #[rustfmt::skip]
+        let rows = [
+            ("",                                          r#"{"name":"p_"}"#),
+            (r#"{ "name": "a\n", "n": 1.50 }"#,           r#"{"n": 1.50,"name":"p_a\n"}"#),
+            (r#"{"name":"a","n\u0061me":"b"}"#,           r#"{"name":"p_b"}"#),
+            (r#"{"name":null}"#,                          r#"{"name":"p_"}"#),
+        ];
+        for (body, marked) in rows {
+            assert_eq!(mark(body.as_bytes(), "name", "p_").unwrap(), marked);
+        }
+        let upload = |body: &str| mark_upload(body.as_bytes(), "p_").ok();
+        assert_eq!(
+            upload(r#"{"file":{"display_name":"a"},"x":1}"#).unwrap(),
+            r#"{"file":{"displayName":"p_a"}}"#
+        );
+        assert_eq!(upload(r#"{"file":7}"#).unwrap(), r#"{"file":{"displayName":"p_"}}"#);
+        assert_eq!(upload(r#"{"file":{"name":"a","name":null}}"#), None);
+    }
 }

@@ -10,6 +10,7 @@ use super::{Fields, Peek};
 use crate::borrowed::Text;
 use crate::cursor::JsonCursor;
 use crate::endpoint::Endpoint;
+use crate::scan;
 
 /// The relevant part of Anthropic's `metadata`.
 #[derive(Deserialize)]
@@ -51,13 +52,12 @@ fn without_session(id: Cow<'_, str>) -> Cow<'_, str> {
 
 impl Fields<'_> {
     /// The byte range of the end-user field's value in `body`.
-    pub(super) fn end_user(&self, endpoint: Endpoint, body: &str) -> Option<Range<usize>> {
+    pub(super) fn end_user(&self, endpoint: Endpoint, body: &[u8]) -> Option<Range<usize>> {
         let fields: &[&str] =
             if endpoint == Endpoint::Messages { &["metadata"] } else { &["safety_identifier", "user"] };
         let values = fields.iter().filter_map(|field| self.value(field));
         let value = values.into_iter().find(|value| *value != "null")?;
-        let start = value.as_ptr().addr().checked_sub(body.as_ptr().addr())?;
-        Some(start..start + value.len())
+        Some(scan::range(body, value.as_bytes()))
     }
 }
 

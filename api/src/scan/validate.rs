@@ -1,11 +1,9 @@
-//! Validates a request body faster than `serde_json`, which branches on every escape. It accepts nothing that
-//! `serde_json` rejects, but gives no reasons and rejects deep nesting, so callers fall back to `serde_json`.
+//! Validates a request body faster than `serde_json`, which branches on every escape. It accepts what `serde_json`
+//! accepts, up to the nesting limit, which bounds the recursion. It gives no reasons.
 
 use super::string::valid_string_end;
 use super::{after, skip_space};
-
-/// Deeper values are rejected, which bounds the recursion.
-const MAX_DEPTH: u8 = 32;
+use crate::json::MAX_DEPTH;
 
 /// Checks that `text` is exactly one JSON object, and passes each member's raw name and value to `each`. Returns `None`
 /// if the check fails or `each` does.
@@ -14,17 +12,19 @@ pub(crate) fn object<'a>(text: &'a str, mut each: impl FnMut(&'a str, &'a str) -
     let start = after(bytes, skip_space(bytes, 0), b'{')?;
     let end = items_end(bytes, start, b'}', |name| {
         let (name_end, value) = member_value(bytes, name)?;
-        let end = value_end(bytes, value, MAX_DEPTH)?;
+        let end = value_end(bytes, value, MAX_DEPTH - 1)?;
         each(&text[name..name_end], &text[value..end]).map(|()| end)
     })?;
     (skip_space(bytes, end) == bytes.len()).then_some(())
 }
 
-fn value_end(text: &[u8], start: usize, depth: u8) -> Option<usize> {
+/// `depth` more arrays and objects may be opened.
+fn value_end(text: &[u8], start: usize, depth: usize) -> Option<usize> {
     let literal = |word: &[u8]| text[start..].starts_with(word).then_some(start + word.len());
-    let nested = |value| value_end(text, value, depth.checked_sub(1)?);
+    let nested = |value| value_end(text, value, depth - 1);
     match text.get(start)? {
         b'"' => valid_string_end(text, start),
+        b'{' | b'[' if depth == 0 => None,
         b'{' => items_end(text, start + 1, b'}', |name| nested(member_value(text, name)?.1)),
         b'[' => items_end(text, start + 1, b']', nested),
         b't' => literal(b"true"),
@@ -149,7 +149,7 @@ mod tests {
     }
 
     #[test]
-    fn deep_nesting_is_left_to_the_caller() {
+    fn deep_nesting_is_rejected() {
         let text = format!("{{\"a\":{}{}}}", "[".repeat(100_000), "]".repeat(100_000));
         assert_eq!(object(&text, |_, _| Some(())), None);
     }

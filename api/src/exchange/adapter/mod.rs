@@ -11,13 +11,10 @@
 mod embeddings;
 mod response;
 
-use std::collections::BTreeMap;
-
 use bytes::Bytes;
 use http::{HeaderMap, HeaderValue, header};
 use percent_encoding::percent_decode_str;
 use serde_json::Value;
-use serde_json::value::RawValue;
 
 use super::prepare::{self, ApiSupport, Target};
 use crate::dropped::Dropped;
@@ -25,6 +22,7 @@ use crate::edit::{BodyEdits, Draft};
 use crate::endpoint::{Endpoint, Schema};
 use crate::error::Untranslatable;
 use crate::form::{self, Form, FormDraft};
+use crate::json;
 use crate::peek::Peek;
 use crate::wire::Wire;
 
@@ -119,8 +117,7 @@ impl Adapter {
             draft.set("model", self.model.clone().into());
             return Ok(draft.finish()?.concat());
         }
-        let not_json = |error| Untranslatable::new(format!("the body is not a JSON object: {error}"));
-        serde_json::from_slice::<BTreeMap<String, &RawValue>>(&body).map_err(not_json)?;
+        json::object(&body, |_, _| {}).map_err(|error| Untranslatable::new(error.message))?;
         let mut draft = Draft::read(match self.client {
             Client::Azure | Client::Vertex | Client::Invoke => body,
             Client::Converse => self.translate_converse(headers, &body, dropped)?,
