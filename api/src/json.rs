@@ -18,10 +18,7 @@ pub fn check_depth(body: &[u8]) -> Result<(), Malformed> {
     while let Some(byte) = body.get(at) {
         match byte {
             b'"' => at = scan::string_end(body, at).unwrap_or(body.len()) - 1,
-            b'{' | b'[' if depth == MAX_DEPTH => {
-                let limit = format!("JSON may nest at most {MAX_DEPTH} arrays and objects");
-                return Err(Malformed::new(format!("{limit}; the one at byte {at} is nested deeper")));
-            }
+            b'{' | b'[' if depth == MAX_DEPTH => return Err(too_deep()),
             b'{' | b'[' => depth += 1,
             b'}' | b']' => depth = depth.saturating_sub(1),
             _ => {}
@@ -29,6 +26,12 @@ pub fn check_depth(body: &[u8]) -> Result<(), Malformed> {
         at += 1;
     }
     Ok(())
+}
+
+pub(crate) fn too_deep() -> Malformed {
+    Malformed::new(format!(
+        "the JSON is nested too deeply: it may have at most {MAX_DEPTH} levels of arrays and objects"
+    ))
 }
 
 /// Validates that `body` is one JSON object within the nesting limit, and passes each member's name and raw value to

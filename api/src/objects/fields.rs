@@ -9,7 +9,8 @@ use std::ops::Range;
 use memchr::{memchr, memmem};
 use smallvec::SmallVec;
 
-use crate::scan;
+use crate::error::Malformed;
+use crate::{json, scan};
 
 /// What a string in a request or response is.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -45,10 +46,10 @@ pub struct Field<'a> {
 
 /// Members whose objects are a user's own data. `input` is also the array of a Responses request, which is not skipped.
 #[rustfmt::skip]
-const USER_DATA: [&str; 16] = [
-    "metadata", "attributes", "filters", "parameters", "schema", "input_schema", "json_schema", "input", "args",
-    "headers", "functionResponse", "function_response", "responseSchema", "responseJsonSchema", "labels",
-    "parametersJsonSchema",
+const USER_DATA: [&str; 19] = [
+    "metadata", "attributes", "filters", "parameters", "schema", "input_schema", "output_schema", "json_schema", "input",
+    "args", "arguments", "headers", "labels", "responseSchema", "response_schema", "responseJsonSchema",
+    "response_json_schema", "parametersJsonSchema", "parameters_json_schema",
 ];
 #[rustfmt::skip]
 const REFERENCES: [&str; 13] = [
@@ -61,6 +62,18 @@ const USER_DATA_LISTS: [&str; 3] = ["input_examples", "functionDeclarations", "f
 /// No name that matters is longer, even if all its characters are escaped. Longer ones are not copied.
 const MAX_KEY_BYTES: usize = 256;
 
+/// A request may have this many fields, or one for every `BYTES_PER_FIELD` bytes if that is more. A [`Field`] takes
+/// more memory than a short ID.
+const MAX_FIELDS: usize = 16_384;
+const BYTES_PER_FIELD: usize = 256;
+
+/// Who wrote a text.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Author {
+    Client,
+    Provider,
+}
+
 /// An object or array that is being read.
 struct Level<'a> {
     /// The name of the member that it is, or is an element of.
@@ -71,9 +84,19 @@ struct Level<'a> {
     encrypted_role: Option<Role>,
 }
 
-/// Returns the fields of one JSON value or one server-sent event, in order. Invalid JSON ends the search. The text is
-/// read once, whatever it repeats.
+/// Returns the fields of a provider's response or of one server-sent event, in order. Invalid JSON ends the search. The
+/// text is read once, whatever it repeats.
 pub fn find(text: &[u8]) -> Vec<Field<'_>> {
+    search(text, Author::Provider).unwrap_or_default()
+}
+
+/// Like [`find`], for a client's request, and without names and own IDs. It needs less memory than the body, because it
+/// refuses too many fields and too deep nesting.
+pub fn find_in_request(body: &[u8]) -> Result<Vec<Field<'_>>, Malformed> {
+    search(body, Author::Client)
+}
+
+fn search(text: &[u8], author: Author) -> Result<Vec<Field<'_>>, Malformed> {
     let (mut fields, mut levels) = (Vec::new(), SmallVec::<[Level<'_>; 8]>::new());
     // An item's `type` may follow its `encrypted_content`, which therefore waits here with its depth.
     let mut encrypted: Vec<(usize, Field<'_>)> = Vec::new();
@@ -83,21 +106,26 @@ pub fn find(text: &[u8]) -> Vec<Field<'_>> {
             b'"' => scan::string_end(text, at).inspect(|end| {
                 let string = &text[at..*end];
                 if text.get(scan::skip_space(text, *end)) == Some(&b':') {
-                    let name = Some(string).filter(|name| name.len() <= MAX_KEY_BYTES);
+                    // The user names the variables of a stored prompt, and their values can be files.
+                    let is_variable = levels.last().is_some_and(|level| level.key == "variables");
+                    let name = Some(string).filter(|name| name.len() <= MAX_KEY_BYTES && !is_variable);
                     key = name.and_then(unescape).unwrap_or_default();
                 } else if key == "type" {
                     if let Some(level) = levels.last_mut().filter(|level| !level.has_type) {
                         (level.has_type, level.encrypted_role) = (true, encrypted_role(string));
                     }
-                } else if let Some(field) = field(text, at..*end, (&key, &levels)) {
-                    if field.role == Role::Reasoning {
+                } else if let Some(role) = role(string, &key, &levels, author)
+                    && let Some(value) = unescape(string).filter(|value| is_stored(&key, value))
+                {
+                    let field = Field { key: key.clone(), role, value, range: at..*end };
+                    if role == Role::Reasoning {
                         encrypted.push((levels.len(), field));
                     } else {
                         fields.push(field);
                     }
                 }
             }),
-            b'{' if levels.last().is_some_and(|level| !level.is_array) && USER_DATA.contains(&&*key) => {
+            b'{' if levels.last().is_some_and(|parent| is_user_data(parent, &key)) => {
                 scan::value_end(text, at)
             }
             b'[' if USER_DATA_LISTS.contains(&&*key) => scan::value_end(text, at),
@@ -118,9 +146,29 @@ pub fn find(text: &[u8]) -> Vec<Field<'_>> {
         };
         let Some(end) = end else { break };
         at = end;
+        if author == Author::Client && matches!(byte, b'"' | b'{' | b'[') {
+            check_limits(text, levels.len(), fields.len() + encrypted.len())?;
+        }
     }
     fields.sort_unstable_by_key(|field| field.range.start);
-    fields
+    Ok(fields)
+}
+
+fn check_limits(body: &[u8], depth: usize, fields: usize) -> Result<(), Malformed> {
+    let max = MAX_FIELDS.max(body.len() / BYTES_PER_FIELD);
+    if fields > max {
+        return Err(Malformed::new(format!(
+            "a request of this size can name stored objects at most {max} times"
+        )));
+    }
+    if depth > json::MAX_DEPTH { Err(json::too_deep()) } else { Ok(()) }
+}
+
+/// Whether the object in the member `key` of `parent` is a user's own data.
+fn is_user_data(parent: &Level<'_>, key: &str) -> bool {
+    // The `parts` beside a function's `response` can name files.
+    let is_result = key == "response" && matches!(&*parent.key, "functionResponse" | "function_response");
+    !parent.is_array && (is_result || USER_DATA.contains(&key))
 }
 
 /// Whether a JSON object has a member with this name.
@@ -145,11 +193,8 @@ pub fn replace<'a>(text: &[u8], changes: impl Iterator<Item = (&'a Field<'a>, St
     Some(out)
 }
 
-fn field<'a>(
-    text: &'a [u8],
-    range: Range<usize>,
-    (key, levels): (&Cow<'a, str>, &[Level<'a>]),
-) -> Option<Field<'a>> {
+/// What the quoted `string` in the member `key` may be.
+fn role(string: &[u8], key: &str, levels: &[Level<'_>], author: Author) -> Option<Role> {
     let level = levels.last()?;
     let is_own = match levels {
         [_] => true,
@@ -157,7 +202,7 @@ fn field<'a>(
         [_, list, _] => list.is_array && matches!(&*list.key, "data" | "files" | "cachedContents"),
         _ => false,
     };
-    let role = match (&*level.key, &**key) {
+    Some(match (&*level.key, key) {
         (_, "previous_response_id" | "conversation")
         | ("conversation", "id")
         | ("thread", "previous_message_id") => Role::History,
@@ -165,24 +210,43 @@ fn field<'a>(
         ("prompt_cache_options", "comparison_response_id") | ("diagnostics", "previous_message_id") => {
             Role::Comparison
         }
-        (_, "id" | "first_id" | "last_id" | "response_id") if is_own => Role::Own,
+        (_, "id" | "first_id" | "last_id" | "response_id") if is_own && author == Author::Provider => {
+            Role::Own
+        }
         (parent, key) if REFERENCES.contains(&key) || (parent, key) == ("container", "id") => Role::Reference,
         (_, "encrypted_content") => Role::Reasoning,
+        // Translation turns these into Google's `fileUri`.
+        (_, "url" | "image_url" | "file_url")
+            if author == Author::Client && !string.starts_with(b"\"data:") =>
+        {
+            Role::Reference
+        }
+        _ if author == Author::Client => return None,
         (_, "filename" | "document_title") => Role::Name,
-        (_, "name" | "uri") if is_own && is_google_resource(&text[range.clone()]) => Role::Own,
+        (_, "name" | "uri") if is_own && is_google_resource(string) => Role::Own,
         (_, "name" | "displayName") if is_own => Role::Name,
         _ => return None,
-    };
-    let value = unescape(&text[range.clone()]).filter(|value| !value.is_empty())?;
-    let is_stored = match &**key {
+    })
+}
+
+/// Whether the value of the member `key` can be that of a stored object.
+fn is_stored(key: &str, value: &str) -> bool {
+    match key {
+        _ if value.is_empty() => false,
         "container" => value != "auto",
         // A container's file is addressed through its container.
         "file_id" => !value.starts_with("cfile"),
         // Google also takes the URLs of web pages, videos and buckets.
-        "fileUri" | "file_uri" => value.starts_with("files/") || value.contains("/v1beta/files/"),
+        "fileUri" | "file_uri" | "url" | "image_url" | "file_url" => is_google_file(value),
         _ => true,
-    };
-    is_stored.then(|| Field { key: key.clone(), role, value, range })
+    }
+}
+
+/// Whether `uri` is that of an upload at Google, in any version of its API, or the gateway's URI for one.
+fn is_google_file(uri: &str) -> bool {
+    let host = uri.split(['/', '?']).nth(2).and_then(|authority| authority.split(':').next());
+    let is_google = host.is_some_and(|host| host.eq_ignore_ascii_case("generativelanguage.googleapis.com"));
+    uri.starts_with("files/") || uri.contains("/v1beta/files/") || (is_google && uri.contains("/files/"))
 }
 
 /// Google identifies an object by its `name`, and a file also by its `uri`.
@@ -241,6 +305,35 @@ mod tests {
             let got: Vec<_> = fields.iter().map(|field| (field.role, &*field.value)).collect();
             assert_eq!(got, expected, "{why}");
         }
+    }
+
+    #[test]
+    fn a_request_cannot_hide_an_id() {
+        const V1: &str = "https://generativelanguage.googleapis.com/v1/files/a";
+        let file = r#"{"type":"input_file","file_id":"a"}"#;
+        let variable =
+            |name| format!(r#"{{"prompt":{{"id":"p","variables":{{"{name}":{file},"conversation":"x"}}}}}}"#);
+        let result = r#"{"response":{"file_id":"x"},"parts":[{"fileData":{"fileUri":"files/a"}}]}"#;
+        #[rustfmt::skip]
+        let rows: [(String, &[&str]); 6] = [
+            (r#"{"images":[{"file_id":"a"},{"image_url":"https://x/files/y"}],"mask":{"file_id":"b"}}"#.into(), &["a", "b"]),
+            (r#"{"tools":[{"name":"x","input_image_mask":{"file_id":"a"}}],"id":"x"}"#.into(),  &["a"]),
+            (format!(r#"{{"contents":[{{"parts":[{{"functionResponse":{result}}}]}}]}}"#),      &["files/a"]),
+            (format!(r#"{{"parts":[{{"file_data":{{"file_uri":"{V1}"}}}}]}}"#),                 &[V1]),
+            (format!(r#"{{"content":[{{"image_url":{{"url":"{V1}"}}}},{{"file_url":"{V1}"}}]}}"#), &[V1, V1]),
+            (r#"{"input":[{"type":"tool_search_call","arguments":{"file_id":"x"}}]}"#.into(),   &[]),
+        ];
+        let variables =
+            USER_DATA.into_iter().chain(["type", "variables"]).map(|name| (variable(name), &["a"][..]));
+        for (body, expected) in rows.into_iter().chain(variables) {
+            let found: Vec<_> =
+                find_in_request(body.as_bytes()).unwrap().into_iter().map(|field| field.value).collect();
+            assert_eq!(found, expected, "{body}");
+        }
+        let many = |count| format!(r#"{{"file_ids":[{}0]}}"#, r#""a","#.repeat(count));
+        assert_eq!(find_in_request(many(MAX_FIELDS).as_bytes()).unwrap().len(), MAX_FIELDS);
+        assert!(find_in_request(many(MAX_FIELDS + 1).as_bytes()).is_err());
+        assert_eq!(find_in_request(r#"{"a":"#.repeat(101).as_bytes()), Err(json::too_deep()));
     }
 
     #[test]

@@ -16,6 +16,9 @@ const MARKER: &str = "_tgi";
 /// The start of `encrypted_content` that wraps another vendor's signature: `tollgate:` in base64.
 const ENVELOPE: &str = "dG9sbGdhdGU6";
 
+/// Further references of a request stay as they are, and the provider rejects them.
+const MAX_REFERENCES: usize = 16_384;
+
 /// The members that identify an item.
 #[derive(Default)]
 struct Head<'a> {
@@ -84,14 +87,20 @@ pub fn references(body: &Bytes) -> Vec<String> {
         return Vec::new();
     }
     let input = Draft::read(body.clone()).value("input").unwrap_or_default();
-    scan::elements(&input).filter_map(|item| Head::of(item).reference()).map(Cow::into_owned).collect()
+    scan::elements(&input)
+        .filter_map(|item| Head::of(item).reference())
+        .take(MAX_REFERENCES)
+        .map(Cow::into_owned)
+        .collect()
 }
 
 /// Replaces the references in a request with the items that `find` returns.
 pub fn expand(body: &Bytes, find: impl Fn(&str) -> Option<Bytes>) -> Bytes {
     let mut draft = Draft::read(body.clone());
+    let mut references = 0;
     edit_input(&mut draft, |splice, item| {
-        if let Some(stored) = Head::of(item).reference().and_then(|id| find(&id)) {
+        let id = Head::of(item).reference().inspect(|_| references += 1);
+        if let Some(stored) = id.filter(|_| references <= MAX_REFERENCES).and_then(|id| find(&id)) {
             splice.replace(item, stored);
         }
         true
@@ -119,7 +128,7 @@ pub(crate) fn remove_foreign(draft: &mut Draft, body: &[u8]) {
 }
 
 /// Lets `keep` edit each input item, and removes those for which it returns false.
-fn edit_input(draft: &mut Draft, keep: impl Fn(&mut Splice<'_>, &[u8]) -> bool) {
+fn edit_input(draft: &mut Draft, keep: impl FnMut(&mut Splice<'_>, &[u8]) -> bool) {
     let input = draft.value("input").unwrap_or_default();
     let mut splice = Splice::new(&input);
     splice.retain(scan::elements(&input), keep);
