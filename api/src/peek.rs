@@ -108,7 +108,8 @@ fn peek_form(endpoint: Endpoint, form: Form, body: &[u8]) -> Result<Peek, Malfor
         }
     };
     let stream = stream && supports_stream(endpoint);
-    Ok(Peek { model, stream, form: Some(form), ..Peek::default() })
+    let end_user = form.text(body, "user")?.map(|user| scan::range(body, user.as_bytes()));
+    Ok(Peek { model, stream, end_user, form: Some(form), ..Peek::default() })
 }
 
 /// Validates that `body` is one complete JSON object and extracts the fields. Duplicates of these fields are refused.

@@ -1,5 +1,5 @@
 //! Finds the end-user ID in a request: `safety_identifier` or else `user` for OpenAI, `metadata.user_id` for Anthropic.
-//! Only its byte range is stored, because the value is rarely needed.
+//! A form has it in `user`. Only its byte range is stored, because the value is rarely needed.
 
 use std::borrow::Cow;
 use std::ops::Range;
@@ -24,7 +24,9 @@ impl Peek {
     /// a string.
     pub fn end_user<'b>(&self, body: &'b [u8]) -> Option<Cow<'b, str>> {
         let json = body.get(self.end_user.clone()?)?;
-        let name = if json.first() == Some(&b'{') {
+        let name = if self.form.is_some() {
+            Text(std::str::from_utf8(json).ok()?.into())
+        } else if json.first() == Some(&b'{') {
             Text(without_session(serde_json::from_slice::<Metadata<'_>>(json).ok()?.user_id.0))
         } else {
             serde_json::from_slice::<Text<'_>>(json).ok()?
@@ -64,7 +66,28 @@ impl Fields<'_> {
 #[cfg(test)]
 mod tests {
     use crate::endpoint::Endpoint::{self, ChatCompletions, Embeddings, Messages, Responses};
-    use crate::peek::peek;
+    use crate::peek::{peek, peek_by_content_type};
+
+    #[test]
+    fn reads_the_user_field_of_a_form() {
+        let field =
+            |name, text| format!("--b\r\nContent-Disposition: form-data; name={name}\r\n\r\n{text}\r\n");
+        for endpoint in [
+            Endpoint::Transcriptions,
+            Endpoint::Translations,
+            Endpoint::ImageEdits,
+            Endpoint::ImageVariations,
+        ] {
+            let end_user = |fields: String| {
+                let body = (field("model", "m") + &fields + "--b--").into_bytes();
+                let peeked = peek_by_content_type(endpoint, "multipart/form-data; boundary=b", &body).ok()?;
+                Some(peeked.end_user(&body).map(String::from))
+            };
+            assert_eq!(end_user(field("user", "{u-1")), Some(Some("{u-1".to_owned())));
+            assert_eq!(end_user(field("user", "")), Some(None));
+            assert_eq!(end_user(field("user", "a") + &field("user", "b")), None, "a duplicate is refused");
+        }
+    }
 
     #[test]
     fn reads_the_end_user_field_of_each_dialect() {
