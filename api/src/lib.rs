@@ -31,6 +31,8 @@ pub mod searches;
 pub mod terms;
 pub mod usage_details;
 
+pub use framing::sse;
+
 mod borrowed;
 mod cursor;
 mod dialects;

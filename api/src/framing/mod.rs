@@ -5,7 +5,7 @@
 pub(crate) mod aws_event_stream;
 pub(crate) mod bedrock_events;
 pub(crate) mod json_list;
-pub(crate) mod sse;
+pub mod sse;
 
 /// The framing of a streamed response.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

@@ -20,46 +20,59 @@ const RETAINED_CAPACITY_BYTES: usize = 16 * 1024;
 /// One block of the stream. Blocks without data, such as comments, are also returned, so that the caller knows where
 /// each block ends.
 #[derive(Debug, PartialEq, Eq)]
-pub(crate) struct Event<'a> {
+pub struct Event<'a> {
     /// The `event` field, if one was given and is UTF-8.
-    pub(crate) name: Option<&'a str>,
+    pub name: Option<&'a str>,
     /// The `data` lines, joined by line feeds.
-    pub(crate) data: Cow<'a, [u8]>,
+    pub data: Cow<'a, [u8]>,
+}
+
+/// The bytes of one event or comment. A stream's blocks and [`Splitter::pending`] add up to exactly the stream.
+#[derive(Clone, Copy, Debug)]
+pub struct Block<'a> {
+    /// The lines, with their line endings and the final blank line.
+    pub raw: &'a [u8],
+    /// Only the first block may start with a byte order mark.
+    is_first: bool,
+}
+
+impl<'a> Block<'a> {
+    /// Parses the lines.
+    pub fn event(self) -> Event<'a> {
+        block(self.raw, self.is_first)
+    }
 }
 
 /// Splits a stream into events.
-#[derive(Debug)]
-pub(crate) struct Splitter {
+#[derive(Debug, Default)]
+pub struct Splitter {
     scan: Scan,
     /// The start of an incomplete event.
     pending: Vec<u8>,
     /// `pending` has been returned and must be cleared.
     consumed: bool,
-    /// No block has been returned yet, so a byte order mark is allowed.
-    first: bool,
+    /// A block has been returned.
+    has_started: bool,
 }
 
 impl Splitter {
-    pub(crate) fn new() -> Self {
-        Self { scan: Scan::default(), pending: Vec::new(), consumed: false, first: true }
+    /// A splitter at the start of a stream.
+    pub fn new() -> Self {
+        Self::default()
     }
 
     /// Returns the next event in `chunk` from offset `at`, and advances `at` past it. At the end of the chunk, buffers
-    /// any partial event and returns `None`.
-    pub(crate) fn next<'a>(
-        &'a mut self,
-        chunk: &'a [u8],
-        at: &mut usize,
-    ) -> Result<Option<Event<'a>>, Malformed> {
-        Ok(self.next_block(chunk, at)?.map(|(lines, is_first)| block(lines, is_first)))
+    /// any partial event and returns `None`. Fails if an event exceeds 64 MiB.
+    pub fn next<'a>(&'a mut self, chunk: &'a [u8], at: &mut usize) -> Result<Option<Event<'a>>, Malformed> {
+        Ok(self.next_block(chunk, at)?.map(Block::event))
     }
 
-    /// Like `next`, but returns the raw block and whether it is the first in the stream.
-    pub(crate) fn next_block<'a>(
+    /// Like `next`, but returns the event unparsed.
+    pub fn next_block<'a>(
         &'a mut self,
         chunk: &'a [u8],
         at: &mut usize,
-    ) -> Result<Option<(&'a [u8], bool)>, Malformed> {
+    ) -> Result<Option<Block<'a>>, Malformed> {
         if std::mem::take(&mut self.consumed) {
             self.pending.clear();
             self.pending.shrink_to(RETAINED_CAPACITY_BYTES);
@@ -73,12 +86,12 @@ impl Splitter {
         if !end {
             return Ok(None);
         }
-        let first = std::mem::take(&mut self.first);
+        let is_first = !std::mem::replace(&mut self.has_started, true);
         if self.pending.is_empty() {
-            return Ok(Some((part, first)));
+            return Ok(Some(Block { raw: part, is_first }));
         }
         self.consumed = true;
-        Ok(Some((&self.pending, first)))
+        Ok(Some(Block { raw: &self.pending, is_first }))
     }
 
     /// The offset of the first block in a new chunk: 1 if the chunk starts with the LF of a CRLF that ended the
@@ -99,8 +112,13 @@ impl Splitter {
 
     /// Returns the unterminated last event at the end of the stream. The standard discards it, but some servers omit
     /// the final blank line.
-    pub(crate) fn rest(&self) -> Option<Event<'_>> {
-        (!self.is_between_blocks()).then(|| block(&self.pending, self.first))
+    pub fn rest(&self) -> Option<Event<'_>> {
+        (!self.is_between_blocks()).then(|| block(&self.pending, !self.has_started))
+    }
+
+    /// The bytes after the last complete block.
+    pub fn pending(&self) -> &[u8] {
+        if self.consumed { &[] } else { &self.pending }
     }
 
     fn buffer_partial(&mut self, part: &[u8]) -> Result<(), Malformed> {
@@ -177,7 +195,7 @@ impl Scan {
 const BYTE_ORDER_MARK: &[u8] = b"\xEF\xBB\xBF";
 
 /// Parses a block of lines.
-pub(crate) fn block(mut lines: &[u8], first: bool) -> Event<'_> {
+fn block(mut lines: &[u8], first: bool) -> Event<'_> {
     if first {
         lines = lines.strip_prefix(BYTE_ORDER_MARK).unwrap_or(lines);
     }

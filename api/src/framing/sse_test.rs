@@ -82,3 +82,19 @@ fn an_event_has_a_limit() {
     let refused = (0..100).find(|_| splitter.next(&megabyte, &mut 0).is_err());
     assert_eq!(refused, Some(EVENT_LIMIT_BYTES / megabyte.len()));
 }
+
+#[test]
+fn blocks_add_up_to_the_stream_and_comments_are_not_delayed() {
+    let stream = b": ping\ndata: a\r\n\r\nevent: b\n: inside\ndata: c\n\ndata: d";
+    for size in 1..stream.len() {
+        let (mut splitter, mut blocks) = (Splitter::new(), Vec::new());
+        for chunk in stream.chunks(size) {
+            let mut at = 0;
+            while let Some(block) = splitter.next_block(chunk, &mut at).unwrap() {
+                blocks.push(block.raw.to_vec());
+            }
+        }
+        assert_eq!((blocks.len(), &*blocks[0]), (3, &b": ping\n"[..]));
+        assert_eq!([&blocks.concat(), splitter.pending()].concat(), stream);
+    }
+}

@@ -68,10 +68,10 @@ impl Reader {
     /// Processes a chunk and returns its complete events, without comments and empty events.
     pub fn feed(&mut self, chunk: &[u8]) -> Result<Vec<Block>, Malformed> {
         let (mut blocks, mut at) = (Vec::new(), 0);
-        while let Some((lines, is_first)) = self.0.next_block(chunk, &mut at)? {
-            let data = sse::block(lines, is_first).data.into_owned();
+        while let Some(block) = self.0.next_block(chunk, &mut at)? {
+            let data = block.event().data.into_owned();
             let (mut id, mut retry) = (None, None);
-            for line in lines.split(|byte| matches!(byte, b'\n' | b'\r')) {
+            for line in block.raw.split(|byte| matches!(byte, b'\n' | b'\r')) {
                 let (name, value) = sse::field(line);
                 let value = || std::str::from_utf8(value).ok();
                 match name {
