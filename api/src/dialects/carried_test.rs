@@ -8,7 +8,13 @@ use super::{ChatFields, Codec, EncodeTarget, anthropic_messages, cohere_chat, op
 fn sent(pair: [&Codec; 2], model: &str, body: &Value) -> Value {
     let [client, upstream] = pair;
     let request = (client.decode_request)(body.to_string().as_bytes()).unwrap();
-    let target = EncodeTarget { model, output_cap: None, model_max_output: None, fields: ChatFields::OPENAI };
+    let target = EncodeTarget {
+        model,
+        output_cap: None,
+        model_max_output: None,
+        fields: ChatFields::OPENAI,
+        capacity: 0,
+    };
     serde_json::from_slice(&(upstream.encode_request)(&request, &target).unwrap()).unwrap()
 }
 

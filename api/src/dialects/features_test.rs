@@ -89,6 +89,7 @@ fn request_cell(client: &Client, upstream: &Upstream, probe: &Probe) -> String {
         output_cap: None,
         model_max_output: None,
         fields: ChatFields::OPENAI,
+        capacity: 0,
     };
     let request = (client.codec.decode_request)(body.as_bytes());
     match request.and_then(|request| (upstream.codec.encode_request)(&request, &target)) {

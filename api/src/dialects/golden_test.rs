@@ -112,6 +112,7 @@ fn check_request(case: &Path, client: &Codec, upstream: &Codec, model: &str) -> 
         output_cap: target["output_cap"].as_u64(),
         model_max_output: None,
         fields: ChatFields::OPENAI,
+        capacity: 0,
     };
     let request = (client.decode_request)(body.as_bytes())
         .unwrap_or_else(|error| panic!("{}: {error}", case.display()));

@@ -189,6 +189,7 @@ use serde::Deserialize;
 pub(crate) use openai_chat::{ChatFields, MaxTokensField, ReasoningReplay, SignatureReplay};
 pub(crate) use schema::is_closed;
 pub(crate) use writer::to_json;
+use writer::to_sized_json;
 
 use crate::borrowed::Text;
 use crate::canonical::{Echo, Event, Part, Reply, Request};
@@ -226,6 +227,8 @@ pub(crate) struct EncodeTarget<'a> {
     pub(crate) model_max_output: Option<u64>,
     /// The optional chat completion fields that the upstream accepts.
     pub(crate) fields: ChatFields,
+    /// The expected size of the encoded request in bytes.
+    pub(crate) capacity: usize,
 }
 
 /// Options for encoding a client's stream.

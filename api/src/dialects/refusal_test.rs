@@ -10,6 +10,7 @@ const TARGET: EncodeTarget<'_> = EncodeTarget {
     output_cap: None,
     model_max_output: None,
     fields: ChatFields::OPENAI,
+    capacity: 0,
 };
 
 /// Returns the rejected path and the error message. The path is `-` if the request is accepted.
@@ -249,8 +250,13 @@ fn converse_tool_options_depend_on_the_vendor() {
         let tools = r#""tools":[{"type":"function","function":{"name":"f"}}]"#;
         let body = format!(r#"{{"model":"m","messages":[{messages}],{tools},{member}}}"#);
         let request = (openai_chat::CODEC.decode_request)(body.as_bytes()).unwrap();
-        let target =
-            EncodeTarget { model, output_cap: None, model_max_output: None, fields: ChatFields::OPENAI };
+        let target = EncodeTarget {
+            model,
+            output_cap: None,
+            model_max_output: None,
+            fields: ChatFields::OPENAI,
+            capacity: 0,
+        };
         let sent = (bedrock_converse::CODEC.encode_request)(&request, &target);
         let path = sent.err().map(|error| error.param.unwrap_or_default());
         assert_eq!(path.as_deref(), refused, "{model} {member}");

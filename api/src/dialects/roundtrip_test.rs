@@ -9,8 +9,13 @@ use crate::canonical::{Block, Echo, Event, Reply, StopReason, Usage};
 
 const SEEDS: u64 = 200;
 
-const TARGET: EncodeTarget<'_> =
-    EncodeTarget { model: "target", output_cap: None, model_max_output: None, fields: ChatFields::OPENAI };
+const TARGET: EncodeTarget<'_> = EncodeTarget {
+    model: "target",
+    output_cap: None,
+    model_max_output: None,
+    fields: ChatFields::OPENAI,
+    capacity: 0,
+};
 
 const CODECS: [(WireFormat, &Codec); 6] = [
     (WireFormat::Chat, &openai_chat::CODEC),

@@ -9,7 +9,7 @@ use serde_json::ser::{CharEscape, Formatter};
 
 use crate::scan::to_escape;
 
-/// Most requests fit in this size, which avoids reallocation.
+/// Most responses fit in this size, which avoids reallocation.
 const INITIAL_CAPACITY: usize = 8 * 1024;
 
 /// Serializes a body as JSON.
@@ -19,8 +19,46 @@ pub(crate) fn to_json(body: &impl Serialize) -> Vec<u8> {
     text
 }
 
+/// Serializes a request into `capacity` bytes. A longer one is measured and serialized again, because a buffer that
+/// doubles needs up to three times its content.
+pub(super) fn to_sized_json(body: &impl Serialize, mut capacity: usize) -> Vec<u8> {
+    loop {
+        let mut buffer = FixedBuffer { text: Vec::with_capacity(capacity), length: 0 };
+        write(body, &mut buffer);
+        if buffer.length == buffer.text.len() {
+            return buffer.text;
+        }
+        capacity = buffer.length;
+    }
+}
+
+/// Keeps what fits in its capacity, and counts everything.
+struct FixedBuffer {
+    text: Vec<u8>,
+    length: usize,
+}
+
+impl Write for FixedBuffer {
+    fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {
+        self.write_all(bytes).map(|()| bytes.len())
+    }
+
+    #[inline]
+    fn write_all(&mut self, bytes: &[u8]) -> io::Result<()> {
+        self.length += bytes.len();
+        if bytes.len() <= self.text.capacity() - self.text.len() {
+            self.text.extend_from_slice(bytes);
+        }
+        Ok(())
+    }
+
+    fn flush(&mut self) -> io::Result<()> {
+        Ok(())
+    }
+}
+
 /// Appends the JSON of `value`.
-pub(super) fn write(value: &impl Serialize, out: &mut Vec<u8>) {
+pub(super) fn write(value: &impl Serialize, out: &mut impl Write) {
     let mut serializer = serde_json::Serializer::with_formatter(out, LongStringFormatter);
     value.serialize(&mut serializer).expect("structs of strings, numbers and raw JSON always serialize");
 }

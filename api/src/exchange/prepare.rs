@@ -409,12 +409,6 @@ pub(super) fn translate(
     } else {
         target.chat_fields()
     };
-    let encode = EncodeTarget {
-        model: target.model,
-        output_cap: target.output_cap,
-        model_max_output: target.model_max_output,
-        fields,
-    };
     Some((from.decode_request)(body).and_then(|request| {
         // Some dialects have the model and the stream flag in the path instead of the body.
         let mut request = Request { model: peek.model.clone(), stream: peek.stream, ..request };
@@ -424,6 +418,14 @@ pub(super) fn translate(
             request.echo.input_tokens = rough_input_tokens(&request);
         }
         let extensions = extensions::supported(&request.extensions, wire, &mut request.echo.dropped)?;
+        let encode = EncodeTarget {
+            model: target.model,
+            output_cap: target.output_cap,
+            model_max_output: target.model_max_output,
+            fields,
+            // Formats differ mostly in what they put around each turn.
+            capacity: body.len() + body.len() / 16 + 64 * request.turns.len() + 512,
+        };
         let body = extensions::apply((to.encode_request)(&request, &encode)?, &extensions);
         dropped_hints::record_missing(&hints, &body, &mut request.echo.dropped);
         Ok((body, request.echo))

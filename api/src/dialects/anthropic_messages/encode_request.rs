@@ -10,7 +10,7 @@ use super::models::{self, SamplingSupport, ThinkingSupport};
 use crate::canonical::{
     Json, OutputFormat, Reasoning, ReasoningMode, Request, Sampling, Tier, Tool, ToolChoice,
 };
-use crate::dialects::{EncodeTarget, image_output, logprobs, schema, to_json};
+use crate::dialects::{EncodeTarget, image_output, logprobs, schema, to_sized_json};
 use crate::error::Untranslatable;
 
 /// Anthropic rejects a lower `top_p` while thinking is enabled.
@@ -150,7 +150,7 @@ pub(super) fn encode(request: &Request, target: &EncodeTarget<'_>) -> Result<Vec
             Tier::Standard => "standard_only",
         }),
     };
-    Ok(to_json(&body))
+    Ok(to_sized_json(&body, target.capacity))
 }
 
 /// The token budget and sampling parameters for a Claude model. The rules are the same at every provider that hosts

@@ -14,7 +14,7 @@ use crate::canonical::{
 use crate::dialects::anthropic_messages::{
     self, Budget, JSON_OBJECT_INSTRUCTION, OutputLimits, SamplingSupport, WireChoice, WireThinking,
 };
-use crate::dialects::{EncodeTarget, image_output, logprobs, max_output, schema, to_json};
+use crate::dialects::{EncodeTarget, image_output, logprobs, max_output, schema, to_sized_json};
 use crate::error::Untranslatable;
 
 #[derive(Serialize)]
@@ -202,7 +202,7 @@ pub(super) fn encode(request: &Request, target: &EncodeTarget<'_>) -> Result<Vec
             ..additional(request, sampling.top_k, family)
         },
     };
-    Ok(to_json(&body))
+    Ok(to_sized_json(&body, target.capacity))
 }
 
 /// The token budget and sampling parameters. Claude models follow Anthropic's per-model rules; other models get the

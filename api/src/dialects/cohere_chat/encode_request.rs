@@ -8,7 +8,7 @@ use crate::canonical::{
 };
 use crate::dialects::anthropic_messages::budget_for_effort;
 use crate::dialects::openai_chat::{Function, WireTool};
-use crate::dialects::{EncodeTarget, image_output, max_output, schema, to_json};
+use crate::dialects::{EncodeTarget, image_output, max_output, schema, to_sized_json};
 use crate::error::Untranslatable;
 
 /// Cohere's ranges for sampling parameters. The parameters are hints, so values outside a range are clamped.
@@ -108,7 +108,7 @@ pub(super) fn encode(request: &Request, target: &EncodeTarget<'_>) -> Result<Vec
         response_format: request.format.as_ref().map(format),
         logprobs: request.logprobs.is_some(),
     };
-    Ok(to_json(&body))
+    Ok(to_sized_json(&body, target.capacity))
 }
 
 /// The tools to send and the tool choice. Cohere cannot force a tool by name, so a forced tool is sent as the only

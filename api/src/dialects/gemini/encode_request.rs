@@ -8,7 +8,7 @@ use super::models;
 use super::thinking::{self, ThinkingConfig};
 use super::wire::ContentWritten;
 use crate::canonical::{Json, OutputFormat, Request, Tool, ToolChoice};
-use crate::dialects::{EncodeTarget, image_output, max_output, to_json};
+use crate::dialects::{EncodeTarget, image_output, max_output, to_sized_json};
 use crate::error::Untranslatable;
 
 #[derive(Serialize)]
@@ -111,7 +111,7 @@ pub(super) fn encode(request: &Request, target: &EncodeTarget<'_>) -> Result<Vec
         tool_config: request.tool_choice.as_ref().filter(|_| has_tools).map(tool_config),
         generation_config: generation_config(request, target),
     };
-    Ok(to_json(&body))
+    Ok(to_sized_json(&body, target.capacity))
 }
 
 fn function(tool: &Tool) -> Function<'_> {

@@ -7,7 +7,7 @@ use serde::Serialize;
 use super::encode_message::{self, Message};
 use super::{MaxTokensField, models};
 use crate::canonical::{Effort, Json, JsonSchema, OutputFormat, Request, Sampling, Tier, Tool, ToolChoice};
-use crate::dialects::{EncodeTarget, image_output, max_output, schema, to_json};
+use crate::dialects::{EncodeTarget, image_output, max_output, schema, to_sized_json};
 use crate::error::Untranslatable;
 
 /// OpenAI rejects a longer `user`. The field is a hint, so a longer value is dropped.
@@ -165,7 +165,7 @@ pub(super) fn encode(request: &Request, target: &EncodeTarget<'_>) -> Result<Vec
         logprobs: logprobs.map(|_| true),
         top_logprobs: logprobs.map(|requested| requested.top_count).filter(|top_count| *top_count > 0),
     };
-    Ok(to_json(&body))
+    Ok(to_sized_json(&body, target.capacity))
 }
 
 /// The reasoning effort to send. Reasoning is disabled if the model would otherwise reject the tools or stop sequences.

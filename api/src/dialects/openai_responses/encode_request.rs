@@ -8,7 +8,7 @@ use super::decode_request::LOGPROBS;
 use super::encode_message::{self, Item};
 use crate::canonical::{Effort, Json, OutputFormat, Reasoning, Request, Tier, Tool, ToolChoice};
 use crate::dialects::openai_chat::{self, MAX_USER_BYTES, NamedSchema};
-use crate::dialects::{EncodeTarget, max_output, schema, to_json};
+use crate::dialects::{EncodeTarget, max_output, schema, to_sized_json};
 use crate::error::Untranslatable;
 
 /// Requests encrypted reasoning. The next turn needs it, because nothing is stored.
@@ -125,7 +125,7 @@ pub(super) fn encode(request: &Request, target: &EncodeTarget<'_>) -> Result<Vec
             Tier::Standard => "default",
         }),
     };
-    Ok(to_json(&body))
+    Ok(to_sized_json(&body, target.capacity))
 }
 
 /// Encodes the tools. Deep research models get web search, because they reject a request without a data source
