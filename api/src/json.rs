@@ -1,5 +1,7 @@
 //! The limits of JSON that clients send: how deeply it may nest, and how much memory parsing it can take.
 
+mod memory;
+
 use std::fmt;
 
 use serde::de::{Deserializer, IgnoredAny, MapAccess, Visitor};
@@ -7,6 +9,7 @@ use serde::de::{Deserializer, IgnoredAny, MapAccess, Visitor};
 use crate::borrowed::Text;
 use crate::error::Malformed;
 use crate::{scan, slice};
+pub use memory::parsed_bytes;
 
 /// The max number of arrays and objects around a value. `serde_json` fails at 128, and a translation or a batch adds a
 /// few levels. A tool's schema takes two to four levels for each nested object.

@@ -43,6 +43,8 @@ pub struct Peek {
     pub background: bool,
     /// `stream_options.include_usage` was true: the client wants to see the usage chunk.
     pub wants_usage: bool,
+    /// The body has `modalities`, with which a chat request asks for images.
+    pub has_modalities: bool,
     /// The client wants the stream as one JSON array, in Google's format.
     pub as_list: bool,
     /// The client uses Google's API, and expects embeddings that are not normalized.
@@ -159,6 +161,7 @@ pub fn peek(endpoint: Endpoint, body: &[u8]) -> Result<Peek, Malformed> {
         only_max_completion_tokens,
         background,
         wants_usage,
+        has_modalities: fields.has_modalities,
         terms,
         end_user,
         ..Peek::default()
@@ -230,6 +233,7 @@ const FIELDS: [&str; 15] = [
 #[derive(Default)]
 struct Fields<'a> {
     values: [Option<&'a str>; FIELDS.len()],
+    has_modalities: bool,
     /// The first ambiguous field and its error message.
     ambiguous: Option<(&'static str, String)>,
 }
@@ -310,6 +314,7 @@ impl<'a> Fields<'a> {
     }
 
     fn insert(&mut self, key: &str, value: &'a str) {
+        self.has_modalities |= key == "modalities";
         let Some(index) = FIELDS.iter().position(|field| key.eq_ignore_ascii_case(field)) else { return };
         let field = FIELDS[index];
         let problem = if key != field {

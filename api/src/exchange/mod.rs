@@ -19,6 +19,7 @@ mod reply;
 mod translation;
 mod turn_order;
 mod warmup;
+mod wire_choice;
 
 pub use crate::providers::Project;
 pub use crate::stats::ResponseStats;
@@ -34,6 +35,7 @@ pub use prepare::{
 pub use refusal::{effective_status, exceeds_context, is_cap_too_large};
 pub use reply::{Mode, ResponseContext, ResponseProcessor, stored_response_stats, whole_response_stats};
 pub use warmup::empty_response;
+pub use wire_choice::needs_translation;
 
 #[cfg(test)]
 mod bedrock_test;

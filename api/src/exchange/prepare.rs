@@ -13,6 +13,7 @@ use http::{HeaderMap, HeaderName, HeaderValue};
 use super::adapt::adapt;
 use super::estimate::rough_input_tokens;
 use super::output_cap::{cap_output, default_cap_field, nested_object};
+use super::wire_choice::upstream_wire;
 use super::{Additions, ResponseContext, billing_line, counting, dropped_hints, foreign};
 use crate::bound::media::MediaRequest;
 use crate::canonical::{Echo, Request};
@@ -132,7 +133,8 @@ pub fn prepare(
     }
     let provider = providers::provider(target.schema);
     let client = Wire::of(endpoint);
-    let wire = upstream_wire(endpoint, body, target)?;
+    let wire = upstream_wire(endpoint, body, peek, target)
+        .ok_or_else(|| unsupported_endpoint(endpoint, target.schema))?;
     let translated = wire != client;
     let gathers = target.gathers && !peek.stream && can_gather(wire);
     let upstream_peek =
@@ -329,28 +331,6 @@ fn pass_form(
         may_fall_back_to_chat: false,
         added: Additions::default(),
         output_cap: None,
-    })
-}
-
-/// Selects the upstream wire format for a request to `endpoint`.
-fn upstream_wire(endpoint: Endpoint, body: &Bytes, target: &Target<'_>) -> Result<Wire, Untranslatable> {
-    let provider = providers::provider(target.schema);
-    let client = Wire::of(endpoint);
-    let wire = (provider.wire)(endpoint).ok_or_else(|| unsupported_endpoint(endpoint, target.schema))?;
-    let has_responses = (provider.wire)(Endpoint::Responses) == Some(Wire::Responses);
-    if endpoint.only_counts() && wire != client {
-        return Ok(counting::openai_wire(wire, target.model));
-    }
-    Ok(match target.api_support {
-        ApiSupport::ChatOnly if wire == Wire::Responses => Wire::ChatCompletions,
-        ApiSupport::Responses if wire == Wire::ChatCompletions && has_responses => {
-            let deployed =
-                (target.schema == Schema::AzureOpenAi).then(|| openai_chat::deployed_model(target.model));
-            let needs =
-                openai_chat::needs_responses(deployed.as_deref().unwrap_or(target.model), client, body);
-            if needs { Wire::Responses } else { wire }
-        }
-        ApiSupport::ChatOnly | ApiSupport::Responses => wire,
     })
 }
 

@@ -1,7 +1,5 @@
 //! Decides when a request to an OpenAI model needs the Responses API instead of chat completions.
 
-use memchr::memmem;
-
 use super::models::{base_name, can_disable_reasoning, generation, has_max_effort, tools_exclude_reasoning};
 use crate::canonical::Effort;
 use crate::tokenizer::is_openai_model;
@@ -15,21 +13,21 @@ const RESPONSES_ONLY_VARIANTS: [&str; 5] = ["pro", "codex", "cyber", "rosalind",
 /// were chosen by the owner of an Azure deployment.
 const INDUSTRY_VARIANTS: [&str; 2] = ["law", "healthcare"];
 
-/// Whether the request must use the Responses API. `body` is decoded only for models where the choice depends on it. A
-/// request that cannot be translated stays with chat completions, since a proxy may serve the model there.
+/// Whether the choice depends on the body, so that [`needs_responses`] must decode it.
+pub(crate) fn may_need_responses(model: &str, has_modalities: impl FnOnce() -> bool) -> bool {
+    // Only the Responses API has the image generation tool.
+    is_responses_only(model) || tools_exclude_reasoning(model) || (has_modalities() && is_openai_model(model))
+}
+
+/// Whether the request must use the Responses API. A request that cannot be translated stays with chat completions,
+/// since a proxy may serve the model there.
 pub(crate) fn needs_responses(model: &str, client: Wire, body: &[u8]) -> bool {
-    let responses_only = is_responses_only(model);
-    // `modalities` or `responseModalities`. Only the Responses API has the image generation tool.
-    let may_want_images = || is_openai_model(model) && memmem::find(body, b"odalities\"").is_some();
-    if !responses_only && !tools_exclude_reasoning(model) && !may_want_images() {
-        return false;
-    }
     let Some(Ok(request)) = client.codec().map(|codec| (codec.decode_request)(body)) else { return false };
     // The Responses API has no stop sequences.
     if !request.stop.is_empty() {
         return false;
     }
-    if responses_only || request.image_output.is_some() {
+    if is_responses_only(model) || request.image_output.is_some() {
         return true;
     }
     if !tools_exclude_reasoning(model) {

@@ -26,7 +26,7 @@ mod stream_decoder;
 mod stream_encoder;
 mod wire;
 
-pub(crate) use api_choice::{deployed_model, needs_responses};
+pub(crate) use api_choice::{deployed_model, may_need_responses, needs_responses};
 pub(super) use decode_message::{
     arguments_object, content, image, image_source, is_http_url, pdf_source, tool_call as decode_request_call,
 };

@@ -1,0 +1,62 @@
+//! Selects the format in which a request goes upstream.
+
+use std::borrow::Cow;
+
+use super::{ApiSupport, Target, counting};
+use crate::dialects::openai_chat;
+use crate::endpoint::{Endpoint, Schema};
+use crate::peek::Peek;
+use crate::providers;
+use crate::wire::Wire;
+
+/// Whether [`prepare`](super::prepare) may decode the body, which takes up to
+/// [`parsed_bytes`](crate::json::parsed_bytes). Otherwise it needs at most about the body's size.
+pub fn needs_translation(endpoint: Endpoint, peek: &Peek, target: &Target<'_>) -> bool {
+    let Some(wire) = default_wire(endpoint, target).filter(|_| peek.form.is_none()) else { return false };
+    wire != Wire::of(endpoint)
+        || wire == Wire::CountContents
+        || (wire == Wire::ChatCompletions && peek.is_adapted)
+        || model_with_both_apis(wire, target)
+            .is_some_and(|model| openai_chat::may_need_responses(&model, || peek.has_modalities))
+}
+
+/// The upstream's format for a request to `endpoint`, or `None` if the upstream does not support the endpoint.
+pub(super) fn upstream_wire(
+    endpoint: Endpoint,
+    body: &[u8],
+    peek: &Peek,
+    target: &Target<'_>,
+) -> Option<Wire> {
+    let (client, wire) = (Wire::of(endpoint), default_wire(endpoint, target)?);
+    // Gemini's `responseModalities` is nested, so `peek` does not see it.
+    let has_modalities = || {
+        peek.has_modalities
+            || (client == Wire::GenerateContent && memchr::memmem::find(body, b"odalities\"").is_some())
+    };
+    let needs_responses = model_with_both_apis(wire, target).is_some_and(|model| {
+        openai_chat::may_need_responses(&model, has_modalities)
+            && openai_chat::needs_responses(&model, client, body)
+    });
+    Some(if needs_responses { Wire::Responses } else { wire })
+}
+
+/// The upstream's format, unless the body needs the Responses API.
+fn default_wire(endpoint: Endpoint, target: &Target<'_>) -> Option<Wire> {
+    let wire = (providers::provider(target.schema).wire)(endpoint)?;
+    Some(if endpoint.only_counts() && wire != Wire::of(endpoint) {
+        counting::openai_wire(wire, target.model)
+    } else if target.api_support == ApiSupport::ChatOnly && wire == Wire::Responses {
+        Wire::ChatCompletions
+    } else {
+        wire
+    })
+}
+
+/// The target's model, if `wire` is Chat Completions and the upstream has the Responses API too.
+fn model_with_both_apis<'a>(wire: Wire, target: &Target<'a>) -> Option<Cow<'a, str>> {
+    let has_both = wire == Wire::ChatCompletions
+        && target.api_support == ApiSupport::Responses
+        && (providers::provider(target.schema).wire)(Endpoint::Responses) == Some(Wire::Responses);
+    let deployed = || openai_chat::deployed_model(target.model).into();
+    has_both.then(|| if target.schema == Schema::AzureOpenAi { deployed() } else { target.model.into() })
+}
