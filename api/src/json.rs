@@ -43,7 +43,14 @@ pub(crate) fn object<'a>(body: &'a [u8], mut each: impl FnMut(&str, &'a str)) ->
     let text = simdutf8::compat::from_utf8(body).map_err(|error| {
         Malformed::new(format!("the body must be JSON in UTF-8; byte {} is not UTF-8", error.valid_up_to()))
     })?;
-    let valid = scan::validate::object(text, |key, value| slice::string(key).map(|name| each(&name, value)));
+    let valid = scan::validate::object(text, |key, value| {
+        if key.contains('\\') {
+            each(&slice::string(key)?, value);
+        } else {
+            each(&key[1..key.len() - 1], value);
+        }
+        Some(())
+    });
     valid.ok_or_else(|| check_depth(body).err().unwrap_or_else(|| explain(text)))
 }
 

@@ -5,6 +5,7 @@ mod string;
 pub(crate) mod validate;
 
 use std::borrow::Cow;
+use std::cmp::Ordering;
 use std::iter;
 use std::ops::Range;
 
@@ -83,11 +84,14 @@ pub(crate) fn range(text: &[u8], part: &[u8]) -> Range<usize> {
 }
 
 /// Whether `key`, a raw JSON string with its quotes, equals `field`.
-pub(crate) fn key_is(key: &[u8], field: &str) -> bool {
-    if key.contains(&b'\\') {
-        return text(key).is_some_and(|name| name == field);
+fn key_is(key: &[u8], field: &str) -> bool {
+    let has_escape = || key.contains(&b'\\');
+    // An escape is longer than its character.
+    match key.len().cmp(&(field.len() + 2)) {
+        Ordering::Less => false,
+        Ordering::Equal => key[1..key.len() - 1] == *field.as_bytes() && !has_escape(),
+        Ordering::Greater => has_escape() && text(key).is_some_and(|name| name == field),
     }
-    key.strip_prefix(b"\"").and_then(|rest| rest.strip_suffix(b"\"")) == Some(field.as_bytes())
 }
 
 pub(crate) fn after(text: &[u8], at: usize, expected: u8) -> Option<usize> {

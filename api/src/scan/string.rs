@@ -10,6 +10,8 @@ use wide::u8x32;
 use super::after;
 
 const BLOCK_BYTES: usize = 32;
+/// After this many blocks without escapes, a string is probably prose or base64, which a simpler loop can skip.
+const PLAIN_BLOCKS_BEFORE_SKIP: u32 = 2;
 const EVEN_BITS: u32 = 0x5555_5555;
 
 /// A part of a string. Bit `n` of a mask stands for the byte at `start + n`.
@@ -68,6 +70,7 @@ fn find_end(text: &[u8], quote: usize, is_valid: impl Fn(&Block) -> bool) -> Opt
     let mut start = after(text, quote, b'"')?;
     // Whether the previous block ended with the backslash of an escape.
     let mut carry = false;
+    let mut plain_blocks = 0;
     loop {
         let bytes = load(text.get(start..)?);
         let backslashes = equal(bytes, b'\\') & !u32::from(carry);
@@ -85,7 +88,26 @@ fn find_end(text: &[u8], quote: usize, is_valid: impl Fn(&Block) -> bool) -> Opt
             return Some(start + quotes.trailing_zeros() as usize + 1);
         }
         start += BLOCK_BYTES;
+        // Text with escapes stays in this loop, where they cause no mispredicted branches.
+        plain_blocks = if (backslashes | escaped) == 0 { plain_blocks + 1 } else { 0 };
+        if plain_blocks == PLAIN_BLOCKS_BEFORE_SKIP {
+            start += plain_prefix(text.get(start..)?);
+            plain_blocks = 0;
+        }
     }
+}
+
+/// The length of the leading pairs of blocks without quotes, backslashes and control characters.
+fn plain_prefix(text: &[u8]) -> usize {
+    // Flipping this bit puts the quote directly after the control characters, so one comparison finds both.
+    let (bit, quote, backslash) = (u8x32::splat(2), u8x32::splat(b'"' ^ 2), u8x32::splat(b'\\'));
+    let is_plain = |pair: &&[[u8; BLOCK_BYTES]; 2]| {
+        let [one, other] = pair.map(u8x32::from_array);
+        let lowest = (one ^ bit).min(other ^ bit);
+        (lowest.min(quote).simd_eq(lowest) | one.simd_eq(backslash) | other.simd_eq(backslash)).to_bitmask()
+            == 0
+    };
+    2 * BLOCK_BYTES * text.as_chunks().0.as_chunks().0.iter().take_while(is_plain).count()
 }
 
 /// The first block of `text`, padded with spaces.

@@ -149,6 +149,18 @@ mod tests {
     }
 
     #[test]
+    fn long_plain_text_hides_no_special_byte() {
+        for (before, byte) in (0..330).flat_map(|before| (0..128).map(move |byte| (before, char::from(byte))))
+        {
+            if before % 64 == 7 || matches!(byte, '"' | '\\' | '\0' | '\u{1f}' | ' ') {
+                let text = format!("{{\"a\":\"{}{byte}{}\"}}", "x".repeat(before), "é".repeat(70));
+                let expected = serde_json::from_str::<IgnoredAny>(&text).is_ok();
+                assert_eq!(object(&text, |_, _| Some(())).is_some(), expected, "{text:?}");
+            }
+        }
+    }
+
+    #[test]
     fn deep_nesting_is_rejected() {
         let text = format!("{{\"a\":{}{}}}", "[".repeat(100_000), "]".repeat(100_000));
         assert_eq!(object(&text, |_, _| Some(())), None);
