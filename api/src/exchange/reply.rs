@@ -134,8 +134,9 @@ impl ResponseContext {
     }
 
     /// Sets the request data needed to encode the response.
-    pub(super) fn with_echo(self, echo: Echo) -> Self {
-        Self { echo: Arc::new(echo), ..self }
+    pub(super) fn with_echo(mut self, echo: Echo) -> Self {
+        *Arc::make_mut(&mut self.echo) = echo;
+        self
     }
 
     /// Sets the embedding encoding.

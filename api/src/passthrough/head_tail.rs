@@ -4,14 +4,15 @@
 //! This is correct because an unescaped `"usage"` cannot occur inside a string, and an object that closes at the body's
 //! last byte is the top-level object. Other layouts fall back to a full parse.
 
+use std::borrow::Cow;
 use std::sync::LazyLock;
 
 use memchr::memmem::{self, Finder, FinderRev};
 
 use super::choices::Chunk;
-use crate::borrowed::Text;
 use crate::dialects::openai_chat::stop_reason;
-use crate::scan::{after, key_is, skip_space, string_end, value_end};
+use crate::modalities;
+use crate::scan::{self, after, skip_space, value_end};
 use crate::stats::ResponseStats;
 use crate::usage_details;
 use crate::wire::Wire;
@@ -28,7 +29,10 @@ pub(super) fn record(body: &[u8], stats: &mut ResponseStats) -> bool {
         return false;
     }
     let Some(tail) = usage_object(body) else { return false };
-    let Some(chunk) = serde_json::from_slice::<Chunk<'_>>(&tail).ok().filter(Chunk::has_usage) else {
+    // Parsing bytes would validate each name as UTF-8 separately.
+    let chunk =
+        simdutf8::basic::from_utf8(&tail).ok().and_then(|tail| serde_json::from_str::<Chunk<'_>>(tail).ok());
+    let Some(chunk) = chunk.filter(Chunk::has_usage) else {
         return false;
     };
     let Some(model) = model(body) else { return false };
@@ -36,6 +40,10 @@ pub(super) fn record(body: &[u8], stats: &mut ResponseStats) -> bool {
         return false;
     }
     chunk.record(&tail, stats);
+    // Modalities are in objects within the usage.
+    if memchr::memchr_iter(b'{', &tail).nth(2).is_some() {
+        modalities::record(Wire::ChatCompletions, &tail, stats);
+    }
     usage_details::record(Wire::ChatCompletions, &tail, stats);
     stats.record_model(&model);
     true
@@ -47,7 +55,7 @@ fn may_have_failed(body: &[u8]) -> bool {
     let reason = |at: usize| {
         let colon = skip_space(body, at + NAME.needle().len());
         let start = skip_space(body, after(body, colon, b':')?);
-        serde_json::from_slice::<Text<'_>>(&body[start..value_end(body, start)?]).ok()
+        scan::text(&body[start..value_end(body, start)?])
     };
     NAME.find_iter(body)
         .map(reason)
@@ -72,27 +80,30 @@ fn usage_object(body: &[u8]) -> Option<Vec<u8>> {
 }
 
 /// Returns the model if it precedes `choices` or `data`.
-fn model(body: &[u8]) -> Option<Text<'_>> {
-    let mut at = after(body, skip_space(body, 0), b'{')?;
-    loop {
-        let key = skip_space(body, at);
-        let key_end = string_end(body, key)?;
-        let is = |field| key_is(&body[key..key_end], field);
-        if is("choices") || is("data") || is("error") {
-            return None;
+fn model(body: &[u8]) -> Option<Cow<'_, str>> {
+    for member in scan::members(body) {
+        match member.key {
+            br#""model""# => return scan::text(member.value),
+            br#""choices""# | br#""data""# | br#""error""# => break,
+            key if key.contains(&b'\\') => break,
+            _ => {}
         }
-        let value = skip_space(body, after(body, skip_space(body, key_end), b':')?);
-        let end = value_end(body, value)?;
-        if is("model") {
-            return serde_json::from_slice(&body[value..end]).ok();
-        }
-        at = after(body, skip_space(body, end), b',')?;
     }
+    None
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn audio_tokens_are_read_from_the_tail() {
+        let usage = r#"{"prompt_tokens":9,"prompt_tokens_details":{"audio_tokens":7}}"#;
+        let body = format!(r#"{{"model":"m","choices":["{}"],"usage":{usage}}}"#, "x".repeat(MIN_BODY_BYTES));
+        let mut stats = ResponseStats::default();
+        assert!(record(body.as_bytes(), &mut stats));
+        assert_eq!(stats.modalities.audio.input, 7);
+    }
 
     #[test]
     fn only_a_top_level_usage_counts() {

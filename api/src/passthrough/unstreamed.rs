@@ -20,14 +20,14 @@ use crate::wire::Wire;
 /// Records the stats of a complete response in format `wire`. A body in an unexpected format is accepted, but a
 /// truncated one is an error.
 pub(crate) fn record(wire: Wire, body: &[u8], stats: &mut ResponseStats) -> Result<(), Malformed> {
-    searches::record(wire, body, stats);
-    modalities::record(wire, body, stats);
     if matches!(wire, Wire::ChatCompletions | Wire::Completions | Wire::Embeddings)
         && head_tail::record(body, stats)
     {
         stats.complete = true;
         return Ok(());
     }
+    searches::record(wire, body, stats);
+    modalities::record(wire, body, stats);
     usage_details::record_if_present(wire, body, stats);
     let parsed = match wire {
         Wire::ChatCompletions | Wire::Completions | Wire::Embeddings => {
