@@ -115,7 +115,7 @@ struct ThinkingDetails {
 }
 
 impl AnthropicTokens {
-    pub(super) fn update(&mut self, newer: &Self) {
+    pub(crate) fn update(&mut self, newer: &Self) {
         for (old, new) in [
             (&mut self.input_tokens, newer.input_tokens),
             (&mut self.output_tokens, newer.output_tokens),

@@ -2,7 +2,7 @@
 
 use super::wire::{BlockRead, BlockWritten, Caller, MessageRead, MessageWritten, Null, UsageWritten};
 use super::{stop_reason, stop_reason_name};
-use crate::canonical::{Block, Reply, Stop, StopReason, Usage};
+use crate::canonical::{Block, Reply, Stop, StopReason};
 use crate::dialects::tool_input::ToolInput;
 use crate::dialects::{non_empty, parse, writer};
 use crate::error::Malformed;
@@ -22,7 +22,7 @@ pub(super) fn decode(body: &[u8]) -> Result<Reply, Malformed> {
             reason: message.stop_reason.map_or(StopReason::EndTurn, |name| stop_reason(&name)),
             sequence: non_empty(message.stop_sequence),
         },
-        usage: message.usage.as_ref().map(Usage::from),
+        usage: message.usage.map(|tokens| tokens.usage()),
         logprobs: Vec::new(),
     })
 }

@@ -7,15 +7,16 @@ use serde::Deserialize;
 use serde_json::value::RawValue;
 
 use super::stop_reason;
-use super::wire::{BlockRead, MessageRead, UsageRead};
+use super::wire::{BlockRead, MessageRead};
 use crate::borrowed::{Count, Text};
-use crate::canonical::{Event, Stop, Usage};
+use crate::canonical::{Event, Stop};
 use crate::dialects::{EventDecoder, non_empty, parse};
 use crate::error::{ApiError, Malformed};
+use crate::passthrough::AnthropicTokens;
 
 #[derive(Default)]
 pub(super) struct Decoder {
-    usage: UsageRead,
+    usage: AnthropicTokens,
     started: bool,
     tools_started: usize,
     open_tool: Option<OpenTool>,
@@ -39,7 +40,7 @@ struct EventRead<'a> {
     message: Option<MessageRead<'a>>,
     content_block: Option<BlockRead<'a>>,
     delta: Option<Delta<'a>>,
-    usage: Option<UsageRead>,
+    usage: Option<AnthropicTokens>,
 }
 
 #[derive(Deserialize)]
@@ -83,7 +84,7 @@ impl Decoder {
             id: message.id.0.into_owned(),
             model: message.model.0.into_owned(),
             created_s: 0,
-            usage: message.usage.is_some().then(|| Usage::from(&self.usage)),
+            usage: message.usage.is_some().then(|| self.usage.usage()),
         });
     }
 
@@ -136,10 +137,15 @@ impl Decoder {
         }
     }
 
-    fn message_delta(&mut self, delta: Option<Delta<'_>>, usage: Option<&UsageRead>, out: &mut Vec<Event>) {
+    fn message_delta(
+        &mut self,
+        delta: Option<Delta<'_>>,
+        usage: Option<&AnthropicTokens>,
+        out: &mut Vec<Event>,
+    ) {
         if let Some(usage) = usage {
             self.usage.update(usage);
-            out.push(Event::Usage(Usage::from(&self.usage)));
+            out.push(Event::Usage(self.usage.usage()));
         }
         let Some(delta) = delta else { return };
         if let Some(name) = non_empty(delta.stop_reason) {

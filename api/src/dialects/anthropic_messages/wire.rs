@@ -6,9 +6,10 @@ use std::borrow::Cow;
 use serde::{Deserialize, Serialize};
 use serde_json::value::RawValue;
 
-use crate::borrowed::{Count, Text};
+use crate::borrowed::Text;
 use crate::canonical::Usage;
 use crate::dialects::tool_input::ToolInput;
+use crate::passthrough::AnthropicTokens;
 
 /// A complete message, or the message in `message_start`.
 #[derive(Deserialize)]
@@ -20,7 +21,7 @@ pub(super) struct MessageRead<'a> {
     pub(super) content: Option<Vec<BlockRead<'a>>>,
     pub(super) stop_reason: Option<Text<'a>>,
     pub(super) stop_sequence: Option<Text<'a>>,
-    pub(super) usage: Option<UsageRead>,
+    pub(super) usage: Option<AnthropicTokens>,
 }
 
 #[derive(Deserialize)]
@@ -34,75 +35,6 @@ pub(super) struct BlockRead<'a> {
     pub(super) id: Option<Text<'a>>,
     pub(super) name: Option<Text<'a>>,
     pub(super) input: Option<&'a RawValue>,
-}
-
-/// Token usage. In a stream the counts are cumulative, and an event can omit unchanged counts.
-#[derive(Clone, Default, Deserialize)]
-pub(super) struct UsageRead {
-    #[serde(default)]
-    input_tokens: Count,
-    #[serde(default)]
-    cache_read_input_tokens: Count,
-    #[serde(default)]
-    cache_creation_input_tokens: Count,
-    #[serde(default)]
-    output_tokens: Count,
-    cache_creation: Option<CacheCreation>,
-    output_tokens_details: Option<OutputDetails>,
-}
-
-/// Tokens written to the cache, by TTL.
-#[derive(Clone, Copy, Default, Deserialize)]
-struct CacheCreation {
-    #[serde(default)]
-    ephemeral_1h_input_tokens: Count,
-}
-
-#[derive(Clone, Copy, Default, Deserialize)]
-struct OutputDetails {
-    #[serde(default)]
-    thinking_tokens: Count,
-}
-
-impl UsageRead {
-    /// Overwrites the counts that are present in `newer`.
-    pub(super) fn update(&mut self, newer: &Self) {
-        let pairs = [
-            (&mut self.input_tokens, newer.input_tokens),
-            (&mut self.cache_read_input_tokens, newer.cache_read_input_tokens),
-            (&mut self.cache_creation_input_tokens, newer.cache_creation_input_tokens),
-            (&mut self.output_tokens, newer.output_tokens),
-        ];
-        for (old, new) in pairs {
-            if new.0.is_some() {
-                *old = new;
-            }
-        }
-        self.cache_creation = newer.cache_creation.or(self.cache_creation);
-        self.output_tokens_details = newer.output_tokens_details.or(self.output_tokens_details);
-    }
-}
-
-impl From<&UsageRead> for Usage {
-    /// `input_tokens` excludes cache reads and cache writes.
-    fn from(read: &UsageRead) -> Self {
-        let cached_input = read.cache_read_input_tokens.0.unwrap_or(0);
-        let cache_creation_input = read.cache_creation_input_tokens.0.unwrap_or(0);
-        let uncached = read.input_tokens.0.unwrap_or(0);
-        let input = uncached.saturating_add(cached_input).saturating_add(cache_creation_input);
-        let output = read.output_tokens.0.unwrap_or(0);
-        let cache_creation = read.cache_creation.unwrap_or_default();
-        let details = read.output_tokens_details.unwrap_or_default();
-        Self {
-            input,
-            cached_input,
-            cache_creation_input,
-            hour_cache_input: cache_creation.ephemeral_1h_input_tokens.0.unwrap_or(0),
-            output,
-            reasoning: details.thinking_tokens.0.unwrap_or(0),
-            total: input.saturating_add(output),
-        }
-    }
 }
 
 /// A member that Anthropic's schema requires, but that a translated response has no value for.
