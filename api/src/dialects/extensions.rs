@@ -23,8 +23,9 @@ use super::fields::Fields;
 use super::gemini::camel_name;
 use crate::canonical::{ExtensionKind, Vendor, VendorExtension};
 use crate::dropped::{Dropped, is_never_dropped};
-use crate::edit::Draft;
+use crate::edit::{Draft, json_list};
 use crate::error::Untranslatable;
+use crate::scan;
 use crate::wire::Wire;
 
 /// Google's fields in camel and snake case, and whether dropping each would change the response.
@@ -96,8 +97,8 @@ fn take_google_fields(
     }
     let settings = either("generationConfig", "generation_config")?;
     extensions.extend(settings.map(|(value, path)| {
-        let members: BTreeMap<String, &RawValue> = serde_json::from_str(value.0.get()).unwrap_or_default();
-        let is_required = members.iter().any(|(name, value)| is_never_dropped(name, value.get()));
+        let is_required =
+            members(value.0.get()).iter().any(|(name, value)| is_never_dropped(name, value.get()));
         VendorExtension {
             is_required,
             ..VendorExtension::optional_google(ExtensionKind::Settings, value, path)
@@ -170,29 +171,35 @@ pub(crate) fn supported<'a>(
 
 /// Adds extensions to an encoded request. They override translated values.
 pub(crate) fn apply(body: Vec<u8>, extensions: &[&VendorExtension]) -> Bytes {
-    let mut draft = Draft::read(Bytes::from(body));
+    let (mut draft, mut tools) = (Draft::read(Bytes::from(body)), Vec::new());
     for VendorExtension { kind, value, .. } in extensions {
         let json = value.0.get();
         match kind {
             ExtensionKind::Field(name) => draft.set(name, Bytes::from(json.to_owned())),
             ExtensionKind::Settings => {
-                let settings: BTreeMap<String, Box<RawValue>> =
-                    serde_json::from_str(json).unwrap_or_default();
-                let mut config = Draft::read(draft.value("generationConfig").unwrap_or_else(|| "{}".into()));
-                for (name, value) in settings {
-                    config.set(&camel_name(&name), Bytes::from(value.get().to_owned()));
-                }
-                draft.set("generationConfig", config.finish().concat());
+                let config = draft.value("generationConfig").unwrap_or_default();
+                draft.set("generationConfig", with_settings(&config, json));
             }
-            ExtensionKind::Tool => {
-                let tools = draft.value("tools").unwrap_or_default();
-                let others = tools.strip_suffix(b"]").filter(|others| others.len() > 1);
-                let prefix = others.map_or_else(|| b"[".to_vec(), |others| [others, b","].concat());
-                draft.set("tools", Bytes::from([&prefix, json.as_bytes(), b"]"].concat()));
-            }
+            ExtensionKind::Tool => tools.push(json.as_bytes()),
         }
     }
+    if !tools.is_empty() {
+        let translated = draft.value("tools").unwrap_or_default();
+        draft.set("tools", json_list(scan::elements(&translated).chain(tools)));
+    }
     draft.finish().concat()
+}
+
+/// Merges a client's `settings`, in camel or snake case, into the object `config`.
+fn with_settings(config: &[u8], settings: &str) -> Bytes {
+    let mut merged: BTreeMap<String, &RawValue> = serde_json::from_slice(config).unwrap_or_default();
+    merged.extend(members(settings).into_iter().map(|(name, value)| (camel_name(&name).into_owned(), value)));
+    super::to_sized_json(&merged, 0).into()
+}
+
+/// The members of `json`, or none if it is not an object.
+fn members(json: &str) -> BTreeMap<String, &RawValue> {
+    json.starts_with('{').then(|| serde_json::from_str(json).ok()).flatten().unwrap_or_default()
 }
 
 #[cfg(test)]

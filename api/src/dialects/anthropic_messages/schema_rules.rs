@@ -217,9 +217,10 @@ impl<'a> SchemaAdapter<'a> {
         }
         let members: Members<'a> =
             serde_json::from_str(schema.get()).map_err(|_| UnsupportedSchema::Invalid)?;
-        let is_object = members.get("properties").is_some() || is_type(&members, "object");
+        let has_properties = members.get("properties").is_some();
+        let is_object = has_properties || is_type(&members, "object");
         let is_closed = members.get("additionalProperties").is_some_and(|open| open.get() == "false");
-        if is_object && !is_closed && members.get("properties").is_none() {
+        if is_object && !is_closed && !has_properties {
             return Err(UnsupportedSchema::ArbitraryProperties);
         }
         let has_union = members.get("anyOf").or(members.get("oneOf")).is_some();
@@ -227,7 +228,7 @@ impl<'a> SchemaAdapter<'a> {
         for (name, value) in &members.0 {
             match name.as_str() {
                 // Claude does not allow a union next to `properties`.
-                "anyOf" | "oneOf" if members.get("properties").is_some() => {
+                "anyOf" | "oneOf" if has_properties => {
                     builder.describe_constraint(name, value);
                 }
                 "type" if has_union && !is_object => {}
@@ -247,7 +248,7 @@ impl<'a> SchemaAdapter<'a> {
                     builder.add(name, value.get());
                 }
                 "additionalProperties" if value.get() == "false" => {}
-                "additionalProperties" if members.get("properties").is_some() && value.get() == "true" => {}
+                "additionalProperties" if has_properties && value.get() == "true" => {}
                 "additionalProperties" | "patternProperties" | "propertyNames" => {
                     return Err(UnsupportedSchema::ArbitraryProperties);
                 }

@@ -1,6 +1,6 @@
 //! Bedrock's image and document formats, and its rules for document names.
 
-use std::collections::BTreeSet;
+use std::collections::BTreeMap;
 
 /// Media types and their Bedrock formats. A format with several entries decodes to the first.
 pub(super) const IMAGES: [(&str, &str); 5] = [
@@ -37,18 +37,22 @@ pub(super) fn media_type(known: &[(&'static str, &str)], format: &str) -> Option
     known.iter().find(|(_, name)| *name == format).map(|(media_type, _)| *media_type)
 }
 
-/// The document names used in one request. Bedrock requires them to be unique.
+/// The document names used in one request. Bedrock requires them to be unique. Each has the last number that was appended
+/// to it.
 #[derive(Default)]
-pub(super) struct DocumentNames(BTreeSet<String>);
+pub(super) struct DocumentNames(BTreeMap<String, u64>);
 
 impl DocumentNames {
     /// Returns a valid, unique name based on `title`.
     pub(super) fn unique_name(&mut self, title: Option<&str>) -> String {
         let base = sanitize(title.unwrap_or_default());
-        let numbered = (2_u64..).map(|number| format!("{base} ({number})"));
-        let mut names = std::iter::once(base.clone()).chain(numbered);
-        let name = names.find(|name| !self.0.contains(name)).expect("the sequence of suffixes is unbounded");
-        self.0.insert(name.clone());
+        let (mut name, mut number) = (base.clone(), self.0.get(&base).copied().unwrap_or(1));
+        while self.0.contains_key(&name) {
+            number += 1;
+            name = format!("{base} ({number})");
+        }
+        self.0.insert(name.clone(), 1);
+        self.0.insert(base, number);
         name
     }
 }

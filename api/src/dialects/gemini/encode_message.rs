@@ -172,9 +172,10 @@ fn files<'a>(call_id: &str, parts: &'a [Part]) -> Result<Vec<PartWritten<'a>>, U
 fn assistant(parts: &[Part], signatures: SignaturePolicy) -> Result<Vec<PartWritten<'_>>, Untranslatable> {
     let mut encoded: Vec<PartWritten<'_>> = Vec::new();
     let mut pending_signature: Option<&str> = None;
-    let mut is_visible = false;
+    let (mut is_visible, mut awaits_call) = (false, false);
     for (index, part) in parts.iter().enumerate() {
         if let Content::Thinking { text, signature } = &part.content {
+            awaits_call = call_follows(&parts[index + 1..]);
             // Google would reject another vendor's thinking, or treat it as the model's own.
             if let Some(signature) = signature.as_deref().and_then(signature::as_google) {
                 encoded.extend(pending_signature.replace(signature).map(PartWritten::signature));
@@ -187,7 +188,7 @@ fn assistant(parts: &[Part], signatures: SignaturePolicy) -> Result<Vec<PartWrit
             if is_visible
                 || next_part.function_call.is_some()
                 || next_part.inline_data.is_some()
-                || !call_follows(&parts[index + 1..])
+                || !awaits_call
             {
                 next_part.thought_signature = pending_signature.take().map(Into::into);
             }

@@ -229,8 +229,11 @@ fn reasoning_text(turn: &[Part], replay: ReasoningReplay) -> Option<Cow<'_, str>
         let Content::Thinking { text, .. } = &part.content else { return None };
         Some(text.as_str()).filter(|text| !text.is_empty())
     });
-    let joined = texts.map(Cow::Borrowed).reduce(|before, text| Cow::Owned(format!("{before}\n\n{text}")));
-    joined.or((replay == ReasoningReplay::Always).then_some(Cow::Borrowed("")))
+    match texts.collect::<Vec<_>>().as_slice() {
+        [] => (replay == ReasoningReplay::Always).then_some(Cow::Borrowed("")),
+        [text] => Some(Cow::Borrowed(*text)),
+        texts => Some(Cow::Owned(texts.join("\n\n"))),
+    }
 }
 
 fn is_file(part: &Part) -> bool {
