@@ -25,6 +25,11 @@ impl<'a> Splice<'a> {
         Self { text, done: 0, slices: Segments::default(), copy: None }
     }
 
+    /// How many bytes the edits can add to `text` before its copy must be reallocated.
+    pub(crate) const fn room(text: &[u8]) -> usize {
+        text.len() / 2 + 4 * 1024
+    }
+
     /// Replaces `part`, which must borrow from the text. An empty part is a position at which to insert.
     pub(crate) fn replace(&mut self, part: &[u8], with: Bytes) {
         self.replace_range(scan::range(self.text, part), with);
@@ -76,7 +81,7 @@ impl<'a> Splice<'a> {
 
     fn push(&mut self, part: Bytes) {
         if self.copy.is_none() && self.slices.parts().len() == MAX_SLICES {
-            let mut copy = Vec::with_capacity(self.text.len() + self.text.len() / 8);
+            let mut copy = Vec::with_capacity(self.text.len() + Self::room(self.text));
             self.slices.parts().iter().for_each(|slice| copy.extend_from_slice(slice));
             self.copy = Some(copy);
         }

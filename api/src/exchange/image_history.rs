@@ -16,12 +16,18 @@ const COMMON_TYPES: [&str; 3] = ["image/png", "image/jpeg", "image/webp"];
 /// Above this size, Anthropic returns "image exceeds 5 MB maximum". The limit applies to the base64 text.
 const MAX_CLAUDE_IMAGE_BYTES: usize = 5_000_000;
 
+/// A generated image is longer than this. Only the first few shorter ones are converted, because each takes many times
+/// the memory of its text.
+const MIN_IMAGE_BYTES: usize = 16 * 1024;
+const MAX_SHORT_IMAGES: usize = 8;
+
 /// Puts the images of assistant turns where `model` accepts them.
 pub(super) fn relocate_images(turns: &mut Vec<Turn>, wire: Wire, model: &str) {
+    let mut short_images = 0;
     for mut turn in std::mem::replace(turns, Vec::with_capacity(turns.len())) {
         let mut moved = Vec::new();
         if turn.role == Role::Assistant {
-            parse_markdown(&mut turn.parts);
+            parse_markdown(&mut turn.parts, &mut short_images);
             for part in &mut turn.parts {
                 let Content::Image(source) = &part.content else { continue };
                 if wire == Wire::GenerateContent && !is_svg(source) {
@@ -44,16 +50,24 @@ pub(super) fn relocate_images(turns: &mut Vec<Turn>, wire: Wire, model: &str) {
 
 /// Converts images that were delivered as Markdown back to image parts. As text, an image would fill the context
 /// window.
-fn parse_markdown(parts: &mut Vec<Part>) {
+fn parse_markdown(parts: &mut Vec<Part>, short_images: &mut usize) {
     for mut part in std::mem::take(parts) {
         if let Content::Text(text) = &mut part.content {
-            let mut rest = text.as_str();
+            let (mut rest, mut done) = (text.as_str(), 0);
             while let Some((before, image, after)) = Image::split_markdown(rest) {
-                parts.push(Part::new(Content::Text(before.to_owned()), part.path.clone()));
-                parts.push(Part::new(image.into(), part.path.clone()));
+                let is_short = image.data.len() < MIN_IMAGE_BYTES;
+                *short_images += usize::from(is_short);
+                if !is_short || *short_images <= MAX_SHORT_IMAGES {
+                    let before = &text[done..text.len() - rest.len() + before.len()];
+                    parts.push(Part::new(Content::Text(before.to_owned()), part.path.clone()));
+                    parts.push(Part::new(image.into(), part.path.clone()));
+                    done = text.len() - after.len();
+                }
                 rest = after;
             }
-            text.drain(..text.len() - rest.len());
+            if done > 0 {
+                *text = text[done..].to_owned();
+            }
         }
         parts.push(part);
     }

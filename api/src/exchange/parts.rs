@@ -14,7 +14,7 @@ use serde_json::value::RawValue;
 use super::{ResponseContext, ResponseProcessor, ResponseStats, Target};
 use crate::canonical::Usage;
 use crate::dialects::embeddings::{self, BatchLimit};
-use crate::edit::Draft;
+use crate::edit::{Draft, json_list};
 use crate::endpoint::Endpoint;
 use crate::error::{Malformed, Untranslatable};
 use crate::providers::{gcp_vertex_ai, provider};
@@ -23,6 +23,9 @@ use crate::wire::Wire;
 /// The max number of upstream calls for one request. It equals OpenAI's max number of inputs per request, because each
 /// input may need its own call.
 const MAX_PARTS: usize = 2_048;
+
+/// The max total size of the members besides `input`, which every part repeats.
+const MAX_REPEATED_BYTES: usize = 2 * 1024 * 1024;
 
 const BYTES_PER_TOKEN: usize = 2;
 /// The min size of a string in an array: two quotes and a comma.
@@ -41,7 +44,8 @@ pub fn parts(
     }
     let input = Draft::read(body.clone()).value("input").unwrap_or_default();
     // Anything but an array of inputs, such as one string or one token array, is left for the upstream to validate.
-    let Ok(texts) = serde_json::from_slice::<Vec<&RawValue>>(&input) else { return Ok(None) };
+    let list = input.starts_with(b"[").then(|| serde_json::from_slice::<Vec<&RawValue>>(&input));
+    let Some(Ok(texts)) = list else { return Ok(None) };
     if texts.iter().any(|text| !text.get().starts_with(['"', '['])) {
         return Ok(None);
     }
@@ -54,9 +58,20 @@ pub fn parts(
         );
         return Err(Untranslatable::at("input", message));
     }
+    if (batches.len().saturating_sub(1)).saturating_mul(body.len() - input.len()) > MAX_REPEATED_BYTES {
+        let calls = batches.len();
+        return Err(Untranslatable::new(format!(
+            "the fields besides `input` are too long to repeat in {calls} calls to this model; the limit is \
+             {MAX_REPEATED_BYTES} bytes in total."
+        )));
+    }
+    // The parts are cut from a body without the input, so that each does not scan it again.
+    let mut settings = Draft::read(body.clone());
+    settings.set("input", Bytes::from_static(b"[]"));
+    let settings = settings.finish().concat();
     let part = |texts: Vec<&str>| {
-        let mut part = Draft::read(body.clone());
-        part.set("input", Bytes::from(format!("[{}]", texts.join(","))));
+        let mut part = Draft::read(settings.clone());
+        part.set("input", json_list(texts.into_iter().map(str::as_bytes)));
         part.finish().concat()
     };
     Ok((batches.len() > 1).then(|| batches.into_iter().map(part).collect()))

@@ -13,6 +13,9 @@ use crate::error::{Malformed, Untranslatable};
 /// OpenAI's limit for one request.
 pub(crate) const MAX_BATCH: BatchLimit = BatchLimit { texts: 2_048, tokens: 300_000 };
 
+/// Google's format repeats the input type for each text.
+const MAX_INPUT_TYPE_BYTES: usize = 64;
+
 /// Decodes a client's request.
 pub(crate) fn decode_request(body: &[u8]) -> Result<Request, Untranslatable> {
     let mut fields = Fields::of_body(body)?;
@@ -31,7 +34,10 @@ pub(crate) fn decode_request(body: &[u8]) -> Result<Request, Untranslatable> {
         }
     };
     let dimensions = fields.optional("dimensions")?;
-    let input_type = fields.optional("input_type")?.or(fields.optional("task_type")?);
+    let input_type: Option<String> = fields.optional("input_type")?.or(fields.optional("task_type")?);
+    if input_type.as_ref().is_some_and(|name| name.len() > MAX_INPUT_TYPE_BYTES) {
+        return Err(fields.refuse("input_type", &format!("it is longer than {MAX_INPUT_TYPE_BYTES} bytes.")));
+    }
     Ok(Request { texts, dimensions, input_type, encoding, dropped: fields.finish_body()? })
 }
 
@@ -57,7 +63,7 @@ fn text(value: &str, path: String) -> Result<String, Untranslatable> {
         return Err(token_input_error(&path));
     }
     let message = format!("`{path}` must be a string.");
-    serde_json::from_str(value).map_err(|_| Untranslatable::at(path, message))
+    crate::slice::string(value).map(String::from).ok_or_else(|| Untranslatable::at(path, message))
 }
 
 fn is_number(value: &RawValue) -> bool {

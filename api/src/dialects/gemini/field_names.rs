@@ -26,6 +26,11 @@ pub(super) fn objects<'a>(
 
 /// Whether `name`, converted to camel case, equals `camel`.
 fn matches_camel_case(name: &str, camel: &str) -> bool {
+    /// The path of every nested part repeats the name, so it cannot be arbitrarily long.
+    const MAX_UNDERSCORES: usize = 16;
+    if name.len() > camel.len() + MAX_UNDERSCORES {
+        return false;
+    }
     let (mut expected, mut is_first_word, mut begins_word) = (camel.bytes(), true, false);
     for byte in name.bytes() {
         if byte == b'_' {

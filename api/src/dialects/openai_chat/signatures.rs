@@ -104,7 +104,9 @@ pub(crate) fn add_placeholders(draft: &mut Draft, body: &[u8], model: &str) -> b
     let messages = draft.value("messages").unwrap_or_default();
     let placeholder = Bytes::from(extra_content(SKIP_SIGNATURE_VALIDATION).to_string());
     let mut splice = Splice::new(&messages);
-    for call in scan::elements(&messages).filter_map(unsigned_call) {
+    // A real call and its result are longer than two placeholders, so this only limits the growth of empty calls.
+    let max_calls = Splice::room(&messages) / (placeholder.len() + r#","extra_content":"#.len());
+    for call in scan::elements(&messages).filter_map(unsigned_call).take(max_calls) {
         let has_members =
             splice.retain(scan::members(call), |_, member| !member.is("extra_content")).is_some();
         let end = &call[call.len() - 1..][..0];

@@ -24,6 +24,8 @@ use crate::error::Untranslatable;
 
 /// The APIs' limit on the length of a function name.
 const MAX_NAME_BYTES: usize = 64;
+/// Each tool of a namespace keeps a copy of its name.
+const MAX_NAMESPACE_BYTES: usize = 256;
 
 /// The parameter schema of a custom tool.
 const CUSTOM_TOOL_SCHEMA: &str = r#"{"type":"object","properties":{"input":{"type":"string","description":"The tool's whole input, as it is."}},"required":["input"],"additionalProperties":false}"#;
@@ -67,6 +69,11 @@ impl ToolSet {
             "custom" => self.custom(namespace, tool),
             "namespace" if namespace.is_none() => {
                 let name: String = tool.required("name")?;
+                if name.len() > MAX_NAMESPACE_BYTES {
+                    return Err(
+                        tool.refuse("name", &format!("it is longer than {MAX_NAMESPACE_BYTES} bytes."))
+                    );
+                }
                 tool.drop_hints(&["description"]);
                 let inner = tool.objects("tools")?;
                 tool.finish()?;
