@@ -107,7 +107,12 @@ impl BodyEdits {
 
 /// Joins JSON values into an array.
 pub(crate) fn json_list<'a>(elements: impl Iterator<Item = &'a [u8]>) -> Bytes {
-    [&b"["[..], &elements.collect::<Vec<_>>().join(&b','), b"]"].concat().into()
+    let mut parts = vec![&b"["[..]];
+    for element in elements {
+        parts.extend((parts.len() > 1).then_some(&b","[..]).into_iter().chain([element]));
+    }
+    parts.push(b"]");
+    parts.concat().into()
 }
 
 /// A JSON object with pending edits. A body that is not an object is left unchanged.

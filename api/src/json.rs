@@ -54,6 +54,27 @@ pub(crate) fn object<'a>(body: &'a [u8], mut each: impl FnMut(&str, &'a str)) ->
     valid.ok_or_else(|| check_depth(body).err().unwrap_or_else(|| explain(text)))
 }
 
+/// Like [`object`], but returns the values of `names`. Null counts as absent, and a duplicate is an error.
+pub(crate) fn members<'a, const N: usize>(
+    body: &'a [u8],
+    names: [&str; N],
+) -> Result<[Option<&'a [u8]>; N], Malformed> {
+    let (mut values, mut duplicate) = ([None; N], None);
+    object(body, |name, value| {
+        if let Some(at) = names.iter().position(|wanted| *wanted == name)
+            && values[at].replace(value.as_bytes()).is_some()
+        {
+            duplicate = Some(names[at]);
+        }
+    })?;
+    let values = values.map(|value| value.filter(|value| *value != b"null"));
+    duplicate.map_or(Ok(values), |name| Err(given_twice(name)))
+}
+
+pub(crate) fn given_twice(path: &str) -> Malformed {
+    Malformed::at(path, format!("`{path}` is given twice"))
+}
+
 /// Why `text` is not a valid object. The validator gives no reasons, so `serde_json` reads the text again.
 fn explain(text: &str) -> Malformed {
     let mut reader = serde_json::Deserializer::from_str(text);
@@ -82,6 +103,13 @@ impl<'de> Visitor<'de> for AnyObject {
         while map.next_entry::<Text<'de>, IgnoredAny>()?.is_some() {}
         Ok(())
     }
+}
+
+/// Replaces a long string, for a parser that expects another type. The error of `serde_json` quotes the whole string, in
+/// up to six times its size.
+pub(crate) fn abridged(json: &str) -> &str {
+    const MAX_QUOTED_BYTES: usize = 256;
+    if json.len() > MAX_QUOTED_BYTES && json.starts_with('"') { "\"…\"" } else { json }
 }
 
 /// Truncates `text` for use in an error message.

@@ -12,8 +12,6 @@ use std::borrow::Cow;
 use std::ops::Range;
 use std::str::FromStr;
 
-use serde::Deserialize;
-
 use crate::dropped::Dropped;
 use crate::endpoint::Endpoint;
 use crate::error::Malformed;
@@ -264,8 +262,7 @@ impl<'a> Fields<'a> {
     /// Values are not validated here, because the provider rejects unknown ones.
     fn terms(&self, endpoint: Endpoint) -> BillingTerms {
         let term = |field| {
-            let value: Option<TermValue> =
-                self.value(field).and_then(|value| serde_json::from_str(value).ok());
+            let value = self.value(field).and_then(slice::string).map(|value| TermValue::new(&value));
             // Only `background_options` earns a window's discount.
             value.filter(|value| value.window_percent().is_none()).unwrap_or_default()
         };
@@ -276,13 +273,10 @@ impl<'a> Fields<'a> {
     }
 
     fn completion_window(&self) -> Option<TermValue> {
-        #[derive(Deserialize)]
-        struct Options {
-            completion_window: TermValue,
-        }
-        let options = self.value("background_options").filter(|options| options.starts_with('{'))?;
-        let Options { completion_window } = serde_json::from_str(options).ok()?;
-        completion_window.window_percent().map(|_| completion_window)
+        let options = self.value("background_options")?.as_bytes();
+        let window =
+            TermValue::new(&scan::text(scan::unique_member(options, &["completion_window"]).ok()??)?);
+        window.window_percent().map(|_| window)
     }
 
     /// The raw value of `field`.

@@ -117,7 +117,9 @@ impl<'a> Tree<'a> {
         depth: usize,
         origin: Option<(Container<'a>, Option<usize>)>,
     ) -> Option<(Slice<'a>, usize)> {
-        let capacity = (text.len() / BYTES_PER_VALUE).min(TYPICAL_VALUES) + 1;
+        // The text of an element's tree is its whole array.
+        let typical = if matches!(origin, Some((_, Some(_)))) { TYPICAL_MEMBERS } else { TYPICAL_VALUES };
+        let capacity = (text.len() / BYTES_PER_VALUE).min(typical) + 1;
         let mut reader = Reader { text, at: start, nodes: Vec::with_capacity(capacity) };
         reader.value(Key::Index(0), 0, depth)?;
         let Reader { nodes, at, .. } = reader;

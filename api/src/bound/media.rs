@@ -4,13 +4,11 @@
 //! Budgets reserve the bound before the request is sent. If the provider reports no usage, the ledger records the
 //! estimate and marks it as estimated. The constants are OpenAI's values as of late 2026.
 
-use serde::Deserialize;
-use serde::de::IgnoredAny;
-
 use super::{Bound, GENERATED_IMAGE_TOKENS, REQUEST_TOKENS, TYPICAL_BYTES_PER_TOKEN, length};
-use crate::borrowed::{Count, Present, TextBytes};
+use crate::borrowed::Count;
 use crate::endpoint::Endpoint;
 use crate::form::{Form, PartKind};
+use crate::{json, scan, slice};
 
 /// The typical token usage of an audio or image request.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -60,9 +58,10 @@ impl MediaRequest {
     /// Measures a JSON body. Returns `None` unless the endpoint generates speech or images.
     pub(crate) fn from_json(endpoint: Endpoint, body: &[u8]) -> Option<Self> {
         if endpoint == Endpoint::Speech {
-            let parsed = serde_json::from_slice::<SpeechRequest>(body);
-            let (input, instructions) =
-                parsed.map_or((length(body), 0), |speech| (speech.input.0, speech.instructions.0));
+            let sizes = json::members(body, ["input", "instructions"]).ok();
+            let sizes =
+                sizes.and_then(|[input, instructions]| text_bytes(input).zip(text_bytes(instructions)));
+            let (input, instructions) = sizes.unwrap_or((length(body), 0));
             return Some(Self {
                 text_bytes: input.saturating_add(instructions),
                 speech_bytes: input,
@@ -72,16 +71,24 @@ impl MediaRequest {
         if !matches!(endpoint, Endpoint::ImageGenerations | Endpoint::ImageEdits) {
             return None;
         }
-        let parsed_image = serde_json::from_slice::<ImageRequest>(body);
-        Some(parsed_image.map_or_else(
-            |_| Self { text_bytes: length(body), generated_images: 1, ..Self::default() },
-            |ImageRequest { prompt, n, images, mask }| Self {
-                text_bytes: prompt.0,
-                images: images.map_or(0, |images| images.len() as u64) + u64::from(mask.0),
-                generated_images: n.0.unwrap_or(1).max(1),
-                ..Self::default()
-            },
-        ))
+        Some(Self::of_images(body).unwrap_or(Self {
+            text_bytes: length(body),
+            generated_images: 1,
+            ..Self::default()
+        }))
+    }
+
+    /// Returns `None` if the request is ambiguous or malformed.
+    fn of_images(body: &[u8]) -> Option<Self> {
+        let [prompt, count, images, mask] = json::members(body, ["prompt", "n", "images", "mask"]).ok()?;
+        let images = Some(images.unwrap_or(b"[]")).filter(|images| images.starts_with(b"["))?;
+        let count = count.filter(|count| matches!(count, [b'-' | b'0'..=b'9', ..])).unwrap_or(b"1");
+        Some(Self {
+            text_bytes: text_bytes(prompt)?,
+            images: scan::elements(images).count() as u64 + u64::from(mask.is_some()),
+            generated_images: serde_json::from_slice::<Count>(count).ok()?.0.unwrap_or(1).max(1),
+            ..Self::default()
+        })
     }
 
     /// Measures a multipart form. Its files are images or audio, depending on the endpoint.
@@ -144,24 +151,16 @@ impl MediaRequest {
     }
 }
 
-#[derive(Deserialize)]
-struct SpeechRequest {
-    #[serde(default)]
-    input: TextBytes,
-    #[serde(default)]
-    instructions: TextBytes,
-}
-
-/// An image generation or edit request.
-#[derive(Deserialize)]
-struct ImageRequest {
-    #[serde(default)]
-    prompt: TextBytes,
-    #[serde(default)]
-    n: Count,
-    images: Option<Vec<IgnoredAny>>,
-    #[serde(default)]
-    mask: Present,
+/// The decoded bytes of all strings in a valid value, except names. `None` if one has an unpaired surrogate.
+fn text_bytes(json: Option<&[u8]>) -> Option<u64> {
+    let (mut rest, mut sum) = (std::str::from_utf8(json.unwrap_or_default()).ok()?, 0);
+    while let Some(start) = rest.find('"') {
+        let end = scan::string_end(rest.as_bytes(), start)?;
+        sum +=
+            if rest[end..].trim_start().starts_with(':') { 0 } else { slice::text_bytes(&rest[start..end])? };
+        rest = &rest[end..];
+    }
+    Some(sum)
 }
 
 #[cfg(test)]

@@ -16,6 +16,7 @@ use serde_json::value::RawValue;
 use crate::canonical::{Json, JsonPath};
 use crate::dropped::{self, Dropped};
 use crate::error::Untranslatable;
+use crate::json::abridged;
 use crate::slice::{self, Elements, Members, Slice};
 
 /// The dropped fields of one request, shared by all its objects.
@@ -331,13 +332,19 @@ macro_rules! readable {
     ($($type:ty),*) => {
         $(impl<'a> Readable<'a> for $type {
             fn of(json: &'a str) -> serde_json::Result<Self> {
-                serde_json::from_str(json)
+                serde_json::from_str(abridged(json))
             }
         })*
     };
 }
 
-readable!(bool, u64, i64, f64, Vec<String>, &'a RawValue);
+readable!(bool, u64, i64, f64, Vec<String>);
+
+impl<'a> Readable<'a> for &'a RawValue {
+    fn of(json: &'a str) -> serde_json::Result<Self> {
+        serde_json::from_str(json)
+    }
+}
 
 /// Parses `value`. The closure supplies its path for errors.
 fn read<'a, T: Readable<'a>>(value: &'a str, path: impl FnOnce() -> JsonPath) -> Result<T, Untranslatable> {
@@ -368,7 +375,7 @@ struct Object {
 
 /// The error for a `value` that could not be read as a `T`.
 fn type_error<'a, T: Deserialize<'a>>(value: &'a str, path: &JsonPath) -> Untranslatable {
-    match serde_json::from_str::<T>(value) {
+    match serde_json::from_str::<T>(abridged(value)) {
         Err(error) => parse_error(&error, path),
         Ok(_) => Untranslatable::at(path.to_string(), format!("`{path}` has too many fields.")),
     }

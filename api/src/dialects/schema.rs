@@ -8,6 +8,7 @@ use serde_json::value::RawValue;
 
 use super::anthropic_messages::NO_PARAMETERS;
 use crate::canonical::{Json, JsonSchema, OutputFormat, Tool};
+use crate::json::abridged;
 
 /// A schema's members, unparsed.
 type Members<'a> = BTreeMap<String, &'a RawValue>;
@@ -92,7 +93,7 @@ fn is_object(members: &Members<'_>) -> bool {
 
 /// Returns `None` if the schema is not an object, which is left for the upstream to validate.
 fn members(json: &str) -> Option<Members<'_>> {
-    serde_json::from_str(json).ok()
+    serde_json::from_str(abridged(json)).ok()
 }
 
 /// Inserts `member` at the start of the object `schema`.

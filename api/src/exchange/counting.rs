@@ -129,22 +129,22 @@ pub(super) fn translate_request(
     let translated = if from.inner == to.inner {
         Ok((chat, Echo::default()))
     } else {
-        translate((from.inner, to.inner), &chat, peek, target)?
+        translate((from.inner, to.inner), &{ chat }, peek, target)?
     };
     Some(translated.map(|(chat, echo)| ((to.wrap_chat)(&Draft::read(chat), target), echo)))
 }
 
 /// Builds an object that contains only the listed members.
 fn select_members(object: &Draft, members: &[&str]) -> Bytes {
-    let mut out = vec![b'{'];
+    let mut parts = vec![Bytes::from_static(b"{")];
     for member in members {
         if let Some(value) = object.value(member) {
-            let comma: &[u8] = if out.len() > 1 { b"," } else { b"" };
-            out.extend([comma, b"\"", member.as_bytes(), b"\":", &value].concat());
+            let comma = if parts.len() > 1 { "," } else { "" };
+            parts.extend([format!("{comma}\"{member}\":").into(), value]);
         }
     }
-    out.push(b'}');
-    Bytes::from(out)
+    parts.push(Bytes::from_static(b"}"));
+    parts.concat().into()
 }
 
 /// Converts a bare `prompt` to a user message.

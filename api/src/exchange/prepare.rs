@@ -406,7 +406,9 @@ pub(super) fn translate(
             // Formats differ mostly in what they put around each turn.
             capacity: body.len() + body.len() / 16 + 64 * request.turns.len() + 512,
         };
-        let body = extensions::apply((to.encode_request)(&request, &encode)?, &extensions);
+        let encoded = (to.encode_request)(&request, &encode)?;
+        drop(request.turns); // The extensions copy the encoded body.
+        let body = extensions::apply(encoded, &extensions);
         dropped_hints::record_missing(&hints, &body, &mut request.echo.dropped);
         Ok((body, request.echo))
     }))

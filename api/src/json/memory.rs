@@ -1,58 +1,67 @@
-//! Bounds the memory that parsing a body takes, before it is parsed. The test `linear` checks these numbers.
+//! Bounds the memory that parsing a body takes, before it is parsed. `linear_test` checks these numbers.
 
 use crate::scan;
 
 /// Buffers, indexes and settings that every translation has.
-const FIXED_BYTES: usize = 16 * 1024;
-/// A nonempty object takes a B-tree node of 632 bytes in a `Value`, and a message takes a list of parts.
-const OBJECT_BYTES: usize = 1_024;
-const ARRAY_BYTES: usize = 256;
-/// An element or member takes a slot in a list, which exists three times while it doubles.
-const VALUE_BYTES: usize = 192;
-/// The top-level members with prompts and files. Their strings are decoded, perhaps wrapped in a data URL, and encoded.
-const CONTENT: [&[u8]; 8] = [
-    br#""messages""#,
-    br#""input""#,
-    br#""contents""#,
-    br#""system""#,
-    br#""instructions""#,
-    br#""systemInstruction""#,
-    br#""params""#,
-    br#""result""#,
+const FIXED_BYTES: usize = 48 * 1024;
+/// An object takes a B-tree node of 632 bytes in a `Value`, and a message takes a list of parts.
+const OBJECT_BYTES: usize = 768;
+/// An element can become a part, in a list that takes three times its size while it doubles.
+const ELEMENT_BYTES: usize = 1_024;
+const MEMBER_BYTES: usize = 256;
+/// The members with prompts and files. Their strings are decoded, perhaps wrapped in a data URL, and encoded.
+#[rustfmt::skip]
+const CONTENT: [&str; 16] = [
+    "content", "text", "data", "url", "image_url", "file_data", "bytes", "input", "output", "arguments", "system",
+    "instructions", "thinking", "signature", "thoughtSignature", "encrypted_content",
 ];
-/// Other members may be schemas, which are rewritten and compared.
-const SCHEMA_COPIES: usize = 10;
+/// The top-level members with a conversation. Others can hold schemas, whose members have any names.
+#[rustfmt::skip]
+const CONVERSATION: [&str; 8] =
+    ["messages", "input", "contents", "system", "instructions", "systemInstruction", "params", "result"];
+/// Other text may be a name that is indexed, or a schema that is rewritten and compared.
+const OTHER_COPIES: usize = 10;
 
 /// An upper bound on the heap bytes, besides `body` itself, that it takes at the peak to translate `body`, or to parse
 /// it as an MCP message or as a `serde_json::Value`. It is a little over three times the size of a long prompt, and
 /// hundreds of times the size of a list of empty objects. `body` need not be valid JSON.
 pub fn parsed_bytes(body: &[u8]) -> usize {
-    let (mut at, mut depth, mut is_content) = (0, 0_usize, false);
-    let (mut content_bytes, mut structure_bytes) = (0, FIXED_BYTES);
+    let (mut at, mut content_bytes, mut structure_bytes) = (0, 0, FIXED_BYTES);
+    // Bit 0 says whether the innermost container is an array.
+    let (mut arrays, mut depth) = (0_u128, 0_usize);
+    // `schema_depth` is that of the member with schemas that is being read.
+    let (mut is_content, mut schema_depth) = (false, usize::MAX);
     while let Some(byte) = body.get(at) {
-        let mut end = at + 1;
+        let (mut end, mut bytes) = (at + 1, 0);
         match byte {
             b'"' => {
                 end = scan::string_end(body, at).unwrap_or(body.len());
-                if depth == 1 && body.get(scan::skip_space(body, end)) == Some(&b':') {
-                    is_content = CONTENT.contains(&&body[at..end]);
+                if body.get(scan::skip_space(body, end)) != Some(&b':') {
+                    content_bytes += if is_content { end - at } else { 0 };
+                } else if depth <= schema_depth {
+                    let name = &body[at + 1..end - 1];
+                    let is_in = |names: &[&str]| names.iter().any(|known| known.as_bytes() == name);
+                    // An item of a conversation can add tools, and an escape can disguise that name.
+                    let may_be_schema = if depth == 1 {
+                        !is_in(&CONVERSATION)
+                    } else {
+                        name == b"tools" || name.contains(&b'\\')
+                    };
+                    schema_depth = if may_be_schema { depth } else { usize::MAX };
+                    is_content = !may_be_schema && is_in(&CONTENT);
                 }
-                content_bytes += if is_content { end - at } else { 0 };
             }
-            b'{' | b'[' => {
-                depth += 1;
-                structure_bytes =
-                    structure_bytes.saturating_add(if *byte == b'{' { OBJECT_BYTES } else { ARRAY_BYTES });
-            }
-            b'}' | b']' => depth = depth.saturating_sub(1),
-            b',' => structure_bytes = structure_bytes.saturating_add(VALUE_BYTES),
+            b'{' => (arrays, depth, bytes) = (arrays << 1, depth + 1, OBJECT_BYTES),
+            b'[' => (arrays, depth, bytes) = (arrays << 1 | 1, depth + 1, ELEMENT_BYTES),
+            b'}' | b']' => (arrays, depth) = (arrays >> 1, depth.saturating_sub(1)),
+            b',' => bytes = if arrays & 1 == 1 { ELEMENT_BYTES } else { MEMBER_BYTES },
             _ => {}
         }
-        at = end;
+        (at, structure_bytes) = (end, structure_bytes.saturating_add(bytes));
     }
     // JSON that becomes a string, such as the arguments of a tool call, has each escape escaped again.
     let escapes = memchr::memchr_iter(b'\\', body).count();
     let copies =
-        3 * (content_bytes + escapes) + content_bytes / 4 + SCHEMA_COPIES * (body.len() - content_bytes);
+        3 * content_bytes + content_bytes / 4 + 6 * escapes + OTHER_COPIES * (body.len() - content_bytes);
     structure_bytes.saturating_add(copies)
 }

@@ -19,7 +19,7 @@ pub(super) fn raw(value: &(impl Serialize + ?Sized)) -> Box<RawValue> {
 impl Fields {
     /// Parses an object. Returns `None` if the value is not an object or has a duplicate member.
     pub fn read(value: &RawValue) -> Option<Self> {
-        serde_json::from_str(value.get()).ok()
+        serde_json::from_str(crate::json::abridged(value.get())).ok()
     }
 
     /// Whether the object has no members.

@@ -49,11 +49,11 @@ pub enum Progress {
 pub fn input(dialect: Dialect, body: &[u8]) -> Result<(Endpoint, Input), Malformed> {
     match dialect {
         Dialect::Anthropic => {
-            let [requests] = read(body, ["requests"])?;
+            let [requests] = json::members(body, ["requests"])?;
             Ok((Endpoint::Messages, inline(body, required(requests, "requests")?)?))
         }
         Dialect::Gemini => {
-            let [batch] = read(body, ["batch"])?;
+            let [batch] = json::members(body, ["batch"])?;
             let config = nested(required(batch, "batch")?, &["inputConfig", "input_config"])?;
             let list = nested(required(config, "inputConfig")?, &["requests"])?.ok_or_else(|| {
                 let message = "send the requests inline: Google does not let a gateway read an uploaded file";
@@ -65,7 +65,7 @@ pub fn input(dialect: Dialect, body: &[u8]) -> Result<(Endpoint, Input), Malform
             ))
         }
         Dialect::OpenAi | Dialect::Cohere => {
-            let [path, file] = read(body, ["endpoint", "input_file_id"])?;
+            let [path, file] = json::members(body, ["endpoint", "input_file_id"])?;
             let range = scan::range(body, required(file, "input_file_id")?);
             Ok((endpoint(&text(path, "endpoint")?)?, Input::File(text(file, "input_file_id")?.into(), range)))
         }
@@ -108,39 +108,22 @@ pub fn request_of_line(expected: Endpoint, line: &[u8]) -> Result<Range<usize>, 
 }
 
 fn read_line(line: &[u8]) -> Result<(Endpoint, Range<usize>), Malformed> {
-    let [url, body] = read(line.strip_prefix("\u{feff}".as_bytes()).unwrap_or(line), ["url", "body"])?;
+    let [url, body] =
+        json::members(line.strip_prefix("\u{feff}".as_bytes()).unwrap_or(line), ["url", "body"])?;
     Ok((endpoint(&text(url, "url")?)?, scan::range(line, required(body, "body")?)))
 }
 
 /// The `model` of a request, or of the `batch` in a Gemini body. Gemini has it in the path, and allows it in both.
 pub fn named_models(request: &[u8]) -> Result<Vec<String>, Malformed> {
-    let [model, batch] = read(request, ["model", "batch"])?;
+    let [model, batch] = json::members(request, ["model", "batch"])?;
     let models = model.into_iter().chain(nested(batch.unwrap_or_default(), &["model"])?);
     models.map(|model| text(Some(model), "model").map(Cow::into_owned)).collect()
 }
 
-/// Validates a client's object and returns the values of `names`. Null counts as absent.
-fn read<'a, const N: usize>(object: &'a [u8], names: [&str; N]) -> Result<[Option<&'a [u8]>; N], Malformed> {
-    let (mut values, mut duplicate) = ([None; N], None);
-    json::object(object, |name, value| {
-        if let Some(at) = names.iter().position(|wanted| *wanted == name)
-            && values[at].replace(value.as_bytes()).is_some()
-        {
-            duplicate = Some(names[at]);
-        }
-    })?;
-    let values = values.map(|value| value.filter(|value| *value != b"null"));
-    duplicate.map_or(Ok(values), |name| Err(given_twice(name)))
-}
-
-/// Like `read`, for one member, in any of its spellings, of an object that is already validated.
+/// Like [`json::members`], for one member, in any of its spellings, of an object that is already validated.
 fn nested<'a>(object: &'a [u8], spellings: &[&str]) -> Result<Option<&'a [u8]>, Malformed> {
-    let value = scan::unique_member(object, spellings).map_err(|_| given_twice(spellings[0]))?;
+    let value = scan::unique_member(object, spellings).map_err(|_| json::given_twice(spellings[0]))?;
     Ok(value.filter(|value| *value != b"null"))
-}
-
-fn given_twice(name: &str) -> Malformed {
-    Malformed::new(format!("`{name}` is given twice"))
 }
 
 fn required<'a>(value: Option<&'a [u8]>, name: &str) -> Result<&'a [u8], Malformed> {

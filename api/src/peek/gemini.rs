@@ -4,7 +4,7 @@
 
 use super::{PathParams, Peek};
 use crate::error::Malformed;
-use crate::json::{self, excerpt};
+use crate::json::{self, excerpt, given_twice};
 use crate::terms::{BillingTerms, TermValue};
 use crate::{scan, slice};
 
@@ -56,8 +56,4 @@ fn output_cap(config: &str) -> Result<Option<u64>, Malformed> {
     cap.parse().map(Some).map_err(|_| {
         Malformed::at(PATH, format!("`{PATH}` must be a non-negative integer, not `{}`", excerpt(&cap)))
     })
-}
-
-fn given_twice(path: &str) -> Malformed {
-    Malformed::at(path, format!("`{path}` is given twice"))
 }

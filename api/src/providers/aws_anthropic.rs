@@ -9,6 +9,7 @@ use http::HeaderMap;
 use super::aws_bedrock::{counting_path, headers, model_path};
 use super::{Address, Provider, anthropic};
 use crate::edit::Draft;
+use crate::scan;
 use crate::wire::Wire;
 
 pub(super) const PROVIDER: Provider = Provider {
@@ -77,14 +78,14 @@ fn body(draft: &mut Draft, address: &Address<'_>) {
 /// Wraps a token counting request. Bedrock expects a complete InvokeModel body in base64.
 fn wrap_for_counting(draft: &mut Draft) {
     // That body must have a `max_tokens` greater than its thinking budget.
-    let thinking: serde_json::Value = draft
-        .value("thinking")
-        .and_then(|thinking| serde_json::from_slice(&thinking).ok())
-        .unwrap_or_default();
-    draft.set("max_tokens", json(&thinking["budget_tokens"].as_u64().unwrap_or(0).saturating_add(1)));
+    let thinking = draft.value("thinking").unwrap_or_default();
+    let budget =
+        scan::member(&thinking, "budget_tokens").and_then(|budget| str::from_utf8(budget).ok()?.parse().ok());
+    drop(thinking);
+    draft.set("max_tokens", json(&budget.unwrap_or(0_u64).saturating_add(1)));
     let request = std::mem::replace(draft, Draft::read(Bytes::new())).finish().concat();
-    let body = serde_json::json!({"input": {"invokeModel": {"body": STANDARD.encode(request)}}});
-    *draft = Draft::read(Bytes::from(body.to_string()));
+    let encoded = STANDARD.encode(request);
+    *draft = Draft::read([r#"{"input":{"invokeModel":{"body":""#, &encoded, r#""}}}"#].concat().into());
 }
 
 fn requested_betas(client: &HeaderMap) -> Vec<&str> {

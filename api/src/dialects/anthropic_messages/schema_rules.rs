@@ -20,6 +20,7 @@ use serde_json::value::RawValue;
 
 use crate::canonical::{Json, OutputFormat, Request, Role, Turn};
 use crate::error::Untranslatable;
+use crate::json::abridged;
 
 /// Limits recursion to protect the stack. Real schemas are not this deep.
 const MAX_DEPTH: usize = 64;
@@ -125,10 +126,11 @@ struct AdaptedSchema {
 /// Adapts a schema. Property order is preserved, because the response follows it.
 fn adapt(schema: &Json) -> Result<AdaptedSchema, UnsupportedSchema> {
     let mut adapter = SchemaAdapter::default();
-    let root: Members<'_> = serde_json::from_str(schema.0.get()).map_err(|_| UnsupportedSchema::Invalid)?;
+    let root: Members<'_> =
+        serde_json::from_str(abridged(schema.0.get())).map_err(|_| UnsupportedSchema::Invalid)?;
     for definitions in ["$defs", "definitions"] {
         if let Some(Members(named)) =
-            root.get(definitions).and_then(|json| serde_json::from_str(json.get()).ok())
+            root.get(definitions).and_then(|json| serde_json::from_str(abridged(json.get())).ok())
         {
             let at = |name: &str| format!("#/{definitions}/{name}");
             adapter.definitions.extend(named.into_iter().map(|(name, schema)| (at(&name), schema)));
@@ -138,8 +140,13 @@ fn adapt(schema: &Json) -> Result<AdaptedSchema, UnsupportedSchema> {
         return Err(UnsupportedSchema::Recursive);
     }
     let text = adapter.schema(schema.0.as_ref(), 0)?;
-    let value = |text: &str| serde_json::from_str::<Value>(text).ok();
-    let schema = if value(&text) == value(schema.0.get()) {
+    // Texts are compared, so that only one tree exists at a time.
+    let normalized = |text: &str| {
+        let mut value: Value = serde_json::from_str(text).ok()?;
+        value.sort_all_objects();
+        Some(crate::dialects::to_sized_json(&value, text.len()))
+    };
+    let schema = if normalized(&text) == normalized(schema.0.get()) {
         schema.clone()
     } else {
         RawValue::from_string(text).map(Json).map_err(|_| UnsupportedSchema::Invalid)?
@@ -216,7 +223,7 @@ impl<'a> SchemaAdapter<'a> {
             return Ok(schema.get().to_owned());
         }
         let members: Members<'a> =
-            serde_json::from_str(schema.get()).map_err(|_| UnsupportedSchema::Invalid)?;
+            serde_json::from_str(abridged(schema.get())).map_err(|_| UnsupportedSchema::Invalid)?;
         let has_properties = members.get("properties").is_some();
         let is_object = has_properties || is_type(&members, "object");
         let is_closed = members.get("additionalProperties").is_some_and(|open| open.get() == "false");
@@ -290,7 +297,8 @@ impl<'a> SchemaAdapter<'a> {
 
     /// Adapts a map of named schemas.
     fn named(&mut self, value: &'a RawValue, depth: usize) -> Result<String, UnsupportedSchema> {
-        let Members(named) = serde_json::from_str(value.get()).map_err(|_| UnsupportedSchema::Invalid)?;
+        let Members(named) =
+            serde_json::from_str(abridged(value.get())).map_err(|_| UnsupportedSchema::Invalid)?;
         let mut builder = SchemaBuilder::default();
         for (name, schema) in named {
             builder.add(&name, &self.schema(schema, depth + 1)?);
@@ -299,7 +307,7 @@ impl<'a> SchemaAdapter<'a> {
     }
 
     fn one_or_several(&mut self, value: &'a RawValue, depth: usize) -> Result<String, UnsupportedSchema> {
-        let Ok(schemas) = serde_json::from_str::<Vec<&'a RawValue>>(value.get()) else {
+        let Ok(schemas) = serde_json::from_str::<Vec<&'a RawValue>>(abridged(value.get())) else {
             return self.schema(value, depth + 1);
         };
         let adapted: Result<Vec<String>, UnsupportedSchema> =

@@ -1,11 +1,9 @@
 //! Encodes turns for a Converse upstream: a separate system prompt, then alternating user and assistant messages. Cache
 //! markers become separate blocks.
 
-use std::borrow::Cow;
-
-use base64::Engine;
+use base64::display::Base64Display;
 use base64::prelude::BASE64_STANDARD;
-use serde::Serialize;
+use serde::{Serialize, Serializer};
 use serde_json::value::RawValue;
 
 use super::family::Family;
@@ -15,6 +13,7 @@ use crate::dialects::signature_envelope::is_anthropic_signature;
 use crate::dialects::writer::long_string;
 use crate::dialects::{refuse, tool_input};
 use crate::error::Untranslatable;
+use crate::scan;
 
 /// The `system` and `messages` fields of a request.
 pub(super) struct Conversation<'a> {
@@ -58,8 +57,24 @@ pub(super) enum Block<'a> {
 
 #[derive(Serialize)]
 pub(super) struct Bytes<'a> {
-    #[serde(serialize_with = "long_string")]
-    bytes: Cow<'a, str>,
+    bytes: Data<'a>,
+}
+
+/// The content of a file, which is sent in base64.
+enum Data<'a> {
+    Base64(&'a str),
+    Text(&'a str),
+}
+
+impl Serialize for Data<'_> {
+    fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
+        match self {
+            Self::Base64(data) => long_string(data, serializer),
+            Self::Text(text) => {
+                serializer.collect_str(&Base64Display::new(text.as_bytes(), &BASE64_STANDARD))
+            }
+        }
+    }
 }
 
 #[derive(Serialize)]
@@ -85,8 +100,8 @@ impl CachePoint {
     /// Converts Anthropic's `cache_control`. The TTL is omitted unless it is one hour, because five minutes is the
     /// default.
     pub(super) fn of(marker: &Json) -> Self {
-        let marker: serde_json::Value = serde_json::from_str(marker.0.get()).unwrap_or_default();
-        let ttl = (marker["ttl"] == "1h").then_some("1h");
+        let ttl = scan::member(marker.0.get().as_bytes(), "ttl").and_then(scan::text);
+        let ttl = ttl.is_some_and(|ttl| ttl == "1h").then_some("1h");
         Self { r#type: "default", ttl }
     }
 }
@@ -179,9 +194,9 @@ impl BlockEncoder {
                 let format = files::format(&files::DOCUMENTS, media_type).ok_or_else(|| {
                     refuse(part, &format!("documents of type `{media_type}` are not supported."))
                 })?;
-                (format, Cow::Borrowed(data.as_str()))
+                (format, Data::Base64(data))
             }
-            Source::Text(text) => ("txt", Cow::Owned(BASE64_STANDARD.encode(text))),
+            Source::Text(text) => ("txt", Data::Text(text)),
             Source::Url(_) => return Err(refuse(part, "document URLs are not supported; send the data.")),
         };
         let name = self.names.unique_name(document.title.as_deref());
@@ -194,7 +209,7 @@ fn image<'a>(part: &Part, source: &'a Source) -> Result<Block<'a>, Untranslatabl
         Source::Base64 { media_type, data } => {
             let format = files::format(&files::IMAGES, media_type)
                 .ok_or_else(|| refuse(part, &format!("images of type `{media_type}` are not supported.")))?;
-            Ok(Block::Image { format, source: Bytes { bytes: Cow::Borrowed(data) } })
+            Ok(Block::Image { format, source: Bytes { bytes: Data::Base64(data) } })
         }
         Source::Url(_) | Source::Text(_) => Err(refuse(part, "image URLs are not supported; send the data.")),
     }

@@ -72,7 +72,7 @@ fn titan(request: &Request, model: &str) -> Result<Vec<u8>, Untranslatable> {
         }
         Some(_) => return Err(cohere::fixed_dimensions_error(model)),
     }
-    Ok(body.to_string().into_bytes())
+    Ok(request.encode(&body))
 }
 
 #[derive(Deserialize)]

@@ -42,7 +42,7 @@ pub(super) fn encode_request(request: &Request, target: &Target<'_>) -> Result<V
         }
         body["output_dimension"] = dimensions.into();
     }
-    Ok(body.to_string().into_bytes())
+    Ok(request.encode(&body))
 }
 
 /// The error for setting `dimensions` on a model with fixed dimensions.

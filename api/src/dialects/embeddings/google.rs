@@ -2,8 +2,9 @@
 //! uses `:batchEmbedContents` for all models.
 
 use std::borrow::Cow;
+use std::collections::BTreeMap;
 
-use serde::Deserialize;
+use serde::{Deserialize, Serialize, Serializer};
 use serde_json::value::RawValue;
 use serde_json::{Value, json};
 
@@ -70,13 +71,11 @@ fn encode_request(request: &Request, target: &Target<'_>) -> Result<Vec<u8>, Unt
         super::input_type_names(input_type).map_or(input_type, |(_, google_name)| google_name)
     });
     let content = |text: &String| json!({"parts": [{"text": text}]});
-    let body = match EmbedMethod::of(target.google, target.model) {
+    Ok(match EmbedMethod::of(target.google, target.model) {
         EmbedMethod::Predict => {
-            let instances =
-                request.texts.iter().map(|text| with_optional(json!({"content": text}), "task_type", task));
-            let instances: Vec<Value> = instances.collect();
+            let instance = |text: &String| with_optional(json!({"content": text}), "task_type", task);
             let parameters = with_optional(json!({}), "outputDimensionality", request.dimensions);
-            json!({"instances": instances, "parameters": parameters})
+            request.encode(&Predict { instances: Each(&request.texts, &instance), parameters })
         }
         EmbedMethod::EmbedContent => {
             let [text] = request.texts.as_slice() else {
@@ -84,18 +83,33 @@ fn encode_request(request: &Request, target: &Target<'_>) -> Result<Vec<u8>, Unt
             };
             let config = with_optional(json!({}), "taskType", task);
             let config = with_optional(config, "outputDimensionality", request.dimensions);
-            json!({"content": content(text), "embedContentConfig": config})
+            request.encode(&BTreeMap::from([("content", content(text)), ("embedContentConfig", config)]))
         }
         EmbedMethod::BatchEmbedContents => {
-            let one = |text| {
-                let one = json!({"model": format!("models/{}", target.model), "content": content(text)});
+            let one = |text: &String| {
+                let one = json!({"model": format!("models/{}", target.model)});
+                let one = with_optional(one, "content", Some(content(text)));
                 let one = with_optional(one, "taskType", task);
                 with_optional(one, "outputDimensionality", request.dimensions)
             };
-            json!({"requests": request.texts.iter().map(one).collect::<Vec<_>>()})
+            request.encode(&BTreeMap::from([("requests", Each(&request.texts, &one))]))
         }
-    };
-    Ok(body.to_string().into_bytes())
+    })
+}
+
+#[derive(Serialize)]
+struct Predict<'a> {
+    instances: Each<'a>,
+    parameters: Value,
+}
+
+/// A list with an object for each text. Only one exists at a time, because it is far larger than a short text.
+struct Each<'a>(&'a [String], &'a dyn Fn(&String) -> Value);
+
+impl Serialize for Each<'_> {
+    fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
+        serializer.collect_seq(self.0.iter().map(self.1))
+    }
 }
 
 /// Sets `member` on `object` if `value` is present.

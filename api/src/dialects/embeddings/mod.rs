@@ -75,6 +75,14 @@ pub(crate) struct Request {
     pub(crate) dropped: Dropped,
 }
 
+impl Request {
+    /// Serializes this request's `body` in an upstream's format.
+    fn encode(&self, body: &impl serde::Serialize) -> Vec<u8> {
+        let capacity: usize = self.texts.iter().map(|text| text.len() + text.len() / 16 + 128).sum();
+        super::to_sized_json(body, capacity + 256)
+    }
+}
+
 /// The vector encoding that the client requested.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(crate) enum Encoding {

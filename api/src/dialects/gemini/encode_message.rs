@@ -128,14 +128,15 @@ impl<'a> ContentsBuilder<'a> {
 
 /// The text of a tool result.
 fn result_text(parts: &[Part]) -> String {
-    let mut text = String::new();
-    for part in parts {
-        if let Content::Text(more) | Content::Document(Document { source: Source::Text(more), .. }) =
+    let texts = parts.iter().filter_map(|part| {
+        let (Content::Text(text) | Content::Document(Document { source: Source::Text(text), .. })) =
             &part.content
-        {
-            text.push_str(more);
-        }
-    }
+        else {
+            return None;
+        };
+        Some(text.as_str())
+    });
+    let mut text = texts.collect::<Vec<_>>().concat();
     if text.is_empty() && parts.iter().any(is_file) {
         SEE_NEXT_MESSAGE.clone_into(&mut text);
     }

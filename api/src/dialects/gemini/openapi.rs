@@ -85,7 +85,7 @@ fn keyword(name: &str) -> Cow<'_, str> {
 
 /// Converts a list of strings to the numbers that they spell.
 fn numbers(list: &str) -> Option<String> {
-    let texts: Vec<String> = serde_json::from_str(list).ok()?;
+    let texts: Vec<String> = serde_json::from_str(crate::json::abridged(list)).ok()?;
     let numbers: Option<Vec<serde_json::Number>> = texts.iter().map(|text| text.parse().ok()).collect();
     serde_json::to_string(&numbers?).ok()
 }

@@ -205,7 +205,7 @@ pub(in crate::dialects) fn arguments_object(arguments: String) -> String {
         return arguments;
     }
     let wrapped = BTreeMap::from([("raw_arguments", arguments)]);
-    serde_json::to_string(&wrapped).expect("a map of strings always serializes")
+    String::from_utf8(crate::dialects::to_sized_json(&wrapped, 0)).expect("JSON is UTF-8")
 }
 
 fn is_json_object(text: &str) -> bool {

@@ -64,7 +64,7 @@ fn complete(name: &str, value: Bytes) -> Bytes {
             );
             text.finish().concat()
         }
-        "tools" => {
+        "tools" if value.starts_with(b"[") => {
             let Ok(tools) = serde_json::from_slice::<Vec<&RawValue>>(&value) else { return value };
             let defaults = [("description", "null"), ("parameters", "null"), ("strict", "false")];
             let complete = |tool: &&RawValue| {

@@ -206,7 +206,7 @@ struct CustomToolArguments<'a> {
 
 pub(super) fn arguments(input: &str) -> String {
     let text = CustomToolArguments { input: Cow::Borrowed(input) };
-    serde_json::to_string(&text).expect("a struct of strings always serializes")
+    String::from_utf8(crate::dialects::to_sized_json(&text, 0)).expect("JSON is UTF-8")
 }
 
 /// Parses complete arguments as JSON, falling back to an empty object.
