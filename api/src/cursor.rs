@@ -5,7 +5,7 @@ use std::borrow::Cow;
 
 use memchr::memchr2;
 
-use crate::scan::{skip_space, string_end, value_end};
+use crate::scan::{skip_space, string_end, value_end, visited};
 use crate::slice::string;
 
 /// A position before a JSON value, or at the end of the text.
@@ -38,7 +38,7 @@ impl<'a> JsonCursor<'a> {
     pub(crate) fn take_plain_string(&mut self) -> Option<&'a str> {
         let text = self.text.get(self.at..)?.strip_prefix('"')?;
         let end = memchr2(b'"', b'\\', text.as_bytes()).filter(|end| text.as_bytes()[*end] == b'"')?;
-        self.at += end + 2;
+        self.at = visited(self.at, self.at + end + 2);
         Some(&text[..end])
     }
 

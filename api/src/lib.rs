@@ -46,3 +46,6 @@ mod slice;
 mod stats;
 mod tokenizer;
 mod wire;
+
+#[cfg(test)]
+mod linear_test;

@@ -94,13 +94,33 @@ fn key_is(key: &[u8], field: &str) -> bool {
     }
 }
 
+#[cfg(test)]
+thread_local! {
+    static VISITED_BYTES: std::cell::Cell<usize> = const { std::cell::Cell::new(0) };
+}
+
+/// The bytes that this thread has scanned, by which tests measure time.
+#[cfg(test)]
+pub(crate) fn visited_bytes() -> usize {
+    VISITED_BYTES.get()
+}
+
+/// Returns `end`. Tests count the bytes from `start` to it.
+#[inline]
+#[cfg_attr(not(test), expect(unused_variables, reason = "only tests count"))]
+pub(crate) fn visited(start: usize, end: usize) -> usize {
+    #[cfg(test)]
+    VISITED_BYTES.set(VISITED_BYTES.get() + (end - start));
+    end
+}
+
 pub(crate) fn after(text: &[u8], at: usize, expected: u8) -> Option<usize> {
     (text.get(at) == Some(&expected)).then_some(at + 1)
 }
 
 pub(crate) fn skip_space(text: &[u8], from: usize) -> usize {
     let space = text[from..].iter().take_while(|byte| matches!(byte, b' ' | b'\t' | b'\n' | b'\r'));
-    from + space.count()
+    visited(from, from + space.count())
 }
 
 pub(crate) fn value_end(text: &[u8], start: usize) -> Option<usize> {
@@ -109,7 +129,10 @@ pub(crate) fn value_end(text: &[u8], start: usize) -> Option<usize> {
         b'{' | b'[' => nested_end(text, start),
         _ => {
             let end = |byte: &u8| matches!(byte, b',' | b'}' | b']' | b' ' | b'\t' | b'\n' | b'\r');
-            Some(text[start..].iter().position(end).map_or(text.len(), |length| start + length))
+            Some(visited(
+                start,
+                text[start..].iter().position(end).map_or(text.len(), |length| start + length),
+            ))
         }
     }
 }
@@ -129,7 +152,7 @@ fn nested_end(text: &[u8], start: usize) -> Option<usize> {
                 depth -= 1;
                 at += 1;
                 if depth == 0 {
-                    return Some(at);
+                    return Some(visited(start, at));
                 }
             }
             _ => at += 1,

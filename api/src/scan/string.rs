@@ -7,7 +7,7 @@ use std::iter;
 
 use wide::u8x32;
 
-use super::after;
+use super::{after, visited};
 
 const BLOCK_BYTES: usize = 32;
 /// After this many blocks without escapes, a string is probably prose or base64, which a simpler loop can skip.
@@ -85,7 +85,7 @@ fn find_end(text: &[u8], quote: usize, is_valid: impl Fn(&Block) -> bool) -> Opt
         if !is_valid(&Block { start, bytes, inside: !quotes & quotes.wrapping_sub(1), escaped }) {
             return None;
         } else if quotes != 0 {
-            return Some(start + quotes.trailing_zeros() as usize + 1);
+            return Some(visited(quote, start + quotes.trailing_zeros() as usize + 1));
         }
         start += BLOCK_BYTES;
         // Text with escapes stays in this loop, where they cause no mispredicted branches.
