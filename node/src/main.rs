@@ -1,26 +1,12 @@
 //! The `tollgate` binary. This file only dispatches to the subcommands.
 //!
-//! See [`request`] for request handling, [`config`] for configuration loading, and [`wiring`] for how a node combines
-//! them.
+//! See [`tollgate_pipeline`] for request handling, [`tollgate_config`] for configuration loading, and [`wiring`] for how a
+//! node combines them.
 
-mod admin;
 mod commands;
-mod config;
-mod history;
-mod identity;
-mod kubernetes;
 mod listen;
-mod litellm;
-mod member;
-mod peer;
-mod quota;
-mod request;
-mod revocation;
 mod settings;
-mod shared_health;
 mod startup;
-mod telemetry;
-mod usage_stats;
 mod wiring;
 
 use std::process::ExitCode;

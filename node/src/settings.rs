@@ -2,6 +2,7 @@
 
 mod backup;
 mod budget;
+mod components;
 mod import;
 mod keys;
 mod kubernetes;

@@ -1,6 +1,6 @@
 //! Starts this node's cluster membership: it creates a cluster, joins one, or resumes from its data folder.
 //!
-//! This is separate from [`crate::member`] because it needs the admin API and Kubernetes, which both depend on the member.
+//! This is separate from [`tollgate_member`] because it needs the admin API and Kubernetes, which both depend on the member.
 
 use std::io;
 use std::net::SocketAddr;
@@ -9,15 +9,15 @@ use std::time::Duration;
 
 use tokio::runtime::Builder;
 use tokio::time::sleep;
+use tollgate_admin::starting::{StartupServer, WaitingFor};
 use tollgate_cluster::identity::node_identity::NodeIdentity;
 use tollgate_cluster::identity::token::JoinToken;
 use tollgate_cluster::run::{ClusterListener, Node, Settings, Wallets};
+use tollgate_kubernetes::{JoinSecret, StartAction, pod};
+use tollgate_member::Member;
 use tollgate_runtime::files;
 use tollgate_runtime::stop::shutdown_signal;
 
-use crate::admin::starting::{StartupServer, WaitingFor};
-use crate::kubernetes::{JoinSecret, StartAction, pod};
-use crate::member::Member;
 use crate::settings::{DEFAULT_CLUSTER, Run};
 
 /// Worker threads shared by consensus, gossip and the wallet's task.
@@ -44,7 +44,7 @@ pub(crate) fn start(run: &Run, starting: &StartupServer) -> Result<(Member, Opti
     // An existing member skips the Secret, because the API server may be down. A new node reads it before opening the
     // cluster port, so that it does not look like a running member while it waits.
     if let Some(secret) = secret.as_ref().filter(|_| !NodeIdentity::exists_in(&data)) {
-        match runtime.block_on(unless_stopped(secret.start_action(run)))? {
+        match runtime.block_on(unless_stopped(secret.start_action(&run.join_settings())))? {
             StartAction::Bootstrap => join.clear(),
             StartAction::Join(found) => token = Some(found),
         }

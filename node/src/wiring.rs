@@ -13,36 +13,36 @@ use std::time::{Duration, Instant};
 use tokio::net::TcpListener;
 use tokio::signal::unix::{SignalKind, signal};
 use tokio::sync::{Semaphore, watch};
+use tollgate_admin::starting::StartupServer;
+use tollgate_admin::{self as admin, Admin};
 use tollgate_cluster::run::InquiryHandler;
+use tollgate_config::{self as config, Config, ConfigSources, Reloader, Store, environment};
 use tollgate_crds::Locality;
+use tollgate_identity::key_sets::KeySetCache;
+use tollgate_kubernetes::{self as kubernetes, DifferenceRequests, JoinSecret};
+use tollgate_member::Member;
+use tollgate_pipeline::accept::body_memory::BodyMemory;
+use tollgate_pipeline::admit::LargeReservations;
+use tollgate_pipeline::gateway::{Gateway, Limits};
+use tollgate_pipeline::history::History;
+use tollgate_pipeline::mcp::{self, McpState};
+use tollgate_pipeline::objects::jobs;
+use tollgate_pipeline::objects::{ItemStore, items};
+use tollgate_pipeline::peer::PeerRequest;
+use tollgate_pipeline::shared_health;
 use tollgate_ratelimit::Slots;
 use tollgate_runtime::files;
 use tollgate_runtime::stop::shutdown_signal;
 use tollgate_runtime::tasks::{Spawner, Tasks};
 use tollgate_runtime::workers::Workers;
+use tollgate_telemetry::metrics::{Gauges, Metrics};
+use tollgate_telemetry::{AccessLog, Sink, Telemetry};
 use tollgate_upstream::Upstreams;
 use tollgate_upstream::retry::RetryBudget;
 
-use crate::admin::starting::StartupServer;
-use crate::admin::{self, Admin};
-use crate::config::{self, Config, ConfigSources, Reloader, Store, environment};
-use crate::history::History;
-use crate::identity::key_sets::KeySetCache;
-use crate::kubernetes::{self, DifferenceRequests, JoinSecret};
 use crate::listen::{self, Address, ListenerContext};
-use crate::member::Member;
-use crate::peer::PeerRequest;
-use crate::request::accept::body_memory::BodyMemory;
-use crate::request::admit::LargeReservations;
-use crate::request::gateway::{Gateway, Limits};
-use crate::request::mcp::{self, McpState};
-use crate::request::objects::jobs;
-use crate::request::objects::{ItemStore, items};
 use crate::settings::Run;
-use crate::shared_health;
 use crate::startup;
-use crate::telemetry::metrics::{Gauges, Metrics};
-use crate::telemetry::{AccessLog, Sink, Telemetry};
 
 /// Why a node stopped.
 pub(crate) enum ExitReason {
@@ -179,7 +179,7 @@ impl Node {
             member: Arc::clone(&member),
             differences: differences.clone(),
         };
-        let sources = if kubernetes::start(settings, kubernetes, &metrics)? {
+        let sources = if kubernetes::start(settings.kubernetes_options(), kubernetes, &metrics)? {
             // No default routes are generated: nothing is served until it is configured.
             ConfigSources { files: settings.files(), generated: String::new() }
         } else {
@@ -192,7 +192,7 @@ impl Node {
             gauges: gauges.clone(),
             upstreams,
         };
-        let history = Arc::new(History::start(settings, &member, config.clone())?);
+        let history = Arc::new(History::start(settings.history_setup()?, &member, config.clone())?);
         let telemetry =
             Telemetry::new(metrics, access_log(settings, &gauges)?, Arc::clone(&history.incidents))?;
         let gateway = Arc::new(Gateway {

@@ -7,11 +7,11 @@ use http::{Method, Request, StatusCode, Uri, header};
 use http_body_util::{BodyExt, Full, Limited};
 use hyper_util::client::legacy::Client;
 use hyper_util::rt::TokioExecutor;
+use tollgate_admin::backup;
 use tollgate_crds::Egress;
 use tollgate_upstream::connect::{Connector, TransportConfig};
 
 use super::sessions;
-use crate::admin::backup;
 use crate::settings::AdminArgs;
 
 /// Timeout for a whole request, including the response body.
@@ -129,7 +129,7 @@ async fn exchange(
         request = request.header(header::AUTHORIZATION, format!("Bearer {token}"));
     }
     if let Some(name) = operator_name() {
-        request = request.header(crate::admin::audit::OPERATOR_HEADER, super::inspect::escape_query(&name));
+        request = request.header(tollgate_admin::audit::OPERATOR_HEADER, super::inspect::escape_query(&name));
     }
     if let Some(payload) = &payload {
         request = request.header(header::CONTENT_TYPE, payload.content_type);

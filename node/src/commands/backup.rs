@@ -4,13 +4,13 @@ use std::process::ExitCode;
 
 use http::{Method, StatusCode};
 use serde_json::json;
+use tollgate_admin::backup::PATH;
 use tollgate_cluster::backup::{BackupKey, RestoreFolder};
 use tollgate_cluster::state::archive::Digest;
 use tollgate_ledger::backup::{self, BackupOptions, BackupSource, OnMissing, Report, RestoreOptions};
 
 use super::admin_client::{RequestBody, call_admin, operator_name, send_request};
 use super::inspect::{parse_response, print_result, print_warnings};
-use crate::admin::backup::PATH;
 use crate::settings::{BackupArgs, RestoreArgs};
 
 pub(crate) fn backup(args: &BackupArgs) -> ExitCode {

@@ -6,12 +6,12 @@ use std::os::unix::fs::OpenOptionsExt as _;
 use std::path::Path;
 use std::process::ExitCode;
 
+use tollgate_config as config;
 use tollgate_crds::Severity;
+use tollgate_import::{self as litellm, Input, Output};
 use tollgate_ratelimit::ledger::limits::MAX_BUDGETS;
 
 use super::fail;
-use crate::config;
-use crate::litellm::{self, Input, Output};
 use crate::settings::{ImportCommand, LitellmArgs};
 
 pub(crate) fn run(ImportCommand::Litellm(args): &ImportCommand) -> ExitCode {

@@ -6,12 +6,12 @@ use std::process::ExitCode;
 use http::Method;
 use jiff::Timestamp;
 use serde_json::{Value, json};
+use tollgate_identity::secret;
 
 use super::admin_client::{RequestBody, call_admin_with_body, send_request};
 use super::budget::format_time;
 use super::fail;
 use super::inspect::{align, format_fields, items, parse_response, print_result, print_warnings, show};
-use crate::identity::secret;
 use crate::settings::{AdminArgs, CreateKeyArgs, KeyCommand};
 
 const PATH: &str = "/v1/keys";

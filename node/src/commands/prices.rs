@@ -9,14 +9,14 @@ use std::time::Duration;
 use bytes::Bytes;
 use http::Method;
 use serde_json::{Value, json};
+use tollgate_admin::resources::PATH;
+use tollgate_config::entry::MAX_ENTRY_BYTES;
 use tollgate_crds::catalog::{Catalog, Changes, Import};
 use tollgate_runtime::clock;
 
 use super::admin_client::{RequestBody, call_admin, call_admin_with_body};
 use super::inspect::{items, parse_response_of, print_result};
 use super::resources::print_changes;
-use crate::admin::resources::PATH;
-use crate::config::entry::MAX_ENTRY_BYTES;
 use crate::settings::{AdminArgs, FallbackArgs, ImportArgs, PricesCommand};
 
 const MAX_SOURCE_BYTES: usize = 64 << 20;

@@ -6,13 +6,13 @@ use std::process::ExitCode;
 use http::Method;
 use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, utf8_percent_encode};
 use serde_json::Value;
+use tollgate_admin::resources::{PATH, WRITTEN_MEDIA_TYPE, is_kind};
+use tollgate_config as config;
 use tollgate_crds::{Loaded, ResourceSource, Severity, kinds};
 
 use super::admin_client::{RequestBody, call_admin, call_admin_with_body};
 use super::fail;
 use super::inspect::{format_value, items, parse_response, print, print_result, table};
-use crate::admin::resources::{PATH, WRITTEN_MEDIA_TYPE, is_kind};
-use crate::config;
 use crate::settings::{AdminArgs, Apply, Delete, Get, Output};
 
 pub(crate) fn apply(settings: &Apply) -> ExitCode {

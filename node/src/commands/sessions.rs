@@ -9,10 +9,10 @@ use std::path::{Path, PathBuf};
 use http::{Method, StatusCode};
 use serde::{Deserialize, Serialize};
 use serde_json::json;
+use tollgate_admin::sign_in::cli::Tokens;
 use tollgate_runtime::clock;
 
 use super::admin_client::{AdminResponse, RequestBody, admin_url, send_with_token};
-use crate::admin::sign_in::cli::Tokens;
 use crate::settings::AdminArgs;
 
 pub(super) const TOKEN_PATH: &str = "/auth/token";

@@ -3,10 +3,10 @@
 
 use std::process::ExitCode;
 
+use tollgate_config as config;
 use tollgate_crds::Severity;
 
 use super::fail;
-use crate::config;
 use crate::settings::Validate;
 
 pub(crate) fn run(settings: &Validate) -> ExitCode {

@@ -23,13 +23,13 @@ use tokio::io::{AsyncRead, AsyncWrite};
 use tokio::net::TcpStream;
 use tokio_rustls::TlsAcceptor;
 use tollgate_crds::{InboundPort, Protocol};
+use tollgate_pipeline::websocket::Session;
+use tollgate_pipeline::{self as request, accept::Incoming};
 
 use super::activity::Activity;
 use super::linger::Lingering;
 use super::write_timeout::WriteTimeout;
 use super::{Address, ListenerContext};
-use crate::request::websocket::Session;
-use crate::request::{self, accept::Incoming};
 
 const HANDSHAKE_TIMEOUT: Duration = Duration::from_secs(10);
 /// The first byte of every TLS connection: a handshake record (RFC 8446, section 5.1).

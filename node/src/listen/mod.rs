@@ -18,13 +18,12 @@ use std::time::Duration;
 
 use tokio::net::{TcpListener, TcpStream};
 use tokio::sync::{Semaphore, watch};
-
-use crate::config::ActiveConfig;
-use crate::request::gateway::Gateway;
-
-use tls::Certificates;
+use tollgate_config::ActiveConfig;
+use tollgate_pipeline::gateway::Gateway;
 use tollgate_runtime::tasks::Spawner;
 use tollgate_runtime::workers::Workers;
+
+use tls::Certificates;
 
 /// Max open client connections. Further connections wait in the accept queue.
 const MAX_CONNECTIONS: usize = 16_384;

@@ -1,0 +1,361 @@
+//! Manual budget adjustments: top-ups for the current window, and resets. Each is a ledger entry with a reason and an
+//! operator, recorded separately from spending. A strict budget therefore never spends more than its limit plus its
+//! adjustments. Requests with the same ID are idempotent.
+
+mod delegation;
+mod new_bucket;
+
+use http::StatusCode;
+use schemars::JsonSchema;
+use serde::{Deserialize, Serialize};
+use serde_json::Value;
+use tollgate_cluster::state::{Applied, Proposal};
+use tollgate_cluster::wallet::clock;
+use tollgate_config::budgets::wait_until_reconciled;
+use tollgate_crds::Snapshot;
+use tollgate_ratelimit::budget::{BucketName, Budget, BudgetId, Key};
+use tollgate_ratelimit::ledger::command::{Adjustment, BucketAdjustment};
+use tollgate_ratelimit::ledger::limits::MAX_ADJUSTMENT_CHANGES;
+use tollgate_ratelimit::ledger::outcome::{Outcome, Rejected};
+use tollgate_ratelimit::ledger::{AppliedAdjustment, BucketView};
+use tollgate_ratelimit::time::Timestamp;
+use tollgate_ratelimit::{Command, Ledger};
+
+use super::nodes::{catch_up, write_idempotent};
+use super::principal::Principal;
+use super::reply::{ApiError, JSON, Json, JsonResult};
+use super::route::Call;
+use super::selection::Selection;
+
+pub(super) const GIVE_PATH: &str = "/v1/budgets/give";
+/// The maximum number of bucket keys listed in an error message.
+const MAX_LISTED_KEYS: usize = 20;
+/// The operator name used if the request has none.
+const DEFAULT_OPERATOR: &str = "admin API";
+
+/// A request to top up or reset a budget.
+#[derive(Debug, Deserialize, JsonSchema)]
+#[serde(deny_unknown_fields)]
+pub(super) struct AdjustmentRequest {
+    /// The budget's name. The namespace is optional if the name is unique.
+    budget: String,
+    /// The bucket to adjust, if the budget has `per`.
+    #[serde(rename = "for")]
+    whom: Option<String>,
+    /// The amount to add, in the same format as in manifests. Omit it for a reset.
+    #[schemars(extend("type" = ["string", "number", "null"]))]
+    amount: Option<Value>,
+    reason: String,
+    /// The operator's name, for the log. A verified name replaces it.
+    by: Option<String>,
+    /// An idempotency key: repeating a request with the same ID has no further effect. The default is random.
+    id: Option<String>,
+}
+
+#[derive(Serialize, JsonSchema)]
+pub(super) struct AdjustmentLog {
+    entries: Vec<AdjustmentRecord>,
+}
+
+/// A manual adjustment of a budget.
+#[derive(Serialize, JsonSchema)]
+pub(super) struct AdjustmentRecord {
+    id: String,
+    at_ms: u64,
+    by: String,
+    reason: String,
+    changes: Vec<BucketChange>,
+}
+
+#[derive(Serialize, JsonSchema)]
+struct BucketChange {
+    budget: Option<String>,
+    /// The name of the budget's unit.
+    counts: Option<String>,
+    key: String,
+    r#for: Option<String>,
+    /// The start of the adjusted window, in Unix milliseconds.
+    from_ms: Option<u64>,
+    amount: i64,
+}
+
+/// Records the requested adjustment and returns the ledger entry.
+pub(super) async fn adjust(Call { admin, principal, uri, body, .. }: Call) -> JsonResult<AdjustmentRecord> {
+    // Prevents CSRF: browsers cannot send this content type cross-origin without a preflight.
+    if body.media_type != JSON {
+        let reason = format!("expected the content type {JSON}, got `{}`", body.media_type);
+        return Err(ApiError::new(StatusCode::UNSUPPORTED_MEDIA_TYPE, reason));
+    }
+    let (member, is_top_up) = (&admin.gateway.member, uri.path() == GIVE_PATH);
+    let mut request: AdjustmentRequest = body.json().await?;
+    let by = principal.audit_name(request.by.as_deref().unwrap_or(DEFAULT_OPERATOR));
+    request.by = Some(by);
+    if is_top_up != request.amount.is_some() {
+        return Err(ApiError::bad_request("amount: required for give, not allowed for reset"));
+    }
+    let id = request.id.clone().unwrap_or_else(|| format!("{:016x}", rand::random::<u64>()));
+    let outcome_unknown = |reason: String| {
+        ApiError::unavailable(format!(
+            "the adjustment may not have been recorded; retry with the id {id}: {reason}"
+        ))
+    };
+    catch_up(member).await.map_err(outcome_unknown)?;
+    wait_until_reconciled(&admin.gateway.config, member).await;
+    let (selection, config) = (Selection::new(&admin, &principal, Vec::new()), admin.gateway.config.latest());
+    let operator = Operator { principal: &principal, selection: &selection, snapshot: &config.snapshot };
+    let entries = member
+        .node
+        .replica()
+        .with_state(|state| entries((state.quota(), operator), &request, &id, clock::stamp()))?;
+    if !entries.is_empty() {
+        let commands = entries.into_iter().map(|entry| Command::Adjust(Box::new(entry))).collect();
+        let proposal = Proposal::Quota { at: clock::stamp(), commands };
+        check_applied(&write_idempotent(member, proposal).await.map_err(outcome_unknown)?)?;
+        catch_up(member).await.map_err(outcome_unknown)?;
+        wait_until_reconciled(&admin.gateway.config, member).await;
+    }
+    member.node.replica().with_state(|state| {
+        let ledger = state.quota();
+        let recorded = ledger.adjustments().find(|recorded| recorded.entry.id == id);
+        recorded
+            .map(|recorded| Json(adjustment_record(ledger, recorded)))
+            .ok_or_else(|| outcome_unknown("entry not found in the log".to_owned()))
+    })
+}
+
+/// Who makes an adjustment, and the buckets that they can see.
+#[derive(Clone, Copy)]
+struct Operator<'a> {
+    principal: &'a Principal,
+    selection: &'a Selection,
+    snapshot: &'a Snapshot,
+}
+
+/// A budget in the ledger at a given time.
+#[derive(Clone, Copy)]
+struct BudgetContext<'l> {
+    ledger: &'l Ledger,
+    operator: Operator<'l>,
+    budget_id: BudgetId,
+    budget: &'l Budget,
+    now: Timestamp,
+}
+
+/// Builds the ledger entries for a request. Returns none if `id` is already recorded.
+fn entries(
+    (ledger, operator): (&Ledger, Operator<'_>),
+    request: &AdjustmentRequest,
+    id: &str,
+    now: Timestamp,
+) -> Result<Vec<Adjustment>, ApiError> {
+    if let Some(recorded) = ledger.adjustments().find(|recorded| recorded.entry.id == id) {
+        if operator.principal.scope().is_some() && Some(&recorded.entry.by) != request.by.as_ref() {
+            return Err(ApiError::conflict("id: somebody else has used this ID"));
+        }
+        return Ok(Vec::new());
+    }
+    let texts = [("reason", Some(&request.reason)), ("by", request.by.as_ref()), ("id", request.id.as_ref())];
+    for (field, text) in texts {
+        if text.is_some_and(|text| text.chars().any(char::is_control)) {
+            return Err(ApiError::bad_request(format!(
+                "{field}: expected a line of text, without control characters"
+            )));
+        }
+    }
+    let (budget_id, budget) = find((ledger, operator), &request.budget)?;
+    let context = BudgetContext { ledger, operator, budget_id, budget, now: now.max(ledger.now()) };
+    let changes = match &request.amount {
+        Some(amount) => vec![top_up(context, request.whom.as_deref(), amount)?],
+        None => reset(context, request.whom.as_deref())?,
+    };
+    let adjustments = changes.chunks(MAX_ADJUSTMENT_CHANGES).enumerate().map(|(index, changes)| Adjustment {
+        id: if index == 0 { id.to_owned() } else { format!("{id}/{index}") },
+        by: request.by.clone().unwrap_or_else(|| DEFAULT_OPERATOR.to_owned()),
+        reason: request.reason.clone(),
+        buckets: changes.to_vec(),
+        rows: Vec::new(),
+    });
+    Ok(adjustments.collect())
+}
+
+fn find<'l>(
+    (ledger, operator): (&'l Ledger, Operator<'_>),
+    name: &str,
+) -> Result<(BudgetId, &'l Budget), ApiError> {
+    let sees_all = operator.principal.scope().is_none();
+    let is_visible = |budget: &Budget| sees_all || delegation::may_apply(budget, operator);
+    let all = || ledger.budgets().filter(|(_, budget)| !budget.is_retired() && is_visible(budget));
+    if let Some(found) = all().find(|(_, budget)| budget.name == name) {
+        return Ok(found);
+    }
+    let short = |budget: &Budget| budget.name.split_once('/').is_some_and(|(_, short)| short == name);
+    let found: Vec<_> = all().filter(|(_, budget)| short(budget)).collect();
+    match found.as_slice() {
+        [one] => Ok(*one),
+        [] => Err(ApiError::not_found(format!(
+            "there is no budget `{name}`; GET /v1/budgets lists all budgets"
+        ))),
+        several => {
+            let names: Vec<&str> = several.iter().map(|(_, budget)| budget.name.as_str()).collect();
+            Err(ApiError::not_found(format!("`{name}` matches several budgets: {}", names.join(", "))))
+        }
+    }
+}
+
+/// Builds a top-up for one bucket in its current window.
+fn top_up(
+    context: BudgetContext<'_>,
+    selector: Option<&str>,
+    amount: &Value,
+) -> Result<BucketAdjustment, ApiError> {
+    let BudgetContext { budget_id, budget, now, .. } = context;
+    let text = amount.as_str().map_or_else(|| amount.to_string(), str::to_owned);
+    let amount = tollgate_crds::read_amount(&text, &budget.unit)
+        .and_then(|amount| if amount > 0 { Ok(amount) } else { Err("a positive amount".to_owned()) })
+        .map_err(|expected| ApiError::bad_request(format!("amount: expected {expected}, got `{text}`")))?;
+    let window = budget.window.span_at(now).map(|span| span.start);
+    let hint = context
+        .operator
+        .principal
+        .scope()
+        .map_or("", |_| "; people count as part of your team after their first key or request");
+    let key = match (budget.per.is_empty(), selector) {
+        (true, None) => Key::default(),
+        (_, selector) => match select_buckets(context, selector).as_deref() {
+            Ok([one]) => one.name.key.clone(),
+            Ok(several) => return Err(selector_error(budget, selector, several)),
+            Err(unknown) => selector
+                .and_then(|selector| new_bucket::key(context, selector))
+                .ok_or_else(|| ApiError::bad_request(unknown.message.clone() + hint))?,
+        },
+    };
+    delegation::check(context, &key, amount)?;
+    let amount = i64::try_from(amount).map_err(|_| ApiError::bad_request("amount: value is too large"))?;
+    Ok(BucketAdjustment { bucket: BucketName { budget: budget_id, key }, window, amount })
+}
+
+/// Builds the adjustments that reset the selected buckets.
+fn reset(context: BudgetContext<'_>, selector: Option<&str>) -> Result<Vec<BucketAdjustment>, ApiError> {
+    let used = select_buckets(context, selector)?.into_iter().filter(|bucket| bucket.missing > 0);
+    let changes: Vec<_> = used
+        .map(|bucket| BucketAdjustment {
+            window: Some(bucket.window.start),
+            amount: i64::try_from(bucket.missing).unwrap_or(i64::MAX),
+            bucket: bucket.name,
+        })
+        .collect();
+    if changes.is_empty() {
+        let reason = format!("{} needs no reset: nothing was spent in this window", context.budget.name);
+        return Err(ApiError::conflict(reason));
+    }
+    Ok(changes)
+}
+
+/// Returns the current window's open buckets that match `selector`, or all of them if it is `None`.
+fn select_buckets(context: BudgetContext<'_>, selector: Option<&str>) -> Result<Vec<BucketView>, ApiError> {
+    let BudgetContext { ledger, operator, budget_id, budget, now } = context;
+    let current = |bucket: &BucketView| {
+        bucket.name.budget == budget_id
+            && bucket.window.start <= now
+            && now < bucket.window.end
+            && operator.selection.has_bucket(budget, &bucket.name.key)
+    };
+    let all: Vec<BucketView> = ledger.buckets_at(now, 0..u32::MAX).0.into_iter().filter(current).collect();
+    let Some(selector) = selector else { return Ok(all) };
+    let (found, others): (Vec<_>, Vec<_>) = all.into_iter().partition(|bucket| {
+        let key = &bucket.name.key;
+        key.matches_filter(&budget.per, selector)
+            || !budget.per.is_empty() && key.describe(&budget.per) == selector
+    });
+    if found.is_empty() { Err(selector_error(budget, Some(selector), &others)) } else { Ok(found) }
+}
+
+/// Builds the error for a missing, unknown or ambiguous `for`, listing the candidate buckets.
+fn selector_error(budget: &Budget, selector: Option<&str>, buckets: &[BucketView]) -> ApiError {
+    let name = &budget.name;
+    let per: Vec<String> = budget.per.iter().map(ToString::to_string).collect();
+    let got = selector.map(|selector| format!(", got `{selector}`")).unwrap_or_default();
+    let expected = if per.is_empty() {
+        format!("no value, because {name} has no `per`{got}")
+    } else if buckets.is_empty() {
+        format!("a known {}, but {name} has no usage in this window yet{got}", per.join(", "))
+    } else {
+        let keys = buckets.iter().take(MAX_LISTED_KEYS).map(|bucket| bucket.name.key.describe(&budget.per));
+        let keys: Vec<String> = keys.collect();
+        let more = buckets.len().saturating_sub(MAX_LISTED_KEYS);
+        let more = if more > 0 { format!(" or {more} more") } else { String::new() };
+        format!("one of {}{more}{got}", keys.join("; "))
+    };
+    ApiError::bad_request(format!("for: expected {expected}"))
+}
+
+fn check_applied(applied: &Applied) -> Result<(), ApiError> {
+    let Applied::Quota(outcomes) = applied else {
+        return Err(ApiError::conflict(format!("the ledger rejected the adjustment: {applied:?}")));
+    };
+    let rejected = outcomes
+        .iter()
+        .find_map(|outcome| if let Outcome::Rejected(reason) = outcome { Some(reason) } else { None });
+    match rejected {
+        None => Ok(()),
+        Some(Rejected::Invalid { field, .. }) if field == "buckets.window" => {
+            Err(ApiError::conflict("the window just ended; check whether the adjustment is still needed"))
+        }
+        Some(Rejected::Invalid { field, expected }) => {
+            Err(ApiError::bad_request(format!("{field}: expected {expected}")))
+        }
+        Some(reason) => Err(ApiError::conflict(format!("the ledger rejected the adjustment: {reason}"))),
+    }
+}
+
+/// Lists the manual adjustments, oldest first.
+pub(super) async fn log(Call { admin, principal, .. }: Call) -> JsonResult<AdjustmentLog> {
+    let member = &admin.gateway.member;
+    catch_up(member)
+        .await
+        .map_err(|reason| ApiError::unavailable(format!("cannot read the latest state: {reason}")))?;
+    let selection = principal.scope().map(|_| Selection::new(&admin, &principal, Vec::new()));
+    let entries = member.node.replica().with_state(|state| {
+        let ledger = state.quota();
+        let records = ledger.adjustments().filter_map(|recorded| {
+            let mut recorded = recorded.clone();
+            let Some(selection) = &selection else { return Some(recorded) };
+            recorded.entry.buckets.retain(|BucketAdjustment { bucket, .. }| {
+                ledger
+                    .budget_by_id(bucket.budget)
+                    .is_some_and(|budget| selection.has_bucket(budget, &bucket.key))
+            });
+            Some(recorded).filter(|recorded| !recorded.entry.buckets.is_empty())
+        });
+        records.map(|recorded| adjustment_record(ledger, &recorded)).collect()
+    });
+    Ok(Json(AdjustmentLog { entries }))
+}
+
+fn adjustment_record(
+    ledger: &Ledger,
+    AppliedAdjustment { at, entry }: &AppliedAdjustment,
+) -> AdjustmentRecord {
+    let changes = entry.buckets.iter().map(|BucketAdjustment { bucket, window, amount }| {
+        let budget = ledger.budget_by_id(bucket.budget);
+        BucketChange {
+            budget: budget.map(|budget| budget.name.clone()),
+            counts: budget.map(|budget| budget.unit.name().to_owned()),
+            key: bucket.key.0.to_string(),
+            r#for: budget.map(|budget| bucket.key.describe(&budget.per)),
+            from_ms: window.map(|Timestamp(start_ms)| start_ms),
+            amount: *amount,
+        }
+    });
+    AdjustmentRecord {
+        id: entry.id.clone(),
+        at_ms: at.0,
+        by: entry.by.clone(),
+        reason: entry.reason.clone(),
+        changes: changes.collect(),
+    }
+}
+
+#[cfg(test)]
+#[path = "adjustments_test.rs"]
+mod tests;

@@ -1,0 +1,140 @@
+//! Tests operator adjustments against a ledger that has recorded usage.
+
+use serde_json::json;
+use tollgate_ratelimit::budget::{Enforcement, OnExhausted};
+use tollgate_ratelimit::ledger::command::{Batch, Item, Keep, NodeId, SessionId, Target};
+use tollgate_ratelimit::selector::{BudgetSelector, Dimension};
+use tollgate_ratelimit::unit::Unit;
+use tollgate_ratelimit::window::Window;
+
+use super::*;
+
+const NOW: Timestamp = Timestamp(1_800_000_000_000);
+
+fn budget(name: &str, unit: Unit, per: Vec<Dimension>) -> Budget {
+    Budget {
+        name: name.to_owned(),
+        covers: BudgetSelector::default(),
+        per,
+        unit,
+        limit: 100,
+        window: Window::Lifetime,
+        enforcement: Enforcement::Strict,
+        on_exhausted: OnExhausted::Refuse,
+    }
+}
+
+fn spends(budget: u32, key: &str) -> Item {
+    Item {
+        target: Target::Current(BucketName { budget: BudgetId(budget), key: Key(key.into()) }),
+        want: 0,
+        need: 0,
+        settled: 0,
+        overrun: 30,
+        returned: 0,
+        idle: 0,
+        keep: Keep::Close,
+    }
+}
+
+/// Returns a ledger with 30 spent in `a/all`, and 30 each by alice and bob in `a/each`.
+fn ledger() -> Ledger {
+    let mut ledger = Ledger::new(1);
+    let items = vec![spends(1, ""), spends(2, "alice"), spends(2, "bob")];
+    let commands = [
+        Command::SetBudget(Box::new(budget("a/all", Unit::TotalTokens, Vec::new()))),
+        Command::SetBudget(Box::new(budget("a/each", Unit::Requests, vec![Dimension::User]))),
+        Command::SetBudget(Box::new(budget("b/money", Unit::Cost, Vec::new()))),
+        Command::SetBudget(Box::new(budget("b/all", Unit::Cost, Vec::new()))),
+        Command::OpenSession { node: NodeId(1), incarnation: 1 },
+        Command::Batches(vec![Batch { session: SessionId(1), sequence: 1, items, rows: Vec::new() }]),
+    ];
+    for command in &commands {
+        let applied = ledger.apply(command, NOW);
+        assert!(!matches!(applied.outcome, Outcome::Rejected(_)), "{command:?}: {applied:?}");
+    }
+    ledger
+}
+
+fn admin_entries(
+    ledger: &Ledger,
+    request: &AdjustmentRequest,
+    id: &str,
+) -> Result<Vec<Adjustment>, ApiError> {
+    let principal = Principal::admin(crate::principal::Credential::SharedToken);
+    let operator =
+        Operator { principal: &principal, selection: &Selection::default(), snapshot: &Snapshot::default() };
+    entries((ledger, operator), request, id, NOW)
+}
+
+/// Returns the bucket key and amount of each resulting change, or the error message.
+fn planned_changes(ledger: &Ledger, request: Value) -> Result<Vec<(String, i64)>, String> {
+    let mut request = request;
+    request["reason"] = json!("why");
+    let request: AdjustmentRequest = serde_json::from_value(request).expect("a valid request");
+    let entries = admin_entries(ledger, &request, "id").map_err(|denied| denied.message)?;
+    let changes = entries.into_iter().flat_map(|entry| entry.buckets);
+    Ok(changes.map(|change| (change.bucket.key.0.into(), change.amount)).collect())
+}
+
+#[test]
+#[rustfmt::skip]
+fn adjustments_are_accepted_or_rejected_with_a_reason() {
+    let ledger = ledger();
+    let rows = [
+        (json!({"budget": "a/all", "amount": "50k"}),                      Ok(vec![("", 50_000)]),       "for everybody"),
+        (json!({"budget": "a/all", "amount": 7}),                          Ok(vec![("", 7)]),            "a number"),
+        (json!({"budget": "money", "amount": "25.00 USD"}),                Ok(vec![("", 25_000_000_000)]), "money, of the only budget called so; nothing was spent of it"),
+        (json!({"budget": "a/each", "amount": 7, "for": "alice"}),         Ok(vec![("alice", 7)]),       "one bucket"),
+        (json!({"budget": "a/each", "amount": 7, "for": "user=bob"}),      Ok(vec![("bob", 7)]),         "by its name"),
+        (json!({"budget": "a/all"}),                                       Ok(vec![("", 30)]),           "a reset credits the usage"),
+        (json!({"budget": "a/each"}),                                      Ok(vec![("alice", 30), ("bob", 30)]), "for all of them"),
+        (json!({"budget": "a/each", "for": "bob"}),                        Ok(vec![("bob", 30)]),        "for one"),
+        (json!({"budget": "all", "amount": 7}),                            Err("several budgets: a/all, b/all"), "which"),
+        (json!({"budget": "al", "amount": 7}),                             Err("there is no budget `al`"), "a typing mistake"),
+        (json!({"budget": "a/all", "amount": "7 USD"}),                    Err("integer"),               "tokens are no money"),
+        (json!({"budget": "money", "amount": "7"}),                        Err("a sum in USD"),          "nor the other way"),
+        (json!({"budget": "a/all", "amount": 0}),                          Err("a positive amount"),     "nothing"),
+        (json!({"budget": "a/all", "amount": -7}),                         Err("integer"),               "negative"),
+        (json!({"budget": "a/each", "amount": 7}),                         Err("user=alice; user=bob"),  "to whom"),
+        (json!({"budget": "a/each", "amount": 7, "for": "carol"}),         Err("one of user=alice; user=bob, got `carol`"), "those that there are"),
+        (json!({"budget": "a/all", "amount": 7, "for": "alice"}),          Err("a/all has no `per`"),  "the budget has one bucket"),
+        (json!({"budget": "a/all", "by": "\u{1b}[2J"}),                    Err("by: expected a line"),   "control characters"),
+        (json!({"budget": "b/all"}),                                       Err("b/all needs no reset"),        "nothing to reset"),
+    ];
+    for (wish, want, why) in rows {
+        match (planned_changes(&ledger, wish.clone()), want) {
+            (Ok(got), Ok(want)) => assert_eq!(got, want.into_iter().map(|(key, amount)| (key.to_owned(), amount)).collect::<Vec<_>>(), "{why}"),
+            (Err(got), Err(want)) => assert!(got.contains(want), "{wish}: {why}: {got}"),
+            (got, want) => panic!("{wish}: {why}: {got:?}, not {want:?}"),
+        }
+    }
+}
+
+#[test]
+fn adjustments_are_idempotent_by_id() {
+    let mut ledger = ledger();
+    let request: AdjustmentRequest =
+        serde_json::from_value(json!({"budget": "a/all", "reason": "why"})).expect("a valid request");
+    let first = admin_entries(&ledger, &request, "id").expect("something was spent").remove(0);
+    ledger.apply(&Command::Adjust(Box::new(first)), NOW);
+    assert!(admin_entries(&ledger, &request, "id").is_ok_and(|again| again.is_empty()), "it is known");
+    let again = admin_entries(&ledger, &request, "other").expect_err("nothing was spent since").message;
+    assert!(again.contains("needs no reset"), "{again}");
+    let recorded: Vec<Value> =
+        ledger.adjustments().map(|recorded| json!(adjustment_record(&ledger, recorded))).collect();
+    assert_eq!(recorded[0]["changes"][0]["for"], "everybody");
+    assert_eq!(
+        (&recorded[0]["changes"][0]["amount"], &recorded[0]["by"]),
+        (&json!(30), &json!(DEFAULT_OPERATOR))
+    );
+}
+
+/// This would run for hours if each reset visited all four billion slots.
+#[test]
+fn a_reset_visits_only_the_buckets_that_exist() {
+    let ledger = ledger();
+    for _ in 0..10_000 {
+        assert_eq!(planned_changes(&ledger, json!({"budget": "each"})).unwrap().len(), 2);
+    }
+}

@@ -1,0 +1,138 @@
+//! The audit log endpoint, and the names in it.
+//!
+//! Verified names start with `user:` or `token:`. Operators who share the admin token send a name that the node cannot
+//! verify.
+
+use std::net::SocketAddr;
+use std::sync::Arc;
+
+use http::HeaderMap;
+use schemars::JsonSchema;
+use serde::Serialize;
+use tollgate_cluster::state::history::{AuditEntry, Record};
+use tollgate_cluster::wallet::clock;
+use tollgate_ratelimit::Ledger;
+use tollgate_ratelimit::ledger::AppliedAdjustment;
+use tollgate_ratelimit::money::format_usd;
+use tollgate_ratelimit::selector::matches;
+use tollgate_ratelimit::unit::Unit;
+
+use super::Admin;
+use super::params::{self, decoded, pairs, parse_time_ms};
+use super::principal::Principal;
+use super::reply::{ApiError, Json, JsonResult};
+use super::route::{Call, Parameter, Values};
+
+/// The header that carries the operator's name, percent-encoded.
+pub const OPERATOR_HEADER: &str = "x-tollgate-operator";
+const MAX_NAME_BYTES: usize = 100;
+const DEFAULT_LIMIT: usize = 100;
+
+pub(super) const PARAMETERS: [Parameter; 6] = [
+    Parameter::new("resource", Values::Text, "Only changes whose resource contains this text."),
+    Parameter::new("by", Values::Text, "Only changes whose operator contains this text."),
+    params::SINCE,
+    params::UNTIL,
+    params::TIME_ZONE,
+    Parameter::new("limit", Values::PositiveInteger, "The maximum number of changes. The default is 100."),
+];
+
+#[derive(Serialize, JsonSchema)]
+pub(super) struct AuditLog {
+    changes: Vec<AuditRecord>,
+    /// Whether older changes were left out because of `limit`.
+    more: bool,
+}
+
+#[derive(Serialize, JsonSchema)]
+struct AuditRecord {
+    at_ms: u64,
+    by: String,
+    action: String,
+    resource: String,
+    detail: String,
+}
+
+/// The caller's name and address.
+pub(super) fn operator(principal: &Principal, headers: &HeaderMap, peer: SocketAddr) -> String {
+    let sent =
+        decoded(headers.get(OPERATOR_HEADER).and_then(|name| name.to_str().ok()).unwrap_or("somebody"));
+    format!("{} from {}", principal.audit_name(&sent[..sent.floor_char_boundary(MAX_NAME_BYTES)]), peer.ip())
+}
+
+/// Records an operation in the audit log. Skips `/v1/snapshot`, which changes nothing.
+pub(super) fn record_operation(admin: &Admin, path: &str, by: String) {
+    let history = &admin.gateway.history;
+    let Some((resource, action)) = path.trim_start_matches("/v1/").rsplit_once('/') else { return };
+    let detail = format!("on node {}", history.cluster.node().member().name);
+    let (action, resource) = (action.to_owned(), resource.to_owned());
+    let change = AuditEntry { at: clock::stamp(), by, action, resource, detail };
+    if history.is_detailed()
+        && let Err(error) = history.cluster.record(Record::Audit(change))
+    {
+        tracing::warn!("{path} succeeded, but the audit log write failed: {error}");
+    }
+}
+
+/// Handles `/v1/audit`.
+pub(super) async fn list(Call { admin, uri, .. }: Call) -> JsonResult<AuditLog> {
+    let cluster = &admin.gateway.history.cluster;
+    cluster
+        .catch_up()
+        .map_err(|error| ApiError::unavailable(format!("cannot read the latest state: {error}")))?;
+    let mut all: Vec<Arc<AuditEntry>> = cluster.with_state(|state| {
+        let adjustments =
+            state.quota().adjustments().filter_map(|recorded| audit_record(state.quota(), recorded));
+        state.history().audit.iter().cloned().chain(adjustments.map(Arc::new)).collect()
+    });
+    all.sort_by_key(|item| item.at);
+    let limit = filter(&mut all, uri.query()).map_err(ApiError::bad_request)?;
+    let records = all.iter().rev().take(limit).map(|item| {
+        let AuditEntry { at, by, action, resource, detail } = AuditEntry::clone(item);
+        AuditRecord { at_ms: at.0, by, action, resource, detail }
+    });
+    Ok(Json(AuditLog { changes: records.collect(), more: all.len() > limit }))
+}
+
+/// Retains the records that match the query, and returns the query's limit.
+fn filter(all: &mut Vec<Arc<AuditEntry>>, query: Option<&str>) -> Result<usize, String> {
+    let pairs = pairs(query);
+    let (now, mut limit) = (params::now(&pairs)?, DEFAULT_LIMIT);
+    for (name, value) in &pairs {
+        let pattern = format!("*{}*", params::pattern(name, value)?.to_lowercase().replace([' ', '/'], "*"));
+        match name.as_str() {
+            "resource" => all.retain(|item| matches(&pattern, &item.resource.to_lowercase())),
+            "by" => all.retain(|item| matches(&pattern, &item.by.to_lowercase())),
+            "since" | "until" => {
+                let at = parse_time_ms(name, value, &now)?;
+                all.retain(|item| (item.at.0 >= at) == (name == "since"));
+            }
+            "limit" => limit = params::count(name, value)?,
+            "time_zone" => {}
+            _ => {
+                return Err(format!("expected resource, by, since, until, time_zone or limit, got `{name}`"));
+            }
+        }
+    }
+    Ok(limit)
+}
+
+fn audit_record(ledger: &Ledger, AppliedAdjustment { at, entry }: &AppliedAdjustment) -> Option<AuditEntry> {
+    let first = entry.buckets.first()?;
+    let budget = ledger.budget_by_id(first.bucket.budget)?;
+    let sum = entry.buckets.iter().map(|item| item.amount).fold(0, i64::saturating_add);
+    let amount = sum.unsigned_abs();
+    let amount = if budget.unit == Unit::Cost { format_usd(amount) } else { amount.to_string() };
+    let target = if entry.buckets.len() == 1 {
+        first.bucket.key.describe(&budget.per)
+    } else {
+        format!("{} buckets", entry.buckets.len())
+    };
+    Some(AuditEntry {
+        at: *at,
+        by: entry.by.clone(),
+        action: if sum < 0 { "took" } else { "gave" }.to_owned(),
+        resource: format!("Budget {}", budget.name),
+        detail: format!("{amount} for {target}: {}", entry.reason),
+    })
+}

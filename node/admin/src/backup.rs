@@ -1,0 +1,73 @@
+//! The node's side of `tollgate backup`: an encrypted copy of the state, and the volumes in parts. The client writes
+//! them to the destination, so the node needs no access to it.
+
+use axum::response::Response;
+use bytes::Bytes;
+use http::StatusCode;
+use schemars::JsonSchema;
+use serde::Deserialize;
+use tollgate_cluster::backup::{self, BackupKey};
+use tollgate_cluster::state::State;
+use tollgate_cluster::state::archive::Digest;
+use tollgate_cluster::state::history::{AuditEntry, Record};
+use tollgate_cluster::wallet::clock;
+
+use super::reply::{ApiError, Content, Reply, response};
+use super::route::Call;
+
+/// The path of the state. The paths of volumes start with it.
+pub const PATH: &str = "/v1/backup";
+const OCTET_STREAM: &str = "application/octet-stream";
+
+/// A request for a copy of the state.
+#[derive(Deserialize, JsonSchema)]
+#[serde(deny_unknown_fields)]
+pub(super) struct BackupRequest {
+    /// The 256-bit key to encrypt the copy with, in hexadecimal.
+    key: String,
+}
+
+/// A binary response.
+pub(super) struct Binary(Bytes);
+
+impl Reply for Binary {
+    fn into_response(self) -> Response {
+        response(StatusCode::OK, OCTET_STREAM, self.0)
+    }
+
+    fn responses() -> Vec<(StatusCode, Content)> {
+        vec![(StatusCode::OK, Content::of::<String>(OCTET_STREAM))]
+    }
+}
+
+/// Returns the current state. The audit entry is written first, so no copy leaves the cluster without one.
+pub(super) async fn state(Call { admin, operator, body, .. }: Call) -> Result<Binary, ApiError> {
+    let BackupRequest { key } = body.json().await?;
+    let key = key.parse::<BackupKey>().map_err(ApiError::bad_request)?;
+    let cluster = &admin.gateway.history.cluster;
+    let node = cluster.node();
+    let no_quorum =
+        |error: String| ApiError::unavailable(format!("a backup needs the cluster's leader: {error}"));
+    if cluster.with_state(State::keeps_history) {
+        let (action, resource) = ("backup".to_owned(), "cluster".to_owned());
+        let detail = format!("on node {}", node.member().name);
+        let entry = AuditEntry { at: clock::stamp(), by: operator, action, resource, detail };
+        cluster.record(Record::Audit(entry)).map_err(no_quorum)?;
+    }
+    cluster.catch_up().map_err(no_quorum)?;
+    let secret = node.identity().secret().clone();
+    let bytes = backup::encrypt(node.replica(), &secret, &key)
+        .map_err(|error| ApiError::new(StatusCode::INTERNAL_SERVER_ERROR, error))?;
+    Ok(Binary(bytes.into()))
+}
+
+/// Returns one part of a volume, from this node or from another.
+pub(super) async fn volume(Call { admin, path, .. }: Call) -> Result<Binary, ApiError> {
+    let [digest, part] = &path[..] else { return Err(ApiError::bad_request("expected a digest and a part")) };
+    let digest = digest.parse::<Digest>().map_err(ApiError::bad_request)?;
+    let index = part
+        .parse::<usize>()
+        .map_err(|_| ApiError::bad_request(format!("part: expected a number, got `{part}`")))?;
+    let bytes = admin.gateway.history.archiver.read_part(digest, index);
+    bytes.map(Binary).ok_or_else(|| ApiError::not_found(format!("no reachable node has volume {digest}")))
+}

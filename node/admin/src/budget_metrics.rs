@@ -1,0 +1,64 @@
+//! Budget and volume metrics. Each scrape uses a new recorder, so a bucket's series ends when the bucket is no longer
+//! among the most used.
+
+#![expect(clippy::cast_precision_loss, reason = "Prometheus values are floats")]
+
+use std::sync::atomic::Ordering;
+
+use metrics::{Key, Label, Recorder as _};
+use metrics_exporter_prometheus::PrometheusBuilder;
+use tollgate_ledger::survey::{self, BucketUsage};
+use tollgate_pipeline::history::History;
+use tollgate_ratelimit::unit::Unit;
+use tollgate_telemetry::metrics::{
+    BUDGET_FORECAST, BUDGET_LEFT, BUDGET_LIMIT, BUDGET_SPENT, FILES_DAMAGED, INCIDENTS_DROPPED, LEDGER_ROWS,
+    METADATA, VOLUMES, VOLUMES_MISSING, VOLUMES_UNEXPORTED, WARNINGS_WAITING,
+};
+
+/// Renders the metrics in the Prometheus text format.
+pub(crate) fn render(History { cluster, archiver, incidents, exported, .. }: &History) -> String {
+    let recorder = PrometheusBuilder::new().with_recommended_naming(true).build_recorder();
+    let set = |(name, help): (&'static str, &'static str), labels: &[Label], value: f64| {
+        recorder.describe_gauge(name.into(), None, help.into());
+        recorder.register_gauge(&Key::from_parts(name, labels.to_vec()), &METADATA).set(value);
+    };
+    for status in survey::most_used(cluster, |_| {}) {
+        let BucketUsage { budget, bucket: (_, bucket), spent, allowed, .. } = &status;
+        let (unit, scale) = if budget.unit == Unit::Cost { ("usd", 1e9) } else { (budget.unit.name(), 1.0) };
+        let labels = [
+            Label::new("budget", budget.name.clone()),
+            Label::new("bucket", bucket.key.describe(&budget.per).replace('\\', "%5C")),
+            Label::new("unit", unit.to_owned()),
+            Label::new("kind", if status.is_rate_limit() { "rate" } else { "quota" }),
+        ];
+        let forecast =
+            status.forecast(cluster, &status.burn(cluster)).map(|forecast| (BUDGET_FORECAST, forecast.spent));
+        let amounts =
+            [(BUDGET_LIMIT, *allowed), (BUDGET_SPENT, *spent), (BUDGET_LEFT, allowed.saturating_sub(*spent))];
+        for (metric, amount) in amounts.into_iter().chain(forecast) {
+            set(metric, &labels, amount as f64 / scale);
+        }
+    }
+    let (archive, setup) = (archiver.archive(), &archiver.setup);
+    let (rows, waiting) =
+        cluster.with_state(|state| (state.quota().rows().count(), state.history().warnings.pending.len()));
+    let missing =
+        archive.volumes.iter().filter(|volume| !setup.is_lazy && setup.folder.find(volume.digest).is_none());
+    let exported = exported.as_ref().map_or(usize::MAX, |count| count.load(Ordering::Relaxed));
+    for (metric, count) in [
+        (WARNINGS_WAITING, waiting),
+        (LEDGER_ROWS, rows + archive.closing.map_or(0, |closing| closing.rows.count())),
+        (VOLUMES, archive.volumes.len()),
+        (VOLUMES_MISSING, missing.count()),
+        (VOLUMES_UNEXPORTED, archive.volumes.len().saturating_sub(exported)),
+    ] {
+        set(metric, &[], count as f64);
+    }
+    for ((name, help), count) in
+        [(INCIDENTS_DROPPED, incidents.dropped()), (FILES_DAMAGED, setup.folder.damaged_count())]
+    {
+        recorder.describe_counter(name.into(), None, help.into());
+        recorder.register_counter(&Key::from_name(name), &METADATA).absolute(count);
+    }
+    recorder.handle().render()
+}

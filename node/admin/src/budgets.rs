@@ -1,0 +1,204 @@
+//! Budget status: the amounts spent, leased and remaining, and the reset time. Any node can serve this endpoint.
+
+use std::collections::BTreeMap;
+
+use schemars::JsonSchema;
+use serde::Serialize;
+use tollgate_cluster::wallet::clock;
+use tollgate_config::budgets::wait_until_reconciled;
+use tollgate_ratelimit::budget::{BucketName, Budget, Enforcement, OnExhausted};
+use tollgate_ratelimit::ledger::BucketView;
+use tollgate_ratelimit::overrides::BucketLimit;
+use tollgate_ratelimit::time::Timestamp;
+use tollgate_ratelimit::unit::Unit;
+use tollgate_ratelimit::window::Window;
+
+use super::missing_regions::{self, MissingRegion};
+use super::reply::Json;
+use super::route::Call;
+use super::schemas;
+use super::selection::Selection;
+
+/// The maximum number of buckets listed per budget.
+const MAX_BUCKETS: usize = 1_000;
+
+/// Buckets visited per read of the replicated state. A read blocks writes, and this limit keeps each read under a
+/// millisecond.
+const BUCKETS_PER_READ: u32 = 2_000;
+
+#[derive(Serialize, JsonSchema)]
+pub(super) struct BudgetList {
+    budgets: Vec<BudgetStatus>,
+    /// The regions whose recent usage is not included. Omitted if there are none.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    missing_regions: Vec<MissingRegion>,
+}
+
+/// A budget in its current window. Costs are in nano-USD.
+#[derive(Serialize, JsonSchema)]
+struct BudgetStatus {
+    name: String,
+    #[serde(with = "schemas::Unit")]
+    unit: Unit,
+    limit: u64,
+    #[serde(with = "schemas::Enforcement")]
+    enforcement: Enforcement,
+    #[serde(with = "schemas::OnExhausted")]
+    on_exhausted: OnExhausted,
+    /// The unit's name.
+    counts: String,
+    /// The budget's `per` attributes. Each combination of their values has its own bucket.
+    divided_by: Vec<String>,
+    spent: u64,
+    /// Leased to nodes and not yet spent.
+    held: u64,
+    /// The lowest amount that any bucket can still lease.
+    left: i64,
+    /// The lowest amount that any bucket can still spend, including what is leased to nodes.
+    remaining: i64,
+    /// The sum of manual adjustments.
+    adjusted: i64,
+    /// The bucket with the lowest balance, if the budget has `per`.
+    left_for: Option<String>,
+    /// When that bucket is full again, in Unix milliseconds, or null if never.
+    whole_ms: Option<u64>,
+    /// The amount reserved for each region.
+    reserved: BTreeMap<String, u64>,
+    /// At most 1,000 buckets.
+    buckets: Vec<BucketStatus>,
+}
+
+/// One bucket of a budget. Times are in Unix milliseconds.
+#[derive(Serialize, JsonSchema)]
+struct BucketStatus {
+    key: String,
+    /// The bucket's `per` values in readable form.
+    r#for: String,
+    from_ms: u64,
+    until_ms: u64,
+    /// When the bucket is full again, or null if never.
+    whole_ms: Option<u64>,
+    /// The bucket's override, or else the budget's limit.
+    limit: u64,
+    /// The limit plus adjustments. For a rolling window, the total refilled so far replaces the limit.
+    allowed: i64,
+    spent: u64,
+    leased: u64,
+    /// The amount that can still be leased. Negative if the bucket is in debt.
+    left: i64,
+    /// The amount that can still be spent: `left` plus `leased`.
+    remaining: i64,
+    /// The part of `spent` that was leased to lost nodes and is assumed to be spent.
+    forfeited: u64,
+    adjusted: i64,
+}
+
+/// Handles `/v1/budgets`.
+pub(super) async fn list(Call { admin, principal, .. }: Call) -> Json<BudgetList> {
+    wait_until_reconciled(&admin.gateway.config, &admin.gateway.member).await;
+    let replica = admin.gateway.member.node.replica();
+    // The ledger retains deleted budgets. Do not list them.
+    let (now, budgets) = replica.with_state(|state| {
+        let ledger = state.quota();
+        let active = ledger.budgets().filter(|(_, budget)| !budget.is_retired());
+        let active: Vec<_> = active.map(|(id, budget)| (id, budget.clone())).collect();
+        (clock::stamp().max(ledger.now()), active)
+    });
+    let mut buckets: BTreeMap<_, Vec<BucketView>> = BTreeMap::new();
+    let mut next = Some(0_u32);
+    while let Some(index) = next {
+        let range = index..index.saturating_add(BUCKETS_PER_READ);
+        let (page, next_index) = replica.with_state(|state| state.quota().buckets_at(now, range));
+        for bucket in page {
+            buckets.entry(bucket.name.budget).or_default().push(bucket);
+        }
+        next = next_index;
+    }
+    let selection = principal.scope().map(|_| Selection::new(&admin, &principal, Vec::new()));
+    let all = budgets.iter().filter_map(|(id, budget)| {
+        let mut buckets = buckets.remove(id).unwrap_or_default();
+        let mut capacity = BucketLimit::of(budget).capacity;
+        if let Some(selection) = &selection {
+            buckets.retain(|bucket| selection.has_bucket(budget, &bucket.name.key));
+            if buckets.is_empty() {
+                let names =
+                    selection.expected_keys(budget).into_iter().map(|key| BucketName { budget: *id, key });
+                capacity = replica.with_state(|state| {
+                    names.filter_map(|name| Some(state.quota().bucket_limit(&name)?.capacity)).min()
+                })?;
+            }
+        }
+        let reserved = replica.with_state(|state| state.quota().reserved(*id).cloned().unwrap_or_default());
+        Some(budget_status((budget, capacity), &buckets, reserved, now))
+    });
+    Json(BudgetList {
+        budgets: all.collect(),
+        missing_regions: missing_regions::in_replica(&admin.gateway.member),
+    })
+}
+
+/// Summarizes a budget. `remaining` and `left_for` describe the bucket with the lowest balance. Without buckets,
+/// `capacity` remains.
+fn budget_status(
+    (budget, capacity): (&Budget, u64),
+    buckets: &[BucketView],
+    reserved: BTreeMap<String, u64>,
+    now: Timestamp,
+) -> BudgetStatus {
+    let current = || buckets.iter().filter(|bucket| bucket.window.start <= now && now < bucket.window.end);
+    let lowest = current().min_by_key(|bucket| remaining(bucket));
+    let least_free = current().map(|bucket| bucket.free).min();
+    let is_rolling = matches!(budget.window, Window::Rolling(_));
+    let full_at = match (lowest, &budget.window) {
+        (Some(bucket), _) => Some(bucket.full_at),
+        (None, Window::Rolling(_)) => Some(now),
+        (None, window) => window.span_at(now).map(|span| span.end),
+    };
+    let per: Vec<String> = budget.per.iter().map(ToString::to_string).collect();
+    let spent = current().map(|bucket| if is_rolling { bucket.missing } else { bucket.spent });
+    BudgetStatus {
+        reserved,
+        name: budget.name.clone(),
+        unit: budget.unit.clone(),
+        limit: budget.limit,
+        enforcement: budget.enforcement,
+        on_exhausted: budget.on_exhausted,
+        counts: budget.unit.name().to_owned(),
+        spent: spent.fold(0, u64::saturating_add),
+        held: current().map(|bucket| bucket.outstanding).fold(0, u64::saturating_add),
+        left: i64::try_from(least_free.unwrap_or(capacity.into())).unwrap_or(i64::MAX),
+        remaining: lowest.map_or(i64::try_from(capacity).unwrap_or(i64::MAX), remaining),
+        adjusted: current().map(|bucket| bucket.adjusted).fold(0, i64::saturating_add),
+        left_for: lowest.filter(|_| !per.is_empty()).map(|bucket| bucket.name.key.describe(&budget.per)),
+        divided_by: per,
+        whole_ms: full_at.and_then(finite_ms),
+        buckets: buckets.iter().take(MAX_BUCKETS).map(|bucket| bucket_status(budget, bucket)).collect(),
+    }
+}
+
+fn bucket_status(budget: &Budget, bucket: &BucketView) -> BucketStatus {
+    BucketStatus {
+        key: bucket.name.key.0.to_string(),
+        r#for: bucket.name.key.describe(&budget.per),
+        from_ms: bucket.window.start.0,
+        until_ms: bucket.window.end.0,
+        whole_ms: finite_ms(bucket.full_at),
+        limit: bucket.limit.limit,
+        allowed: i64::try_from(bucket.allowed).unwrap_or(i64::MAX),
+        spent: bucket.spent,
+        leased: bucket.outstanding,
+        left: i64::try_from(bucket.free).unwrap_or(i64::MAX),
+        remaining: remaining(bucket),
+        forfeited: bucket.forfeited,
+        adjusted: bucket.adjusted,
+    }
+}
+
+fn remaining(bucket: &BucketView) -> i64 {
+    i64::try_from(bucket.free + i128::from(bucket.outstanding)).unwrap_or(i64::MAX)
+}
+
+/// Returns `None` for `Timestamp::NEVER`.
+fn finite_ms(at: Timestamp) -> Option<u64> {
+    (at < Timestamp::NEVER).then_some(at.0)
+}

@@ -1,0 +1,243 @@
+//! Explains how a request would be handled: its consumer, its route, and each backend's budgets and balances. The
+//! verdict comes from a dry run of the request pipeline.
+
+use std::collections::BTreeMap;
+use std::net::{IpAddr, Ipv4Addr};
+use std::sync::Arc;
+
+use http::{HeaderMap, HeaderValue, Method, Uri, header};
+use schemars::JsonSchema;
+use serde::{Deserialize, Serialize};
+use tollgate_cluster::wallet::clock;
+use tollgate_config::budgets::wait_until_reconciled;
+use tollgate_crds::{BudgetRequest, CompiledBudget, ConsumerTable, KeyRejection, Rule, Snapshot};
+use tollgate_ledger::query::matches_name;
+use tollgate_ledger::survey::BucketUsage;
+use tollgate_pipeline::accept::{self, Sample};
+use tollgate_pipeline::dry_run::{DryRun, Named};
+use tollgate_pipeline::gateway::Gateway;
+use tollgate_pipeline::quota;
+use tollgate_pipeline::refusal::Refusal;
+use tollgate_pipeline::refusal::budget::BudgetRefusal;
+use tollgate_ratelimit::budget::{BucketName, Key, OnExhausted};
+use tollgate_ratelimit::unit::Unit;
+
+use super::forecast::{self, BucketForecast};
+use super::reply::{ApiError, Json, JsonResult};
+use super::route::Call;
+
+/// The model request to explain. Sent with POST to keep API keys out of URLs.
+#[derive(Deserialize, JsonSchema)]
+#[serde(deny_unknown_fields)]
+pub(super) struct ExplainRequest {
+    model: String,
+    /// The API key or token, which is sent as a bearer token, or the name of a key as `consumer/name`.
+    key: Option<String>,
+    consumer: Option<String>,
+    host: Option<String>,
+    /// The client's IP address. Defaults to 127.0.0.1.
+    #[schemars(with = "Option<String>")]
+    source: Option<IpAddr>,
+    #[serde(default)]
+    headers: BTreeMap<String, String>,
+}
+
+/// How a request would be handled. The fields of steps that it would not reach are absent.
+#[derive(Default, Serialize, JsonSchema)]
+pub(super) struct Explanation {
+    model: String,
+    #[serde(flatten)]
+    route: Option<MatchedRoute>,
+    #[serde(flatten)]
+    caller: Option<Caller>,
+    backends: Vec<BackendVerdict>,
+    /// Why the request would be refused. Null if it would be admitted.
+    refused: Option<String>,
+    /// The HTTP status that the client would get. Null if the request would be admitted.
+    status: Option<u16>,
+    /// The reason code of the refusal, as in the access log.
+    reason: Option<&'static str>,
+}
+
+#[derive(Serialize, JsonSchema)]
+struct MatchedRoute {
+    route: String,
+    gateway: String,
+    tags: String,
+    note: Option<&'static str>,
+}
+
+#[derive(Serialize, JsonSchema)]
+struct Caller {
+    consumer: String,
+    team: Option<String>,
+    key: Option<String>,
+}
+
+#[derive(Serialize, JsonSchema)]
+struct BackendVerdict {
+    backend: String,
+    served_model: String,
+    priority: u32,
+    weight: u32,
+    priced: bool,
+    context_window_fallback: bool,
+    budgets: Vec<BucketForecast>,
+    /// Why a budget would refuse a request to this backend. Null if the budgets would admit it.
+    unpaid: Option<String>,
+    /// The `onExhausted` action of that budget.
+    #[schemars(with = "Option<super::schemas::OnExhausted>")]
+    then: Option<OnExhausted>,
+}
+
+/// Handles `/v1/explain`.
+pub(super) async fn explain(Call { admin, body, .. }: Call) -> JsonResult<Explanation> {
+    let request: ExplainRequest = body.json().await?;
+    wait_until_reconciled(&admin.gateway.config, &admin.gateway.member).await;
+    let (gateway, config) = (&admin.gateway, admin.gateway.config.latest());
+    let mut explanation = Explanation { model: request.model.clone(), ..Explanation::default() };
+    let named = match named_caller(&config.snapshot.quota.consumers, &request) {
+        Ok(named) => named,
+        Err(reason) => return Ok(Json(Explanation { refused: Some(reason), ..explanation })),
+    };
+    let sample = sample(&request, request.key.as_deref().filter(|_| named.is_none()))?;
+    let run = DryRun::of(gateway, &config, &sample, named.as_ref()).await;
+    explanation.route = run.rule.as_deref().map(|rule| matched_route(rule, &run, named.as_ref()));
+    explanation.caller = run.caller.as_ref().map(|(consumer, key)| Caller {
+        consumer: consumer.name().to_owned(),
+        team: consumer.authenticated().and_then(|one| one.team.clone()),
+        key: key.as_deref().map(str::to_owned),
+    });
+    explanation.backends = backends(gateway, &config.snapshot, &sample, &run);
+    if let Some(refusal) = run.refusal() {
+        explanation.refused = Some(describe(refusal));
+        (explanation.status, explanation.reason) = (Some(refusal.status().as_u16()), Some(refusal.name()));
+    }
+    Ok(Json(explanation))
+}
+
+fn sample(request: &ExplainRequest, secret: Option<&str>) -> Result<Sample, ApiError> {
+    let bearer = secret.map(|secret| (header::AUTHORIZATION.to_string(), format!("Bearer {secret}")));
+    let host = request.host.clone().map(|host| (header::HOST.to_string(), host));
+    let mut headers = HeaderMap::new();
+    for (name, value) in request.headers.clone().into_iter().chain(bearer).chain(host) {
+        let (name, value) = header::HeaderName::try_from(name)
+            .ok()
+            .zip(HeaderValue::try_from(value).ok())
+            .ok_or_else(|| {
+                ApiError::bad_request("headers, key and host: expected valid HTTP header names and values")
+            })?;
+        headers.insert(name, value);
+    }
+    headers.entry(header::HOST).or_insert(HeaderValue::from_static("localhost"));
+    Ok(Sample {
+        model: request.model.clone(),
+        host: accept::host_of(&Uri::default(), &headers),
+        headers,
+        source: request.source.unwrap_or(Ipv4Addr::LOCALHOST.into()),
+    })
+}
+
+/// The caller that the request names. `None` if it has a secret, which need not be valid, or no caller at all.
+fn named_caller(table: &ConsumerTable, request: &ExplainRequest) -> Result<Option<Named>, String> {
+    if let Some(key) = &request.key {
+        if table.find(key.as_bytes(), 0) != Err(KeyRejection::Unknown) {
+            return Ok(None);
+        }
+        let found = table.keys().chain(table.revoked_keys()).filter(|one| matches_name(key, &one.key));
+        return Ok(at_most_one(found, "key")?.cloned().map(Named::Key));
+    }
+    let Some(name) = &request.consumer else { return Ok(None) };
+    let found = at_most_one(table.all().iter().filter(|one| matches_name(name, &one.full_name)), "name")?;
+    Ok(Some(Named::Consumer(Arc::clone(found.ok_or("no Consumer has this name")?))))
+}
+
+fn at_most_one<T>(mut found: impl Iterator<Item = T>, what: &str) -> Result<Option<T>, String> {
+    match (found.next(), found.next()) {
+        (first, None) => Ok(first),
+        (_, Some(_)) => Err(format!("several Consumers have this {what}: add the namespace")),
+    }
+}
+
+fn matched_route(rule: &Rule, run: &DryRun, named: Option<&Named>) -> MatchedRoute {
+    let checks_more =
+        rule.access.as_ref().is_some_and(|access| access.jwt.is_some() || access.external.is_some());
+    MatchedRoute {
+        route: rule.route.to_string(),
+        gateway: rule.gateway.to_string(),
+        tags: rule.tags.to_json(&run.headers),
+        note: (checks_more && named.is_some()).then_some(
+            "a SecurityPolicy protects this route; to check tokens and external authorization, give the secret instead of a name",
+        ),
+    }
+}
+
+/// The client's error message, preceded by the cause where an operator may know more than the client.
+fn describe(refusal: &Refusal) -> String {
+    let cause = if let Refusal::Budget(BudgetRefusal::Exhausted(state)) = refusal {
+        let lack = if state.requested_and_left().1 == 0 { "nothing" } else { "too little" };
+        format!("{} has {lack} left", state.budget())
+    } else if let Refusal::UnknownModel { model } = refusal {
+        format!("no route serves the model `{model}` for this host and these headers")
+    } else if matches!(refusal, Refusal::UnknownKey) {
+        "no Consumer has this key, it is revoked, or the route's SecurityPolicy does not list it".to_owned()
+    } else {
+        return refusal.to_string();
+    };
+    format!("{cause} ({refusal})")
+}
+
+fn backends(gateway: &Gateway, snapshot: &Snapshot, sample: &Sample, run: &DryRun) -> Vec<BackendVerdict> {
+    let Some((rule, (consumer, api_key))) = run.rule.as_ref().zip(run.caller.as_ref()) else {
+        return Vec::new();
+    };
+    let verdicts = rule.candidates.iter().zip(&run.verdicts).map(|(candidate, verdict)| {
+        let facts = BudgetRequest {
+            consumer: consumer.authenticated(),
+            api_key: api_key.as_deref(),
+            model: &sample.model,
+            rule,
+            candidate,
+            headers: &run.headers,
+            method: &Method::POST,
+            path: "/v1/chat/completions",
+            source: Some(sample.source),
+        };
+        let price =
+            snapshot.quota.prices.find(&candidate.backend, &facts.upstream_model(), clock::stamp().day());
+        let mut budgets = Vec::new();
+        snapshot.quota.budgets.for_request(&facts, &mut String::new(), |configured, key| {
+            if configured.budget.unit != Unit::Cost || !price.is_some_and(|price| quota::is_free(price)) {
+                let status = key.ok().and_then(|key| bucket_status(gateway, configured, key));
+                budgets.extend(
+                    status.map(|status| forecast::bucket_forecast(&gateway.history.cluster, &status)),
+                );
+            }
+        });
+        let (unpaid, then) = verdict.as_ref().err().map(|(refusal, then)| (describe(refusal), *then)).unzip();
+        BackendVerdict {
+            backend: candidate.backend.name.to_string(),
+            served_model: facts.upstream_model().into_owned(),
+            priority: candidate.priority,
+            weight: candidate.weight,
+            priced: price.is_some(),
+            context_window_fallback: candidate.is_context_fallback,
+            budgets,
+            unpaid,
+            then,
+        }
+    });
+    verdicts.collect()
+}
+
+/// Returns a bucket's status. An unused bucket has its full allowance.
+fn bucket_status(gateway: &Gateway, configured: &CompiledBudget, key: &str) -> Option<BucketUsage> {
+    let standing = quota::standing_of_key(&gateway.member, configured, key)?;
+    gateway.history.cluster.with_state(|state| {
+        let (ledger, now) = (state.quota(), clock::stamp().max(state.quota().now()));
+        let (id, budget) = ledger.budget(&configured.budget.name)?;
+        let (name, window) = (BucketName { budget: id, key: Key(key.into()) }, budget.window.span_at(now)?);
+        let (budget, spent, allowed) = (Arc::new(budget.clone()), standing.spent, standing.limit);
+        Some(BucketUsage { budget, bucket: (window.end, name), window, spent, allowed })
+    })
+}

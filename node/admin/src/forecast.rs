@@ -1,0 +1,155 @@
+//! Budget forecasts: spending history and projection for each bucket.
+
+use std::cmp::Reverse;
+use std::collections::BTreeSet;
+use std::sync::Arc;
+
+use schemars::JsonSchema;
+use serde::Serialize;
+use tollgate_cluster::wallet::clock;
+use tollgate_config::budgets::wait_until_reconciled;
+use tollgate_ledger::cluster::Cluster;
+use tollgate_ledger::survey::{self, BucketUsage};
+use tollgate_ratelimit::budget::{BucketName, Enforcement};
+use tollgate_ratelimit::time::Span;
+use tollgate_ratelimit::window::Window;
+
+use super::listing::{self, Listing};
+use super::params::pairs;
+use super::reply::{Json, JsonResult};
+use super::route::{Call, Parameter, Values};
+use super::schemas;
+use super::selection::Selection;
+
+const DEFAULT_LIMIT: usize = 200;
+
+#[derive(Serialize, JsonSchema)]
+pub(super) struct Forecast {
+    now_ms: u64,
+    /// The number of buckets on all pages.
+    total: usize,
+    buckets: Vec<BucketForecast>,
+}
+
+/// A bucket's spending so far and its projection. Costs are in nano-USD.
+#[derive(Serialize, JsonSchema)]
+pub(super) struct BucketForecast {
+    budget: String,
+    r#for: String,
+    /// The name of the budget's unit.
+    counts: String,
+    #[serde(with = "schemas::Enforcement")]
+    enforcement: Enforcement,
+    /// Whether the window is rolling or shorter than an hour. Rate limits have no forecast.
+    is_rate: bool,
+    /// The refill rate, if the window is rolling.
+    refill: Option<Refill>,
+    from_ms: u64,
+    until_ms: Option<u64>,
+    allowed: u64,
+    spent: u64,
+    left: u64,
+    /// Pairs of a time in milliseconds and the amount spent by then.
+    points: Vec<[u64; 2]>,
+    /// The projected spending at the end of the window.
+    forecast: Option<u64>,
+    /// When the bucket is projected to be exhausted, in Unix milliseconds.
+    runs_out_ms: Option<u64>,
+}
+
+#[derive(Serialize, JsonSchema)]
+struct Refill {
+    amount: u64,
+    every_ms: u64,
+}
+
+pub(super) fn parameters() -> Vec<Parameter> {
+    let unused =
+        Parameter::new("unused", Values::Boolean, "Also list the buckets of known callers without usage.");
+    listing::parameters().into_iter().chain([unused]).collect()
+}
+
+/// Handles `/v1/budgets/forecast`.
+pub(super) async fn list(Call { admin, principal, uri, .. }: Call) -> JsonResult<Forecast> {
+    let (cluster, listing) = (&admin.gateway.history.cluster, Listing::parse(uri.query(), DEFAULT_LIMIT)?);
+    wait_until_reconciled(&admin.gateway.config, &admin.gateway.member).await;
+    let lists_unused = pairs(uri.query()).iter().any(|(name, value)| name == "unused" && value == "true");
+    let selection = if lists_unused || principal.scope().is_some() || !listing.filters.is_empty() {
+        Selection::new(&admin, &principal, listing.filters.clone())
+    } else {
+        Selection::default()
+    };
+    let mut all = Vec::new();
+    survey::for_each(cluster, |usage| {
+        if selection.has_bucket(&usage.budget, &usage.bucket.1.key) {
+            all.push(usage);
+        }
+    });
+    if lists_unused {
+        all.extend(unused(cluster, &selection, &all));
+    }
+    all.retain(|BucketUsage { budget, bucket: (_, name), .. }| {
+        listing.matches_search(|| format!("{} {}", budget.name, name.key.describe(&budget.per)))
+    });
+    all.sort_by(|one, other| {
+        (Reverse(one.spent_millionths()), &one.bucket.1)
+            .cmp(&(Reverse(other.spent_millionths()), &other.bucket.1))
+    });
+    let buckets = listing.page(&all).map(|one| bucket_forecast(cluster, one)).collect();
+    Ok(Json(Forecast { now_ms: clock::stamp().0, total: all.len(), buckets }))
+}
+
+/// The selected buckets that the ledger has not opened yet.
+fn unused(cluster: &Cluster, selection: &Selection, used: &[BucketUsage]) -> Vec<BucketUsage> {
+    let used: BTreeSet<&BucketName> = used.iter().map(|usage| &usage.bucket.1).collect();
+    let budgets: Vec<_> = cluster.with_state(|state| {
+        let active = state.quota().budgets().filter(|(_, budget)| !budget.is_retired());
+        active.map(|(id, budget)| (id, Arc::new(budget.clone()))).collect()
+    });
+    let mut unused = Vec::new();
+    for (id, budget) in budgets {
+        let Some(window) = budget.window.span_at(clock::stamp()) else { continue };
+        let names = selection.expected_keys(&budget).into_iter().map(|key| BucketName { budget: id, key });
+        for name in names.filter(|name| !used.contains(name)) {
+            let Some(limit) = cluster.with_state(|state| state.quota().bucket_limit(&name)) else { continue };
+            let allowed = limit.capacity;
+            unused.push(BucketUsage {
+                budget: Arc::clone(&budget),
+                bucket: (window.end, name),
+                window,
+                spent: 0,
+                allowed,
+            });
+        }
+    }
+    unused
+}
+
+pub(super) fn bucket_forecast(cluster: &Cluster, status: &BucketUsage) -> BucketForecast {
+    let BucketUsage { budget, bucket: (_, bucket), window, spent, allowed } = status;
+    let burn = status.burn(cluster);
+    let forecast = status.forecast(cluster, &burn);
+    let refill = match &budget.window {
+        Window::Rolling(rolling) => {
+            let own = cluster.with_state(|state| state.quota().bucket_limit(bucket));
+            Some(Refill { amount: own.map_or(budget.limit, |own| own.limit), every_ms: rolling.period_ms })
+        }
+        Window::Fixed(_) | Window::Lifetime => None,
+    };
+    BucketForecast {
+        budget: budget.name.clone(),
+        r#for: bucket.key.describe(&budget.per),
+        counts: budget.unit.name().to_owned(),
+        enforcement: budget.enforcement,
+        is_rate: status.is_rate_limit(),
+        refill,
+        from_ms: window.start.0,
+        until_ms: (window.end < Span::ALWAYS.end).then_some(window.end.0),
+        allowed: *allowed,
+        spent: *spent,
+        left: allowed.saturating_sub(*spent),
+        points: burn.points().iter().map(|(at, spent)| [at.0, *spent]).collect(),
+        forecast: forecast.map(|one| one.spent),
+        runs_out_ms: forecast.and_then(|one| Some(one.runs_out?.0)),
+    }
+}

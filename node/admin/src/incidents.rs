@@ -1,0 +1,190 @@
+//! Searches all nodes for requests that were refused, truncated or failed over.
+
+use std::cmp::Reverse;
+use std::collections::BTreeSet;
+
+use schemars::JsonSchema;
+use serde::Serialize;
+use tollgate_ledger::cluster::{LedgerRequest, PeerResponse};
+use tollgate_ledger::incidents::{Incident, MAX_RESULTS, Search, SearchResults};
+use tollgate_ledger::query::{Field, Filter};
+use tollgate_pipeline::history::History;
+use tollgate_ratelimit::time::{DAY_MS, HOUR_MS};
+
+use super::params::{self, pairs, parse_time_ms};
+use super::principal::Principal;
+use super::reply::{ApiError, Json, JsonResult};
+use super::route::{Call, Parameter, Values};
+use super::selection::Selection;
+use super::{Admin, spending};
+
+const KINDS: &[&str] = &["refused", "cut", "failed_over"];
+/// Incidents do not record the user, so this filter becomes one search for each of the user's consumers.
+const USER: &str = "user";
+const MAX_CONSUMERS: usize = 16;
+
+/// An incident and the node that recorded it.
+#[derive(Serialize, JsonSchema)]
+pub(super) struct NodeIncident {
+    #[serde(flatten)]
+    pub(super) incident: Incident,
+    #[serde(skip)]
+    pub(super) node: u64,
+    pub(super) node_name: String,
+}
+
+/// A node whose records are partly or completely missing from the result.
+#[derive(Serialize, JsonSchema)]
+pub(super) struct UnansweredNode {
+    pub(super) node: u64,
+    name: String,
+    why: String,
+}
+
+/// The result of a search on all nodes.
+#[derive(Default, Serialize, JsonSchema)]
+pub(super) struct SearchResult {
+    /// Newest first.
+    pub(super) incidents: Vec<NodeIncident>,
+    /// The nodes whose incidents are partly or completely missing.
+    pub(super) unanswered: Vec<UnansweredNode>,
+}
+
+#[derive(Serialize, JsonSchema)]
+pub(super) struct IncidentList {
+    #[serde(flatten)]
+    result: SearchResult,
+    /// Whether the limit of 100 incidents was reached.
+    more: bool,
+    since_ms: u64,
+    until_ms: Option<u64>,
+    /// A message for each filter that matches no known name.
+    unmatched: Vec<String>,
+}
+
+pub(super) fn parameters() -> Vec<Parameter> {
+    let filters = Search::FIELDS.into_iter().filter(|name| *name != "kind").chain([USER]).map(params::filter);
+    let kind = Parameter::new("kind", Values::OneOf(KINDS), "Only incidents of this kind.");
+    let at = Parameter::new("at", Values::Text, "A day, or a time with one hour before and after it.");
+    filters.chain([kind, at, params::SINCE, params::UNTIL, params::TIME_ZONE]).collect()
+}
+
+/// Handles `/v1/incidents`.
+pub(super) async fn list(Call { admin, principal, uri, .. }: Call) -> JsonResult<IncidentList> {
+    let search = parse_query(uri.query()).map_err(ApiError::bad_request)?;
+    let result = search_scope(&admin, &principal, &search)?;
+    let suspects =
+        search.filters.iter().filter(|_| result.incidents.is_empty() && principal.scope().is_none());
+    let unmatched = suspects.filter_map(|(name, pattern)| {
+        spending::unmatched(&admin, &Filter { field: Field::parse(name)?, pattern: pattern.clone() })
+    });
+    Ok(Json(IncidentList {
+        more: result.incidents.len() == MAX_RESULTS,
+        since_ms: search.since_ms,
+        until_ms: search.until_ms,
+        unmatched: unmatched.collect(),
+        result,
+    }))
+}
+
+/// Searches the incidents in the caller's scope. Blocks.
+pub(super) fn search_scope(
+    admin: &Admin,
+    principal: &Principal,
+    search: &Search,
+) -> Result<SearchResult, ApiError> {
+    let (history, mut search) = (&admin.gateway.history, search.clone());
+    search.filters.extend(principal.scope().map(|Filter { field, pattern }| (field.to_string(), pattern)));
+    if search.filters.iter().all(|(field, _)| field != USER) {
+        return search_cluster(history, &search);
+    }
+    let filters = search.filters.iter().filter_map(|(field, pattern)| {
+        Some(Filter { field: Field::parse(field)?, pattern: pattern.clone() })
+    });
+    let selection = Selection::new(admin, principal, filters.collect());
+    let consumers: BTreeSet<&String> =
+        selection.callers.iter().map(|caller| &caller.consumer).filter(|name| !name.is_empty()).collect();
+    if consumers.len() > MAX_CONSUMERS {
+        return Err(ApiError::bad_request(format!(
+            "the user has more than {MAX_CONSUMERS} consumers; filter by consumer"
+        )));
+    }
+    search.filters.retain(|(field, _)| field != USER);
+    let mut all = SearchResult::default();
+    for consumer in consumers {
+        let mut search = search.clone();
+        search.filters.push(("consumer".to_owned(), consumer.clone()));
+        let SearchResult { incidents, unanswered } = search_cluster(history, &search)?;
+        all.incidents.extend(incidents.into_iter().filter(|one| one.incident.consumer == *consumer));
+        all.unanswered.extend(unanswered);
+    }
+    all.unanswered.sort_by_key(|one| one.node);
+    all.unanswered.dedup_by_key(|one| one.node);
+    Ok(all.best_for(&search))
+}
+
+/// Searches the incidents of every node. Blocks.
+fn search_cluster(history: &History, search: &Search) -> Result<SearchResult, ApiError> {
+    let others = history
+        .cluster
+        .broadcast(&LedgerRequest::Incidents(search.clone()))
+        .map_err(ApiError::unavailable)?;
+    let node = history.cluster.node();
+    let local = PeerResponse {
+        node: node.id(),
+        name: node.member().name.clone(),
+        response: Ok(history.incidents.search(search)),
+    };
+    let mut result = SearchResult::default();
+    for PeerResponse { node, name, response } in others.into_iter().chain([local]) {
+        let SearchResults { incidents, incomplete } = response
+            .unwrap_or_else(|reason| SearchResults { incomplete: Some(reason), ..SearchResults::default() });
+        result.unanswered.extend(incomplete.map(|why| UnansweredNode { node, name: name.clone(), why }));
+        let with_node = |incident| NodeIncident { incident, node, node_name: name.clone() };
+        result.incidents.extend(incidents.into_iter().map(with_node));
+    }
+    Ok(result.best_for(search))
+}
+
+impl SearchResult {
+    /// Keeps the best matches, newest first.
+    fn best_for(mut self, search: &Search) -> Self {
+        self.incidents.sort_by_key(|one| search.rank(one.incident.time_ms));
+        self.incidents.truncate(MAX_RESULTS);
+        self.incidents.sort_by_key(|one| Reverse(one.incident.time_ms));
+        self
+    }
+}
+
+fn parse_query(query: Option<&str>) -> Result<Search, String> {
+    let pairs = pairs(query);
+    let (now, mut search) = (params::now(&pairs)?, Search::default());
+    for (name, value) in &pairs {
+        match name.as_str() {
+            "since" => search.since_ms = parse_time_ms(name, value, &now)?,
+            "until" => search.until_ms = Some(parse_time_ms(name, value, &now)?),
+            "at" => {
+                let at = parse_time_ms(name, value, &now)?;
+                let is_day = !value.contains(':') && (value.contains('-') || value.ends_with("day"));
+                (search.since_ms, search.until_ms, search.near_ms) = if is_day {
+                    (at, Some(at + DAY_MS), None)
+                } else {
+                    (at.saturating_sub(HOUR_MS), Some(at + HOUR_MS), Some(at))
+                };
+            }
+            "time_zone" => {}
+            "kind" if !KINDS.contains(&value.as_str()) => {
+                return Err(format!("kind: expected refused, cut or failed_over, got `{value}`"));
+            }
+            field if field == USER || Search::FIELDS.contains(&field) => {
+                search.filters.retain(|(known, _)| known != field);
+                search.filters.push((name.clone(), params::pattern(name, value)?));
+            }
+            _ => {
+                let fields = Search::FIELDS.join(", ");
+                return Err(format!("expected {fields}, user, at, since, until or time_zone, got `{name}`"));
+            }
+        }
+    }
+    Ok(search)
+}

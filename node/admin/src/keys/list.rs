@@ -1,0 +1,104 @@
+//! Lists API keys, with their last use.
+
+use std::collections::HashMap;
+
+use schemars::JsonSchema;
+use serde::Serialize;
+use tollgate_crds::KeyRecord;
+use tollgate_ledger::query::{Field, Filter, LedgerQueryError, Query};
+use tollgate_ratelimit::ledger::rows::{Column, Granularity, TimePeriod};
+
+use super::short_name;
+use crate::Admin;
+use crate::listing::Listing;
+use crate::reply::{Json, JsonResult};
+use crate::route::Call;
+
+/// The search for each key's last use goes back through the newest volumes until it has covered this many rows.
+const SEARCHED_ROWS: u64 = 1_000_000;
+
+#[derive(Serialize, JsonSchema)]
+pub(crate) struct KeyList {
+    /// The number of keys on all pages.
+    total: usize,
+    keys: Vec<KeyStatus>,
+}
+
+#[derive(Serialize, JsonSchema)]
+struct KeyStatus {
+    consumer: String,
+    team: Option<String>,
+    user: Option<String>,
+    /// The key's name.
+    key: String,
+    not_after_ms: Option<u64>,
+    /// The hour of the last request with this key.
+    last_used: Option<String>,
+    /// Whether the key is revoked, but its Consumer still lists it. This node rejects it.
+    revoked: bool,
+}
+
+/// Lists the keys in the caller's scope.
+pub(crate) async fn list(Call { admin, principal, uri, .. }: Call) -> JsonResult<KeyList> {
+    let (config, listing) = (admin.gateway.config.latest(), Listing::parse(uri.query(), usize::MAX)?);
+    let consumers = &config.snapshot.quota.consumers;
+    let mut keys: Vec<(&KeyRecord, bool)> = consumers.keys().map(|record| (record, false)).collect();
+    keys.extend(consumers.revoked_keys().map(|record| (record, true)));
+    keys.retain(|(record, _)| {
+        let (team, user) = (record.consumer.team.as_deref(), record.consumer.user.as_deref());
+        let text = || format!("{} {} {}", record.key, team.unwrap_or_default(), user.unwrap_or_default());
+        principal.sees(team, user)
+            && listing.filters.iter().all(|filter| matches(filter, record))
+            && listing.matches_search(text)
+    });
+    keys.sort_by(|(one, _), (other, _)| one.key.cmp(&other.key));
+    // List keys even if the ledger query fails, because an operator may need to revoke one.
+    let last = last_used(&admin, principal.scope())
+        .inspect_err(|error| tracing::warn!("cannot determine when keys were last used: {error}"))
+        .unwrap_or_default();
+    let statuses = listing.page(&keys).map(|(record, revoked)| KeyStatus {
+        consumer: record.consumer.full_name.clone(),
+        team: record.consumer.team.clone(),
+        user: record.consumer.user.clone(),
+        key: short_name(record).to_owned(),
+        not_after_ms: record.not_after_s.map(|at| at * 1_000),
+        last_used: last.get(&*record.key).cloned(),
+        revoked: *revoked,
+    });
+    Ok(Json(KeyList { total: keys.len(), keys: statuses.collect() }))
+}
+
+fn matches(filter: &Filter, KeyRecord { consumer, allowlist, .. }: &KeyRecord) -> bool {
+    let (team, user) =
+        (consumer.team.as_deref().unwrap_or_default(), consumer.user.as_deref().unwrap_or_default());
+    let values = [(Column::Team, team), (Column::User, user), (Column::Consumer, &consumer.full_name)];
+    match values.iter().find(|(column, _)| *column == filter.field.column()) {
+        Some((_, value)) => filter.matches(value),
+        None => allowlist
+            .as_deref()
+            .into_iter()
+            .chain([&consumer.allowlist])
+            .all(|list| list.allows_model(&filter.pattern)),
+    }
+}
+
+/// Maps each key's full name to the hour of its last use.
+fn last_used(admin: &Admin, scope: Option<Filter>) -> Result<HashMap<String, String>, LedgerQueryError> {
+    let (archiver, mut rows) = (&admin.gateway.history.archiver, 0);
+    let too_old = archiver.archive().volumes.iter().rev().find_map(|volume| {
+        rows += volume.rows;
+        (rows > SEARCHED_ROWS).then_some(volume.first_hour)
+    });
+    let query = Query {
+        hours: (too_old.unwrap_or(0), u32::MAX),
+        group_by: [Column::Consumer, Column::Key].map(Field::Column).into(),
+        filters: scope.into_iter().collect(),
+        allow_partial: true,
+        ..Query::default()
+    };
+    let hours = query.run(archiver)?.lines.into_iter().map(|line| {
+        let hour = TimePeriod::of(Granularity::Hour, line.last_hour);
+        (line.values().collect::<Vec<_>>().join("/"), hour.to_string())
+    });
+    Ok(hours.collect())
+}

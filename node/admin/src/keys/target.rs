@@ -1,0 +1,144 @@
+//! Finds the Consumer that a key change means, and checks that the caller may change its keys.
+//!
+//! | caller | adds keys to | removes the keys of |
+//! | --- | --- | --- |
+//! | admin | any Consumer | any Consumer |
+//! | team admin | their own, and the team's Consumers without a user | their own, and the team's Consumers |
+//! | member | their own | their own |
+
+use std::sync::Arc;
+
+use tollgate_crds::{Consumer, Grant, ResourceName, Role, Snapshot};
+use tollgate_identity::person;
+
+use super::KeyChange;
+use crate::principal::{Credential, Principal};
+use crate::reply::ApiError;
+
+/// The Consumer of a key change.
+pub(super) struct Target {
+    pub(super) name: ResourceName,
+    /// `None` if the Consumer does not exist or is invalid.
+    pub(super) existing: Option<Arc<Consumer>>,
+    /// The fields that a new Consumer gets.
+    pub(super) organization: Option<String>,
+    pub(super) team: Option<String>,
+    pub(super) user: Option<String>,
+}
+
+impl Target {
+    pub(super) fn find(
+        request: &KeyChange,
+        principal: &Principal,
+        snapshot: &Snapshot,
+    ) -> Result<Self, ApiError> {
+        let (requested, Grant { role, organization, team, user }) =
+            (request.consumer.trim(), principal.grant.clone());
+        let is_own = requested.is_empty()
+            || principal.is_user(Some(requested))
+            || principal.is_user(Some(&requested.to_lowercase()));
+        let target = if is_own {
+            let name = own_consumer(principal, snapshot)
+                .ok_or_else(|| ApiError::bad_request("consumer: expected a name or an e-mail address"))?;
+            let team = request.team.clone().filter(|_| role == Role::Admin).or(team);
+            Self { organization, team, user, ..Self::named(name, snapshot) }
+        } else if requested.contains('@') {
+            let user = requested.to_lowercase();
+            let name = ResourceName::new(person::NAMESPACE, person::consumer_name(&user));
+            Self { team: request.team.clone(), user: Some(user), ..Self::named(name, snapshot) }
+        } else {
+            let (namespace, name) = requested.split_once('/').unwrap_or((person::NAMESPACE, requested));
+            Self { team: request.team.clone(), ..Self::named(ResourceName::new(namespace, name), snapshot) }
+        };
+        if let Some((existing, user)) = target.existing.as_ref().zip(target.user.as_ref())
+            && existing.user.as_ref() != Some(user)
+            && !is_bound_to(principal, snapshot, existing)
+        {
+            return Err(ApiError::conflict(format!(
+                "the Consumer {} exists, and its user is not {user}",
+                target.name
+            )));
+        }
+        if role == Role::Admin {
+            return Ok(target);
+        }
+        if request.team.is_some() && request.team != principal.grant.team {
+            return Err(ApiError::forbidden("you can manage keys only for the team that you signed in with"));
+        }
+        if is_own { Ok(target) } else { target.within_scope(request, principal, snapshot) }
+    }
+
+    fn named(name: ResourceName, snapshot: &Snapshot) -> Self {
+        let existing = snapshot.quota.consumers.by_name(&name.to_string()).cloned();
+        Self { name, existing, organization: None, team: None, user: None }
+    }
+
+    /// The error does not depend on whether a Consumer outside the caller's scope exists.
+    fn within_scope(
+        self,
+        request: &KeyChange,
+        principal: &Principal,
+        snapshot: &Snapshot,
+    ) -> Result<Self, ApiError> {
+        let Grant { role, organization, team, user } = principal.grant.clone();
+        let is_visible = |one: &&Arc<Consumer>| {
+            principal.sees(one.team.as_deref(), one.user.as_deref()) || principal.is_user(one.user.as_deref())
+        };
+        let target = match (self.existing.as_ref().filter(is_visible), &team) {
+            (Some(existing), _) if principal.is_user(existing.user.as_deref()) => {
+                return Ok(Self { organization, team, user, ..self });
+            }
+            (Some(_), _) => self,
+            // The prefix keeps teams from taking each other's names.
+            (None, Some(own_team))
+                if role == Role::TeamAdmin && self.user.is_none() && !request.consumer.contains('/') =>
+            {
+                let prefix = format!("{}.", person::label(own_team));
+                let name =
+                    format!("{prefix}{}", self.name.name.strip_prefix(&prefix).unwrap_or(&self.name.name));
+                if person::is_personal(&name) {
+                    return Err(ApiError::bad_request("consumer: names with `-at-` are reserved for people"));
+                }
+                let target = Self::named(ResourceName::new(person::NAMESPACE, name), snapshot);
+                if target.existing.as_ref().is_some_and(|existing| !is_visible(&existing)) {
+                    return Err(ApiError::forbidden(format!("the name {} is taken", target.name)));
+                }
+                Self { organization, team, ..target }
+            }
+            (None, _) => {
+                let scope = if role == Role::Member {
+                    "your own keys"
+                } else {
+                    "your own keys and your team's. People create their own keys"
+                };
+                return Err(ApiError::forbidden(format!("you can manage only {scope}")));
+            }
+        };
+        if request.add.is_some() && target.existing.as_ref().is_some_and(|existing| existing.user.is_some()) {
+            return Err(ApiError::forbidden("you cannot create a key in another person's name"));
+        }
+        Ok(target)
+    }
+}
+
+/// The name of the Consumer that the caller's own model requests are booked to.
+pub(super) fn own_consumer(principal: &Principal, snapshot: &Snapshot) -> Option<ResourceName> {
+    let bound = bound_consumer(principal, snapshot).map(|consumer| consumer.name.clone());
+    bound.or_else(|| {
+        Some(ResourceName::new(person::NAMESPACE, person::consumer_name(principal.grant.user.as_ref()?)))
+    })
+}
+
+/// The Consumer whose `jwt` names the caller.
+fn bound_consumer<'s>(principal: &Principal, snapshot: &'s Snapshot) -> Option<&'s Arc<Consumer>> {
+    let Credential::Session { person, .. } = &principal.credential else { return None };
+    snapshot
+        .quota
+        .consumers
+        .by_subject(&snapshot.sign_in.as_ref()?.issuer, &person.subject)
+        .filter(|bound| !bound.is_tenant)
+}
+
+pub(super) fn is_bound_to(principal: &Principal, snapshot: &Snapshot, consumer: &Consumer) -> bool {
+    bound_consumer(principal, snapshot).is_some_and(|bound| bound.name == consumer.name)
+}

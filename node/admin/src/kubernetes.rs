@@ -1,0 +1,159 @@
+//! Lists the Kubernetes clusters, promotes one to config cluster, and removes one.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use schemars::JsonSchema;
+use serde::Serialize;
+use tollgate_config::clusters::{ClusterNumber, KubernetesCluster, Registry};
+use tollgate_config::store::{StoreView, StoreWriteError};
+use tollgate_kubernetes::Difference;
+use tollgate_pipeline::peer::PeerRequest;
+
+use super::Admin;
+use super::reply::{ApiError, Json, JsonResult};
+use super::route::Call;
+
+const TIMEOUT: Duration = Duration::from_secs(10);
+/// Longer than the watcher's own timeout.
+const DIFFERENCE_TIMEOUT: Duration = Duration::from_secs(30);
+
+/// One Kubernetes cluster.
+#[derive(Serialize, JsonSchema)]
+pub(super) struct ClusterSummary {
+    name: String,
+    /// `config` or `standby`.
+    role: &'static str,
+    region: String,
+    /// The number of nodes that use its API server.
+    nodes: usize,
+    /// The name of the node that watches it.
+    watcher: Option<String>,
+    /// Why changes in this cluster are not being applied.
+    problem: Option<&'static str>,
+}
+
+/// The effect of promoting a cluster.
+#[derive(Serialize, JsonSchema)]
+pub(super) struct Promotion {
+    /// The config cluster before the promotion.
+    config_cluster: String,
+    /// The platform namespaces before the promotion.
+    platform_namespaces: Vec<String>,
+    difference: Difference,
+    promoted: bool,
+}
+
+pub(super) async fn list(Call { admin, .. }: Call) -> JsonResult<Vec<ClusterSummary>> {
+    Ok(Json(summaries(&admin, &admin.store.view().registry)))
+}
+
+pub(super) async fn difference(Call { admin, path, .. }: Call) -> JsonResult<Promotion> {
+    preview(&admin, &*current_view(&admin).await?, &path[0]).await.map(Json)
+}
+
+pub(super) async fn promote(Call { admin, path, .. }: Call) -> JsonResult<Promotion> {
+    let view = current_view(&admin).await?;
+    let (promotion, mut registry) = (preview(&admin, &view, &path[0]).await?, view.registry.clone());
+    registry.promote(find(&view.registry, &path[0])?.0);
+    write(&admin, view, registry).await?;
+    Ok(Json(Promotion { promoted: true, ..promotion }))
+}
+
+/// Returns the remaining clusters.
+pub(super) async fn forget(Call { admin, path, .. }: Call) -> JsonResult<Vec<ClusterSummary>> {
+    let (view, name) = (current_view(&admin).await?, &path[0]);
+    let (number, cluster) = find(&view.registry, name)?;
+    if number == view.registry.config {
+        return Err(ApiError::conflict(format!("{name} is the config cluster: promote another one first")));
+    } else if cluster.nodes.keys().any(|node| is_running(&admin, *node)) {
+        return Err(ApiError::conflict(format!("{name} has running nodes: stop them first")));
+    }
+    let mut registry = view.registry.clone();
+    registry.clusters.remove(&number);
+    write(&admin, view, registry.clone()).await?;
+    Ok(Json(summaries(&admin, &registry)))
+}
+
+fn summaries(admin: &Admin, registry: &Registry) -> Vec<ClusterSummary> {
+    let replica = admin.gateway.member.node.replica();
+    let name_of = |node| replica.with_state(|state| Some(state.nodes().node(node)?.member.name.clone()));
+    let summary = |(number, cluster): (&ClusterNumber, &KubernetesCluster)| {
+        let problem = if cluster.nodes.is_empty() {
+            Some("no node uses this API server any more, for example because it was rebuilt")
+        } else if !cluster.watcher.is_some_and(|node| is_running(admin, node)) {
+            Some("the watcher is unreachable")
+        } else {
+            cluster.is_unreachable.then_some("the API server is unreachable")
+        };
+        ClusterSummary {
+            name: cluster.name.clone(),
+            role: if *number == registry.config { "config" } else { "standby" },
+            region: cluster.region.clone(),
+            nodes: cluster.nodes.len(),
+            watcher: cluster.watcher.and_then(name_of),
+            problem,
+        }
+    };
+    registry.clusters.iter().map(summary).collect()
+}
+
+fn is_running(admin: &Admin, node: u64) -> bool {
+    admin.gateway.member.node.gossip().peers().borrow().contains_key(&node)
+}
+
+fn find<'r>(registry: &'r Registry, name: &str) -> Result<(ClusterNumber, &'r KubernetesCluster), ApiError> {
+    let unknown = || format!("no Kubernetes cluster is named `{name}`: see `tollgate kubernetes list`");
+    registry.find(name).ok_or_else(|| ApiError::not_found(unknown()))
+}
+
+/// Asks the cluster's watcher what a promotion would change.
+async fn preview(admin: &Admin, view: &StoreView, name: &str) -> Result<Promotion, ApiError> {
+    let (node, requests) = (&admin.gateway.member.node, admin.differences.clone());
+    let failed = |reason: String| ApiError::unavailable(format!("cannot compare {name}: {reason}"));
+    let watcher =
+        find(&view.registry, name)?.1.watcher.ok_or_else(|| failed("it has no watcher".to_owned()))?;
+    let difference = if watcher == node.id() {
+        admin.store.runtime().spawn_blocking(move || requests.request()).await
+    } else {
+        let address =
+            node.replica().with_state(|state| Some(state.nodes().node(watcher)?.member.address.clone()));
+        let (inquiry, target) = (node.inquiry().clone(), (watcher, address.unwrap_or_default()));
+        let query = async move {
+            let response =
+                inquiry.query(target, PeerRequest::KubernetesDifference.encode(), DIFFERENCE_TIMEOUT).await;
+            serde_json::from_slice(&response.map_err(|error| error.to_string())?)
+                .map_err(|error| error.to_string())?
+        };
+        admin.store.runtime().spawn(query).await
+    };
+    Ok(Promotion {
+        config_cluster: view.registry.config_name().to_owned(),
+        platform_namespaces: view.registry.platform_namespaces.iter().cloned().collect(),
+        difference: difference.unwrap_or_else(|error| Err(error.to_string())).map_err(failed)?,
+        promoted: false,
+    })
+}
+
+async fn current_view(admin: &Admin) -> Result<Arc<StoreView>, ApiError> {
+    let store = Arc::clone(&admin.store);
+    let caught_up = admin.store.runtime().spawn(async move { store.catch_up(TIMEOUT).await }).await;
+    let caught_up = caught_up.map_err(|error| ApiError::unavailable(error.to_string()))?;
+    caught_up.map_err(|error| ApiError::unavailable(format!("nothing was changed: {error}")))?;
+    Ok(admin.store.view())
+}
+
+async fn write(admin: &Admin, view: Arc<StoreView>, registry: Registry) -> Result<(), ApiError> {
+    let store = Arc::clone(&admin.store);
+    let written =
+        admin.store.runtime().spawn(async move { store.write_registry(&view, &registry, TIMEOUT).await });
+    match written.await.map_err(|error| ApiError::unavailable(error.to_string()))? {
+        Ok(_) => Ok(()),
+        Err(StoreWriteError::Conflict(_)) => {
+            Err(ApiError::conflict("the clusters changed meanwhile: try again"))
+        }
+        Err(StoreWriteError::Refused(reason) | StoreWriteError::Unreachable(reason)) => {
+            Err(ApiError::unavailable(reason))
+        }
+    }
+}

@@ -1,0 +1,343 @@
+//! Node status and membership operations. Any node can serve these endpoints.
+
+use std::time::Duration;
+
+use futures_util::future::Either;
+use schemars::JsonSchema;
+use serde::Serialize;
+use tokio::time::{Instant, sleep};
+use tollgate_cluster::gossip::view::ServingState;
+use tollgate_cluster::state::cluster::{Change, MAX_PREFERRED, Setting};
+use tollgate_cluster::state::nodes::NodeRemoval;
+use tollgate_cluster::state::{Applied, Proposal};
+use tollgate_cluster::wallet::clock;
+use tollgate_member::Member;
+
+use super::reply::{Accepted, ApiError, Json, JsonResult};
+use super::route::Call;
+
+/// How long a consistent read or a write waits for the leader.
+pub(super) const LEADER_TIMEOUT: Duration = Duration::from_secs(5);
+/// How long a request waits for a promotion, which takes two log entries.
+const PROMOTION_TIMEOUT: Duration = Duration::from_secs(5);
+/// A large snapshot takes seconds to write.
+const SNAPSHOT_TIMEOUT: Duration = Duration::from_mins(1);
+/// The interval between checks for completion.
+pub(super) const POLL_INTERVAL: Duration = Duration::from_millis(50);
+
+#[derive(Serialize, JsonSchema)]
+pub(super) struct NodeStatus {
+    id: u64,
+    name: String,
+    address: String,
+    region: String,
+    zone: String,
+    /// `voter` or `learner`.
+    role: &'static str,
+    leader: bool,
+    /// Whether the node is visible in gossip. If not, its self-reported fields are null.
+    seen: bool,
+    /// Whether the node was started with `--learner`, and so never votes.
+    stays_learner: Option<bool>,
+    /// `serving`, `draining` or `leaving`.
+    duty: Option<&'static str>,
+    /// The address of the node's admin API.
+    admin: Option<String>,
+    version: Option<String>,
+    /// The index of the last Raft log entry that the node has applied.
+    applied: Option<u64>,
+}
+
+/// The cluster as this node sees it.
+#[derive(Serialize, JsonSchema)]
+pub(super) struct ClusterStatus {
+    id: String,
+    node: u64,
+    name: String,
+    address: String,
+    leader: Option<u64>,
+    /// Why this node has failed or cannot reach a quorum. Null if it is healthy.
+    failure: Option<String>,
+    /// If this node's clock disagrees with its peers' clocks, the milliseconds that are added to it. Otherwise 0.
+    clock_correction_ms: i64,
+    term: u64,
+    last_entry: u64,
+    applied: u64,
+    /// The number of log entries that this node has received but not applied yet.
+    lag: u64,
+    nodes: Vec<NodeStatus>,
+    wallet: WalletStatus,
+    journal: JournalStatus,
+    /// Counters of the batcher, which combines the nodes' lease and usage batches into Raft log entries.
+    desk: BatcherStatus,
+}
+
+/// The leases of this node.
+#[derive(Serialize, JsonSchema)]
+struct WalletStatus {
+    /// Where leases come from: `region` or `cluster`.
+    from: &'static str,
+    leases: usize,
+    buckets: usize,
+    /// The total that in-flight requests have reserved.
+    held: u64,
+    /// Requests that are waiting for a lease now.
+    waiting: usize,
+    /// Requests that have had to wait for a lease.
+    waited: u64,
+    refused: u64,
+    /// Batches of lease requests and usage reports that this node has sent.
+    batches: u64,
+    /// The total number of items in those batches.
+    items: u64,
+    round_trip_ms: u64,
+}
+
+#[derive(Serialize, JsonSchema)]
+struct JournalStatus {
+    bytes: u64,
+    flushes: u64,
+    failure: Option<String>,
+}
+
+#[derive(Serialize, JsonSchema)]
+struct BatcherStatus {
+    entries: u64,
+    batches: u64,
+}
+
+#[derive(Serialize, JsonSchema)]
+pub(super) struct Forgotten {
+    forgotten: u64,
+}
+
+#[derive(Serialize, JsonSchema)]
+pub(super) struct Promoted {
+    promoted: u64,
+}
+
+/// The node will become a voter later.
+#[derive(Serialize, JsonSchema)]
+pub(super) struct PromotionPending {
+    /// The ID of the node to promote.
+    preferred: u64,
+    /// What the promotion is waiting for.
+    waits: &'static str,
+}
+
+#[derive(Serialize, JsonSchema)]
+pub(super) struct Leaving {
+    leaving: u64,
+}
+
+#[derive(Serialize, JsonSchema)]
+pub(super) struct SnapshotWritten {
+    node: u64,
+    entry: u64,
+}
+
+type Promotion = Either<Json<Promoted>, Accepted<PromotionPending>>;
+
+pub(super) async fn list(Call { admin, .. }: Call) -> Json<Vec<NodeStatus>> {
+    Json(nodes(&admin.gateway.member))
+}
+
+/// Lists all nodes for `/v1/status` and `/v1/nodes`.
+fn nodes(member: &Member) -> Vec<NodeStatus> {
+    let node = &member.node;
+    let metrics = node.metrics();
+    let seen = node.gossip().peers().borrow().clone();
+    node.replica().with_state(|state| {
+        let all = state.nodes().all().map(|(id, known)| {
+            let peer = seen.get(&id);
+            NodeStatus {
+                id,
+                name: known.member.name.clone(),
+                address: known.member.address.clone(),
+                region: known.member.region.clone(),
+                zone: known.member.zone.clone(),
+                role: if is_voter(member, id) { "voter" } else { "learner" },
+                leader: metrics.current_leader == Some(id),
+                stays_learner: peer.map(|peer| peer.info.stays_learner),
+                seen: peer.is_some(),
+                duty: peer.map(|peer| peer.status.serving_state.name()),
+                admin: peer.map(|peer| peer.info.admin.clone()),
+                version: peer.map(|peer| peer.info.version.clone()),
+                applied: peer.map(|peer| peer.applied),
+            }
+        });
+        all.collect()
+    })
+}
+
+/// Returns the Raft, lease and journal state for `/v1/status`.
+pub(super) fn summary(member: &Member) -> ClusterStatus {
+    let (node, stats) = (&member.node, member.wallet.stats());
+    let (metrics, batcher) = (node.metrics(), node.batcher().stats());
+    let applied = metrics.last_applied.as_ref().map_or(0, |at| at.index);
+    let last = metrics.last_log_index.unwrap_or(0);
+    ClusterStatus {
+        id: node.name().cluster.to_string(),
+        node: node.id(),
+        name: node.member().name.clone(),
+        address: node.member().address.clone(),
+        leader: metrics.current_leader,
+        failure: member.failure().or_else(|| member.partition_reason()),
+        clock_correction_ms: clock::correction_ms(),
+        term: metrics.current_term,
+        last_entry: last,
+        applied,
+        lag: last.saturating_sub(applied),
+        nodes: nodes(member),
+        wallet: WalletStatus {
+            from: if member.wallet.is_regional() { "region" } else { "cluster" },
+            leases: stats.wallet.leases,
+            buckets: stats.wallet.allotments,
+            held: stats.wallet.held,
+            waiting: stats.wallet.waiting,
+            waited: stats.waits,
+            refused: stats.refused,
+            batches: stats.batches,
+            items: stats.items,
+            round_trip_ms: stats.wallet.round_trip_ms,
+        },
+        journal: JournalStatus {
+            bytes: stats.journal_bytes,
+            flushes: stats.journal_flushes,
+            failure: member.wallet.failure(),
+        },
+        desk: BatcherStatus { entries: batcher.entries, batches: batcher.batches },
+    }
+}
+
+/// Permanently removes a stopped node.
+pub(super) async fn forget(Call { admin, path, .. }: Call) -> JsonResult<Forgotten> {
+    let (member, node) = (&admin.gateway.member, node_id(&path[0])?);
+    if is_serving(member, node) {
+        let reason = format!(
+            "node {node} is still serving: stop it first, or make it leave the cluster (tollgate node leave)"
+        );
+        return Err(ApiError::conflict(reason));
+    }
+    let proposal = Proposal::Forget(NodeRemoval { node, at: clock::stamp() });
+    if let Applied::Refused(reason) =
+        write_idempotent(member, proposal).await.map_err(ApiError::unavailable)?
+    {
+        return Err(ApiError::not_found(reason.to_string()));
+    }
+    member.node.peers().forget(node);
+    Ok(Json(Forgotten { forgotten: node }))
+}
+
+/// Makes a node a voter, replacing another voter if necessary. After a timeout, the promotion stays pending.
+pub(super) async fn promote(Call { admin, path, .. }: Call) -> Result<Promotion, ApiError> {
+    let (member, node) = (&admin.gateway.member, node_id(&path[0])?);
+    catch_up(member).await.map_err(ApiError::unavailable)?;
+    let known = member.node.replica().with_state(|state| {
+        state.nodes().check_registered(node).map_err(|refused| refused.to_string())?;
+        let cluster = state.cluster().ok_or("there is no cluster yet")?;
+        let others = cluster.preferred.iter().filter(|one| **one != node);
+        let preferred: Vec<u64> = std::iter::once(node).chain(others.copied()).take(MAX_PREFERRED).collect();
+        Ok::<_, String>(Change { expects: cluster.revision, setting: Setting::Preferred(preferred) })
+    });
+    let change = Proposal::Change(Box::new(known.map_err(ApiError::not_found)?));
+    if !is_serving(member, node) {
+        let reason = format!("node {node} is unreachable or leaving: only a serving node can vote");
+        return Err(ApiError::conflict(reason));
+    }
+    if stays_learner(member, node) {
+        let reason = format!("node {node} was started with --learner and cannot vote");
+        return Err(ApiError::conflict(reason));
+    }
+    if let Applied::Refused(reason) = write(member, change).await.map_err(ApiError::unavailable)? {
+        return Err(ApiError::conflict(reason.to_string()));
+    }
+    if wait_until(PROMOTION_TIMEOUT, || is_voter(member, node)).await {
+        return Ok(Either::Left(Json(Promoted { promoted: node })));
+    }
+    let waits = "the node will vote once it has the full log and the number of voters would be odd";
+    Ok(Either::Right(Json(PromotionPending { preferred: node, waits })))
+}
+
+fn node_id(text: &str) -> Result<u64, ApiError> {
+    text.parse().map_err(|_| ApiError::bad_request(format!("expected a node ID, got `{text}`")))
+}
+
+/// Permanently removes this node from the cluster.
+pub(super) async fn leave(Call { admin, .. }: Call) -> Result<Accepted<Leaving>, ApiError> {
+    admin.gateway.history.archiver.check_can_leave().map_err(ApiError::conflict)?;
+    admin.gateway.member.request_leave().map_err(ApiError::conflict)?;
+    Ok(Json(Leaving { leaving: admin.gateway.member.node.id() }))
+}
+
+/// Writes a Raft snapshot of the applied state. The node loads it on its next start.
+pub(super) async fn snapshot(Call { admin, .. }: Call) -> JsonResult<SnapshotWritten> {
+    let member = &admin.gateway.member;
+    let written = || member.node.metrics().snapshot.as_ref().map_or(0, |at| at.index);
+    let applied = member.node.metrics().last_applied.as_ref().map_or(0, |at| at.index);
+    let raft = member.node.raft().clone();
+    on_cluster_runtime(member, async move { raft.trigger().snapshot().await })
+        .await
+        .map_err(ApiError::unavailable)?;
+    if !wait_until(SNAPSHOT_TIMEOUT, || written() >= applied).await {
+        let timeout_s = SNAPSHOT_TIMEOUT.as_secs();
+        let reason = format!("no snapshot includes entry {applied} after {timeout_s} s; see the node's log");
+        return Err(ApiError::unavailable(reason));
+    }
+    Ok(Json(SnapshotWritten { node: member.node.id(), entry: written() }))
+}
+
+/// Whether the node is a voter. During joint consensus, it must be in both the old and the new configuration.
+fn is_voter(member: &Member, node: u64) -> bool {
+    let metrics = member.node.metrics();
+    let mut sets = metrics.membership_config.membership().get_joint_config().iter();
+    sets.all(|voters| voters.contains(&node))
+}
+
+/// Whether the node is reachable and serving requests.
+fn is_serving(member: &Member, node: u64) -> bool {
+    let peers = member.node.gossip().peers();
+    peers.borrow().get(&node).is_some_and(|peer| peer.status.serving_state == ServingState::Serving)
+}
+
+fn stays_learner(member: &Member, node: u64) -> bool {
+    member.node.gossip().peers().borrow().get(&node).is_some_and(|peer| peer.info.stays_learner)
+}
+
+/// Polls `is_done` until it is true or `timeout` elapses. Returns its last result.
+pub(super) async fn wait_until(timeout: Duration, is_done: impl Fn() -> bool) -> bool {
+    let deadline = Instant::now() + timeout;
+    while !is_done() && Instant::now() < deadline {
+        sleep(POLL_INTERVAL).await;
+    }
+    is_done()
+}
+
+/// Commits a proposal through the leader.
+pub(super) async fn write(member: &Member, proposal: Proposal) -> Result<Applied, String> {
+    let forward = member.node.forward().clone();
+    let task = async move { forward.write(proposal, LEADER_TIMEOUT).await };
+    Ok(on_cluster_runtime(member, task).await?.applied)
+}
+
+/// Like [`write()`], but also retries if the outcome is unknown.
+pub(super) async fn write_idempotent(member: &Member, proposal: Proposal) -> Result<Applied, String> {
+    let forward = member.node.forward().clone();
+    let task = async move { forward.write_idempotent(proposal, LEADER_TIMEOUT).await };
+    Ok(on_cluster_runtime(member, task).await?.applied)
+}
+
+/// Waits until this node has applied all previously committed entries.
+pub(super) async fn catch_up(member: &Member) -> Result<(), String> {
+    let forward = member.node.forward().clone();
+    on_cluster_runtime(member, async move { forward.catch_up(LEADER_TIMEOUT).await }).await
+}
+
+/// Runs `task` on the cluster's runtime, which owns the peer connections.
+async fn on_cluster_runtime<T: Send + 'static, E: std::fmt::Display + Send + 'static>(
+    member: &Member,
+    task: impl Future<Output = Result<T, E>> + Send + 'static,
+) -> Result<T, String> {
+    let done = member.runtime().spawn(task).await.map_err(|error| error.to_string())?;
+    done.map_err(|error| error.to_string())
+}

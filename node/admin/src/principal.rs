@@ -1,0 +1,206 @@
+//! Authenticates a caller of the admin API, and determines its role and scope.
+
+use http::{Method, Request, header};
+use schemars::JsonSchema;
+use serde::Serialize;
+use tollgate_config::ActiveConfig;
+use tollgate_crds::{Authorization, Grant, KeySource, Person, Role, Snapshot};
+use tollgate_identity::extract::CredentialFinder;
+use tollgate_identity::session::{InvalidToken, TokenCipher, TokenKind};
+use tollgate_ledger::query::{Field, Filter};
+use tollgate_ratelimit::ledger::rows::Column;
+use tollgate_runtime::clock;
+
+use super::Admin;
+use super::reply::{ApiError, Json};
+use super::route::Call;
+
+pub(super) const SESSION_COOKIE: &str = "tollgate_session";
+/// The text that tokens from `tollgate token create` start with.
+pub(super) const TOKEN_PREFIX: &str = "tollgate-admin-";
+/// Another site cannot make a browser send this header, because the admin API allows no cross-origin requests.
+const CSRF_HEADER: &str = "x-requested-with";
+/// How long self-service keys and tokens last, unless the SignIn says otherwise. It bounds a leaver's access.
+const DEFAULT_MAX_KEY_DAYS: u32 = 90;
+
+/// A caller of the admin API.
+#[derive(Clone, Debug)]
+pub(super) struct Principal {
+    pub(super) grant: Grant,
+    pub(super) credential: Credential,
+}
+
+/// How a caller has authenticated.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(super) enum Credential {
+    None,
+    /// `TOLLGATE_ADMIN_TOKEN`.
+    SharedToken,
+    /// The AdminToken with this name.
+    Token(String),
+    Session {
+        person: Box<Person>,
+        teams: Vec<String>,
+        expires_ms: u64,
+    },
+}
+
+/// The caller's role and scope.
+#[derive(Serialize, JsonSchema)]
+pub(super) struct Me {
+    /// The name in the audit log, if it is verified.
+    name: Option<String>,
+    #[serde(flatten)]
+    grant: Grant,
+    /// The teams that a person can choose from when signing in.
+    teams: Vec<String>,
+    /// When a person's session ends, in Unix milliseconds.
+    expires_ms: Option<u64>,
+}
+
+/// Handles `/v1/me`.
+pub(super) async fn me(Call { principal, .. }: Call) -> Json<Me> {
+    let name = principal.verified_name();
+    let (teams, expires_ms) = match principal.credential {
+        Credential::Session { teams, expires_ms, .. } => (teams, Some(expires_ms)),
+        Credential::None | Credential::SharedToken | Credential::Token(_) => (Vec::new(), None),
+    };
+    Json(Me { name, grant: principal.grant, teams, expires_ms })
+}
+
+pub(super) fn authenticate<B>(admin: &Admin, request: &Request<B>) -> Result<Principal, ApiError> {
+    let (config, shared) = (admin.gateway.config.latest(), admin.token.as_deref());
+    let finder = CredentialFinder { headers: request.headers(), query: "" };
+    let bearer = finder.header(&header::AUTHORIZATION, "Bearer ");
+    if shared.is_some() && super::authorized(shared, request.headers()) {
+        return Ok(Principal::admin(Credential::SharedToken));
+    }
+    if let Some(principal) = bearer.and_then(|text| authenticate_bearer(admin, &config, text)) {
+        return principal;
+    }
+    let cookie = finder.find(&KeySource::Cookie(SESSION_COOKIE.to_owned()));
+    if let Some(cookie) = cookie.filter(|_| bearer.is_none() && config.snapshot.sign_in.is_some()) {
+        if request.method() != Method::GET && !request.headers().contains_key(CSRF_HEADER) {
+            return Err(ApiError::forbidden(format!(
+                "a change with a session cookie needs the header {CSRF_HEADER}"
+            )));
+        }
+        return authenticate_session(admin, &config.snapshot, &cookie);
+    }
+    // A SignIn counts even if it is invalid or not compiled yet.
+    let replica = admin.gateway.member.node.replica();
+    if replica.with_state(|state| state.resources().all().any(|(key, _)| key.kind == "SignIn")) {
+        return Err(ApiError::unauthorized(
+            "sign in with `tollgate login`, or send an admin token as a bearer token",
+        ));
+    }
+    super::authenticate(shared, request).map(|()| Principal::admin(Credential::None))
+}
+
+/// Returns `None` if the text is not a session or an AdminToken.
+fn authenticate_bearer(
+    admin: &Admin,
+    config: &ActiveConfig,
+    text: &str,
+) -> Option<Result<Principal, ApiError>> {
+    let snapshot = &config.snapshot;
+    if text.starts_with(TokenKind::Session.prefix()) {
+        return Some(authenticate_session(admin, snapshot, text));
+    }
+    let message = match snapshot.admin_tokens.find(text) {
+        Some(token) if token.not_after_s.is_some_and(|end_s| end_s <= clock::unix_ms() / 1_000) => {
+            "the token has expired"
+        }
+        Some(token) if super::tokens::exceeds_creator(config, token) => {
+            "the token's creator no longer has its role"
+        }
+        Some(token) => {
+            let credential = Credential::Token(super::tokens::short_name(&token.name));
+            return Some(Ok(Principal { grant: token.grant.clone(), credential }));
+        }
+        None if text.starts_with(TOKEN_PREFIX) => "the token is unknown or was deleted",
+        None if text.starts_with(TokenKind::Model.prefix()) => "this token is valid only for model requests",
+        None => return None,
+    };
+    Some(Err(ApiError::unauthorized(message)))
+}
+
+fn authenticate_session(admin: &Admin, snapshot: &Snapshot, token: &str) -> Result<Principal, ApiError> {
+    let sign_in = snapshot.sign_in.as_ref();
+    let sign_in =
+        sign_in.ok_or_else(|| ApiError::unauthorized("there is no valid SignIn; run `tollgate logout`"))?;
+    let session =
+        TokenCipher::new(&admin.gateway.member, sign_in).decrypt::<Person>(TokenKind::Session, token);
+    let (expires_ms, person) = session.map_err(|error| match error {
+        InvalidToken::Expired => ApiError::unauthorized("the session has expired; sign in again"),
+        InvalidToken::Unknown => {
+            ApiError::unauthorized("this cluster has not issued the session; sign in again")
+        }
+    })?;
+    let Authorization { grant, teams, .. } = sign_in.authorize(&person).map_err(ApiError::unauthorized)?;
+    Ok(Principal { grant, credential: Credential::Session { person: Box::new(person), teams, expires_ms } })
+}
+
+/// The latest expiry of a key or token that a team admin or member creates for themselves now.
+pub(super) fn max_expiry(snapshot: &Snapshot) -> jiff::Timestamp {
+    let days =
+        snapshot.sign_in.as_ref().and_then(|sign_in| sign_in.max_key_days).unwrap_or(DEFAULT_MAX_KEY_DAYS);
+    let end_s = clock::now().as_second() + i64::from(days) * 86_400;
+    jiff::Timestamp::from_second(end_s).unwrap_or(jiff::Timestamp::MAX)
+}
+
+impl Principal {
+    pub(super) const fn admin(credential: Credential) -> Self {
+        Self { grant: Grant { role: Role::Admin, organization: None, team: None, user: None }, credential }
+    }
+
+    /// The caller of a public route. Its scope is empty.
+    pub(super) const fn unauthenticated() -> Self {
+        Self {
+            grant: Grant { role: Role::Member, organization: None, team: None, user: None },
+            credential: Credential::None,
+        }
+    }
+
+    /// The ledger filter that selects this caller's scope. `None` if the caller sees everything.
+    pub(super) fn scope(&self) -> Option<Filter> {
+        let (column, name) = match self.grant.role {
+            Role::Admin | Role::ReadOnly => return None,
+            Role::TeamAdmin => (Column::Team, &self.grant.team),
+            Role::Member => (Column::User, &self.grant.user),
+        };
+        // No name contains a control character.
+        Some(Filter {
+            field: Field::Column(column),
+            pattern: name.clone().unwrap_or_else(|| "\0".to_owned()),
+        })
+    }
+
+    /// Whether something of this team and user is in the caller's scope.
+    pub(super) fn sees(&self, team: Option<&str>, user: Option<&str>) -> bool {
+        match self.grant.role {
+            Role::Admin | Role::ReadOnly => true,
+            Role::TeamAdmin => team.is_some() && team == self.grant.team.as_deref(),
+            Role::Member => self.is_user(user),
+        }
+    }
+
+    pub(super) fn is_user(&self, user: Option<&str>) -> bool {
+        user.is_some() && user == self.grant.user.as_deref()
+    }
+
+    /// The verified name, or else `claimed`, which must not look like one.
+    pub(super) fn audit_name(&self, claimed: &str) -> String {
+        let looks_verified = ["user:", "token:"].iter().any(|prefix| claimed.to_lowercase().contains(prefix));
+        self.verified_name()
+            .unwrap_or_else(|| format!("{}{claimed}", if looks_verified { "unverified " } else { "" }))
+    }
+
+    fn verified_name(&self) -> Option<String> {
+        match &self.credential {
+            Credential::None | Credential::SharedToken => None,
+            Credential::Token(name) => Some(format!("token:{name}")),
+            Credential::Session { .. } => self.grant.user.as_ref().map(|user| format!("user:{user}")),
+        }
+    }
+}

@@ -1,0 +1,149 @@
+//! Pseudonymizes a person in the ledger and in the incidents of all nodes. The names are in the request body, and are
+//! written neither to the audit log nor to the Raft log.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use schemars::JsonSchema;
+use serde::{Deserialize, Serialize};
+use tollgate_cluster::state::history::{AuditEntry, Record};
+use tollgate_cluster::wallet::clock;
+use tollgate_identity::person::full_consumer_name;
+use tollgate_ledger::archiver::Findings;
+use tollgate_ledger::cluster::{LedgerRequest, PeerResponse};
+use tollgate_ledger::pseudonym::{Person, Pseudonymizer};
+use tollgate_pipeline::history::History;
+use tollgate_ratelimit::key::MAX_KEY_BYTES;
+
+use super::missing_regions;
+use super::reply::{ApiError, Json, JsonResult};
+use super::route::Call;
+
+pub(super) const PATH: &str = "/v1/ledger/pseudonymize";
+const MAX_NAMES: usize = 20;
+/// The places that may name a person and that this operation never changes.
+const OUT_OF_SCOPE: [&str; 9] = [
+    "requests that are running, or that ended in the last few seconds",
+    "backups",
+    "exports: nodes with --ledger-export overwrite their files, but not older versions or copies of them",
+    "access logs, traces, metrics, and alerts that were sent",
+    "the audit log, and the log of budget adjustments",
+    "Consumer resources, and Budgets and AdminTokens that name the person",
+    "live budget buckets until their window ends, and batches that are running",
+    "the Raft log, snapshots and journals, until the nodes replace them",
+    "other ledger columns, such as team and tags",
+];
+
+/// The person to pseudonymize.
+#[derive(Deserialize, JsonSchema)]
+#[serde(deny_unknown_fields)]
+pub(super) struct PseudonymizeRequest {
+    /// The person's exact names as a user, end user, consumer or API key.
+    #[schemars(with = "Vec<String>")]
+    names: BTreeSet<String>,
+    /// Without this, nothing is changed, and the response tells which rows would be.
+    #[serde(default)]
+    confirm: bool,
+}
+
+#[derive(Serialize, JsonSchema)]
+pub(super) struct PseudonymizeReport {
+    confirmed: bool,
+    /// The pseudonym of each name as a user, end user or key.
+    pseudonyms: BTreeMap<String, String>,
+    /// The person's consumers.
+    #[schemars(with = "Vec<String>")]
+    consumers: BTreeSet<String>,
+    /// The ledger rows that named the person, and the volumes that had some.
+    rows: u64,
+    volumes: usize,
+    /// The incidents that named the person. Null without `confirm`.
+    incidents: Option<u64>,
+    /// The nodes, regions and volumes for which the operation must be repeated.
+    unreached: Vec<String>,
+    /// The person's Consumer resources. Their next requests are recorded under the real names.
+    configured: Vec<String>,
+    /// The places that the operation never changes.
+    out_of_scope: Vec<&'static str>,
+}
+
+/// Handles `/v1/ledger/pseudonymize`.
+pub(super) async fn pseudonymize(Call { admin, operator, body, .. }: Call) -> JsonResult<PseudonymizeReport> {
+    let PseudonymizeRequest { names, confirm } = body.json().await?;
+    let is_valid = |name: &String| (1..=MAX_KEY_BYTES).contains(&name.len());
+    if !(1..=MAX_NAMES).contains(&names.len()) || !names.iter().all(is_valid) {
+        return Err(ApiError::bad_request(format!(
+            "names: expected 1 to {MAX_NAMES} names of 1 to {MAX_KEY_BYTES} bytes"
+        )));
+    }
+    let (history, config) = (&admin.gateway.history, admin.gateway.config.latest());
+    let mut person = history.pseudonymizer(Person { names: names.clone(), ..Person::default() });
+    let pseudonyms: BTreeMap<_, _> =
+        names.into_iter().map(|name| (name.clone(), person.pseudonym(&name))).collect();
+    // A person may have incidents, but neither a Consumer nor ledger rows.
+    for name in pseudonyms.keys().filter(|name| name.contains('@') || config.snapshot.sign_in.is_some()) {
+        person.claim_consumer(&full_consumer_name(name), name);
+    }
+    let consumers = config.snapshot.quota.consumers.all().iter();
+    let own = consumers
+        .filter(|one| person.claim_consumer(&one.full_name, one.user.as_deref().unwrap_or_default()));
+    let configured = own.map(|one| one.full_name.clone()).collect();
+    let Findings { rows, volumes, unreadable } = if confirm {
+        audit(history, operator, &pseudonyms)?;
+        history.archiver.pseudonymize(&mut person)
+    } else {
+        history.archiver.find_person(&mut person)
+    }
+    .map_err(|reason| ApiError::unavailable(format!("{reason}. It is safe to repeat the operation")))?;
+    let mut unreached: Vec<_> =
+        unreadable.iter().map(|(digest, why)| format!("volume {digest}: {why}")).collect();
+    unreached
+        .extend(missing_regions::in_replica(&admin.gateway.member).into_iter().map(|region| region.message));
+    let incidents = confirm.then(|| change_files(history, &person, &mut unreached)).transpose()?;
+    Ok(Json(PseudonymizeReport {
+        confirmed: confirm,
+        pseudonyms,
+        consumers: person.found_consumers,
+        rows,
+        volumes,
+        incidents,
+        unreached,
+        configured,
+        out_of_scope: OUT_OF_SCOPE.to_vec(),
+    }))
+}
+
+/// Records the operation before it begins, because it may be interrupted.
+fn audit(history: &History, operator: String, pseudonyms: &BTreeMap<String, String>) -> Result<(), ApiError> {
+    history.cluster.catch_up().map_err(ApiError::unavailable)?;
+    if !history.cluster.with_state(|state| state.supports_record(&Record::Replace(Vec::new()))) {
+        return Err(ApiError::unprocessable("pseudonymizing requires data format 7: upgrade all nodes"));
+    }
+    let entry = AuditEntry {
+        at: clock::stamp(),
+        by: operator,
+        action: "pseudonymized".to_owned(),
+        resource: "a person in the ledger".to_owned(),
+        detail: pseudonyms.values().cloned().collect::<Vec<_>>().join(", "),
+    };
+    history.cluster.record(Record::Audit(entry)).map_err(ApiError::unavailable)
+}
+
+/// Has every node change its own files. Returns the number of changed incidents.
+fn change_files(
+    history: &History,
+    person: &Pseudonymizer,
+    unreached: &mut Vec<String>,
+) -> Result<u64, ApiError> {
+    let request = LedgerRequest::Pseudonymize(person.person.clone());
+    let others = history.cluster.broadcast::<Result<u64, String>>(&request).map_err(ApiError::unavailable)?;
+    let others = others.into_iter().map(|PeerResponse { name, response, .. }| (name, response.flatten()));
+    let local = (history.cluster.node().member().name.clone(), history.pseudonymize_files(person));
+    let mut incidents = 0;
+    for (name, response) in others.chain([local]) {
+        match response {
+            Ok(count) => incidents += count,
+            Err(why) => unreached.push(format!("the incidents and volume files of node {name}: {why}")),
+        }
+    }
+    Ok(incidents)
+}

@@ -1,0 +1,143 @@
+//! Lists refusals: the incidents in which a request was refused, or a budget truncated the response.
+
+use std::cmp::Reverse;
+
+use schemars::JsonSchema;
+use serde::Serialize;
+use tollgate_ledger::incidents::{Incident, Incidents, MAX_RESULTS, Search};
+
+use super::incidents::{NodeIncident, UnansweredNode, search_scope};
+use super::params::{filter, only, pattern};
+use super::reply::{ApiError, Json, JsonResult};
+use super::route::{Call, Parameter};
+
+pub(super) const PARAMETERS: [Parameter; 1] = [filter("consumer")];
+
+/// The most recent refusals of all nodes.
+#[derive(Serialize, JsonSchema)]
+pub(super) struct RefusalList {
+    /// Newest first.
+    refusals: Vec<NodeRefusal>,
+    unanswered: Vec<UnansweredNode>,
+}
+
+#[derive(Serialize, JsonSchema)]
+struct NodeRefusal {
+    #[serde(flatten)]
+    refusal: Refusal,
+    node: u64,
+    node_name: String,
+}
+
+#[derive(Serialize, JsonSchema)]
+struct Refusal {
+    time_ms: u64,
+    request_id: String,
+    status: u16,
+    reason: String,
+    /// The error message that the client received.
+    message: String,
+    /// The budget that was exhausted.
+    budget: Option<String>,
+    consumer: Option<String>,
+    model: String,
+    route: Option<String>,
+    /// The number of similar requests that this record represents.
+    count: u64,
+}
+
+/// Handles `/v1/refusals`.
+pub(super) async fn list(Call { admin, principal, uri, .. }: Call) -> JsonResult<RefusalList> {
+    let [refused, truncated] = searches(consumer(uri.query()).map_err(ApiError::bad_request)?.as_deref());
+    // In parallel, so that an unreachable node costs one timeout.
+    let (refused, truncated) = std::thread::scope(|scope| {
+        let truncated = scope.spawn(|| search_scope(&admin, &principal, &truncated));
+        (search_scope(&admin, &principal, &refused), truncated.join().expect("a search does not panic"))
+    });
+    let (mut all, truncated) = (refused?, truncated?);
+    all.incidents.extend(truncated.incidents);
+    all.incidents.sort_by_key(|one| Reverse(one.incident.time_ms));
+    all.unanswered.extend(truncated.unanswered);
+    all.unanswered.sort_by_key(|one| one.node);
+    all.unanswered.dedup_by_key(|one| one.node);
+    let refusals =
+        all.incidents.into_iter().take(MAX_RESULTS).map(|NodeIncident { incident, node, node_name }| {
+            NodeRefusal { refusal: incident.into(), node, node_name }
+        });
+    Ok(Json(RefusalList { refusals: refusals.collect(), unanswered: all.unanswered }))
+}
+
+/// This node's refusals as a JSON array, for a peer of version 0.1.0, which has a separate query for them.
+pub fn for_older_peer(incidents: &Incidents, consumer: Option<&str>) -> Vec<u8> {
+    let found = searches(consumer).into_iter().flat_map(|search| incidents.search(&search).incidents);
+    let mut refusals: Vec<Refusal> = found.map(Refusal::from).collect();
+    refusals.sort_by_key(|one| Reverse(one.time_ms));
+    refusals.truncate(MAX_RESULTS);
+    serde_json::to_vec(&refusals).expect("refusals are plain data")
+}
+
+/// Returns two searches, because the filters within a search are combined with AND.
+fn searches(consumer: Option<&str>) -> [Search; 2] {
+    // `landed` is the recorded reason of a response that a budget truncated.
+    [("kind", "refused"), ("reason", "landed")].map(|filter| {
+        let filters = std::iter::once(filter).chain(consumer.map(|name| ("consumer", name)));
+        let filters = filters.map(|(field, pattern)| (field.to_owned(), pattern.to_owned())).collect();
+        Search { filters, ..Search::default() }
+    })
+}
+
+fn consumer(query: Option<&str>) -> Result<Option<String>, String> {
+    only(query, "consumer", pattern)
+}
+
+impl From<Incident> for Refusal {
+    fn from(incident: Incident) -> Self {
+        let Incident { time_ms, request_id, status, reason, mut message, model, count, .. } = incident;
+        // An incident's message continues with the failed attempts, which the client did not see.
+        let attempts = message.find(" did not serve: ").and_then(|at| message[..at].rfind("; "));
+        message.truncate(attempts.unwrap_or(message.len()));
+        let [budget, consumer, route] = [incident.budget, incident.consumer, incident.route]
+            .map(|text| (!text.is_empty()).then_some(text));
+        Self { time_ms, request_id, status, reason, message, budget, consumer, model, route, count }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use serde_json::{Value, json};
+
+    use super::*;
+
+    #[test]
+    fn an_older_peer_gets_refused_and_truncated_requests_in_the_released_format() {
+        let data = tempfile::tempdir().unwrap();
+        let incidents = Incidents::start(data.path()).unwrap();
+        let now_ms = tollgate_runtime::clock::unix_ms();
+        #[rustfmt::skip]
+        let rows = [
+            ("refused",     "no_backend",   "",    "try; later; a did not serve: 503; b did not serve: 503"),
+            ("cut",         "landed",       "a/b", "no more"),
+            ("cut",         "upstream_cut", "a/b", ""),
+            ("failed_over", "unhealthy",    "a/b", ""),
+        ];
+        for (time_ms, (kind, reason, consumer, message)) in (now_ms..).zip(rows) {
+            let incident = json!({"time_ms": time_ms, "kind": kind, "reason": reason, "consumer": consumer, "message": message, "count": 1});
+            incidents.record(serde_json::from_value(incident).unwrap());
+        }
+        let found =
+            |consumer| serde_json::from_slice::<Value>(&for_older_peer(&incidents, consumer)).unwrap();
+        let truncated = json!({
+            "time_ms": now_ms + 1, "request_id": "", "status": 0, "reason": "landed", "message": "no more",
+            "budget": null, "consumer": "a/b", "model": "", "route": null, "count": 1,
+        });
+        assert_eq!(found(Some("b")), json!([truncated]));
+        let all = found(None);
+        assert_eq!((&all[0], &all[1]["message"], all.get(2)), (&truncated, &json!("try; later"), None));
+    }
+
+    #[test]
+    fn an_unknown_query_parameter_is_rejected() {
+        assert_eq!(consumer(Some("consumer=a%2Fb")), Ok(Some("a/b".to_owned())));
+        assert!(consumer(Some("consumr=a")).is_err_and(|why| why.contains("`consumr`")));
+    }
+}

@@ -1,0 +1,404 @@
+//! Lists resources with their problems, and applies changes atomically.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use http::StatusCode;
+use schemars::JsonSchema;
+use serde::Serialize;
+use serde_json::{Map, Value};
+use tokio::time::{Instant, sleep};
+use tollgate_cluster::state::resources::ResourceKey;
+use tollgate_config::edit::{ApplyRequest, EditScope, Edits, apply, delete};
+use tollgate_config::entry::{ResourceMap, StoredResource, key_of, name_of};
+use tollgate_config::store::StoreWriteError;
+use tollgate_config::{ActiveConfig, created_keys};
+use tollgate_crds::{Problem, ResourceSource, Role, Severity, Snapshot};
+use tollgate_runtime::clock;
+
+use super::Admin;
+use super::params::{only, pairs};
+use super::principal::{Credential, Principal};
+use super::reply::{ApiError, ConfigProblem, Content, JSON, Json, JsonResult, Location};
+use super::route::{Call, Parameter, RequestBody, Values};
+
+/// The base path of the resource endpoints.
+pub const PATH: &str = "/v1/resources";
+/// The media type that `tollgate apply` sends: resources with their substituted variables and source locations.
+pub const WRITTEN_MEDIA_TYPE: &str = "application/vnd.tollgate.written+json";
+/// The maximum size of a request body.
+const MAX_BODY_BYTES: usize = 64 << 20;
+/// The timeout for each step of a change.
+const CHANGE_TIMEOUT: Duration = Duration::from_secs(10);
+/// The maximum number of attempts when concurrent writes conflict.
+const MAX_ATTEMPTS: usize = 5;
+/// The interval between checks that a change is active on this node.
+const POLL_INTERVAL: Duration = Duration::from_millis(5);
+
+pub(super) const LIST_PARAMETERS: [Parameter; 1] =
+    [Parameter::new("kind", Values::Text, "Only resources of this kind.")];
+pub(super) const CHANGE_PARAMETERS: [Parameter; 3] = [
+    Parameter::new("dry-run", Values::Boolean, "Validate the change without storing it."),
+    Parameter::new("take-over", Values::Boolean, "Also change resources that come from configuration files."),
+    Parameter::new("file", Values::Text, "The file name that problems refer to."),
+];
+
+#[derive(Serialize, JsonSchema)]
+pub(super) struct ResourceList {
+    revision: u64,
+    resources: Vec<ResourceStatus>,
+}
+
+#[derive(Serialize, JsonSchema)]
+pub(super) struct ResourceStatus {
+    group: String,
+    kind: String,
+    namespace: String,
+    name: String,
+    source: String,
+    at: Location,
+    revision: u64,
+    /// `good`, `rejected`, or `rejected: the last good version serves`.
+    status: &'static str,
+    problems: Vec<ConfigProblem>,
+    /// The resource as it was written, without secrets.
+    object: Value,
+}
+
+#[derive(Serialize, JsonSchema)]
+pub(super) struct ChangeResult {
+    pub(super) revision: u64,
+    dry_run: bool,
+    resources: Vec<ResourceChange>,
+    warnings: Vec<String>,
+}
+
+#[derive(Serialize, JsonSchema)]
+struct ResourceChange {
+    resource: String,
+    action: &'static str,
+}
+
+/// The accepted request bodies.
+pub(super) fn manifests() -> [Content; 4] {
+    let [yaml, x_yaml, json] =
+        ["application/yaml", "application/x-yaml", JSON].map(Content::of::<Map<String, Value>>);
+    [yaml, x_yaml, json, Content::of::<Vec<Map<String, Value>>>(WRITTEN_MEDIA_TYPE)]
+}
+
+pub(super) async fn put(
+    Call { admin, principal, operator, uri, body, .. }: Call,
+) -> JsonResult<ChangeResult> {
+    let options = options(uri.query())?;
+    let manifests = read(body, uri.query()).await?;
+    if principal.credential == Credential::None
+        && manifests.load()?.loaded.iter().any(|one| one.kind == "SignIn")
+    {
+        return Err(ApiError::unprocessable(
+            "nothing was changed: a SignIn closes the admin API to requests without credentials, so a mistake would \
+             lock you out. Start the nodes with TOLLGATE_ADMIN_TOKEN, or use a token from `tollgate token create`",
+        ));
+    }
+    change(&admin, &ChangeRequest::Apply(manifests), options, &operator).await
+}
+
+pub(super) async fn delete_listed(Call { admin, operator, uri, body, .. }: Call) -> JsonResult<ChangeResult> {
+    let options = options(uri.query())?;
+    let keys = read(body, uri.query()).await?.load()?.loaded.iter().map(key_of).collect();
+    change(&admin, &ChangeRequest::Delete(keys), options, &operator).await
+}
+
+pub(super) async fn delete_one(Call { admin, operator, uri, path, .. }: Call) -> JsonResult<ChangeResult> {
+    let options = options(uri.query())?;
+    let (key, _) = find(&admin.gateway.config.latest(), &path)?;
+    change(&admin, &ChangeRequest::Delete(vec![key]), options, &operator).await
+}
+
+/// A requested change to the stored resources.
+pub(super) enum ChangeRequest<'a> {
+    Apply(Manifests),
+    /// Applies resources that depend on the current ones. The function is called again after a conflict.
+    Edit(&'a Edit<'a>),
+    Delete(Vec<ResourceKey>),
+}
+
+pub(super) type Edit<'a> =
+    dyn Fn(&ResourceMap, &Snapshot) -> Result<Vec<ResourceSource>, ApiError> + Sync + 'a;
+
+/// The resources in a request body.
+pub(super) enum Manifests {
+    Text { name: String, text: String },
+    Written(Vec<ResourceSource>),
+}
+
+#[derive(Clone, Copy)]
+pub(super) struct ChangeOptions {
+    is_dry_run: bool,
+    scope: EditScope,
+    /// If set, the change fails unless the store has this revision.
+    revision: Option<u64>,
+}
+
+impl ChangeOptions {
+    pub(super) const DEFAULT: Self = Self { is_dry_run: false, scope: EditScope::ApiOnly, revision: None };
+
+    pub(super) const fn at_revision(revision: u64) -> Self {
+        Self { revision: Some(revision), ..Self::DEFAULT }
+    }
+}
+
+fn options(query: Option<&str>) -> Result<ChangeOptions, ApiError> {
+    let mut options = ChangeOptions::DEFAULT;
+    for (name, value) in pairs(query) {
+        match (name.as_str(), value.as_str()) {
+            ("dry-run", "true" | "") => options.is_dry_run = true,
+            ("take-over", "true" | "") => options.scope = EditScope::ApiAndFiles,
+            ("dry-run" | "take-over", "false") | ("file", _) => {}
+            _ => {
+                let what = "expected dry-run=true, take-over=true or file=NAME";
+                return Err(ApiError::bad_request(format!("{what}, got `{name}={value}`")));
+            }
+        }
+    }
+    Ok(options)
+}
+
+async fn read(body: RequestBody, query: Option<&str>) -> Result<Manifests, ApiError> {
+    let kind = body.media_type.clone();
+    // Prevents CSRF: browsers cannot send these content types cross-origin without a preflight.
+    if !manifests().iter().any(|content| content.media_type == kind) {
+        let reason = format!("expected the content type application/yaml or application/json, got `{kind}`");
+        return Err(ApiError::new(StatusCode::UNSUPPORTED_MEDIA_TYPE, reason));
+    }
+    let file = pairs(query).into_iter().find(|(name, _)| name == "file");
+    let name = file.map_or_else(|| "api".to_owned(), |(_, file)| file);
+    let bytes = body
+        .bytes(MAX_BODY_BYTES)
+        .await
+        .map_err(|reason| ApiError::new(StatusCode::PAYLOAD_TOO_LARGE, reason))?;
+    let malformed =
+        |reason: &dyn std::fmt::Display| ApiError::bad_request(format!("invalid request body: {reason}"));
+    if kind == WRITTEN_MEDIA_TYPE {
+        return serde_json::from_slice(&bytes).map(Manifests::Written).map_err(|error| malformed(&error));
+    }
+    let text = std::str::from_utf8(&bytes).map_err(|error| malformed(&error))?;
+    Ok(Manifests::Text { name, text: text.to_owned() })
+}
+
+impl Manifests {
+    fn load(&self) -> Result<ApplyRequest, ApiError> {
+        let (mut loaded, mut problems) = (Vec::new(), Vec::new());
+        match self {
+            Self::Text { name, text } => (loaded, problems) = tollgate_crds::parse_as_is(name, text),
+            Self::Written(all) => {
+                for (one, found) in all.iter().map(ResourceSource::load) {
+                    loaded.extend(one);
+                    problems.extend(found);
+                }
+            }
+        }
+        if loaded.is_empty() && problems.is_empty() {
+            return Err(ApiError::bad_request("expected at least one resource, got none"));
+        }
+        Ok(ApplyRequest { loaded, problems, at_s: clock::unix_ms() / 1_000, scope: EditScope::ApiOnly })
+    }
+}
+
+/// Validates and stores a change, retrying if a concurrent write conflicts.
+pub(super) async fn change(
+    admin: &Admin,
+    request: &ChangeRequest<'_>,
+    options: ChangeOptions,
+    by: &str,
+) -> JsonResult<ChangeResult> {
+    let (store, ChangeOptions { is_dry_run, scope, revision: expected }) = (&admin.store, options);
+    let mut conflict = String::new();
+    for _ in 0..MAX_ATTEMPTS {
+        if let Err(error) = store.catch_up(CHANGE_TIMEOUT).await {
+            return Err(ApiError::unavailable(format!("nothing was changed: {error}")));
+        }
+        let current = store.view();
+        if expected.is_some_and(|revision| revision != current.revision) {
+            return Err(ApiError::conflict(
+                "nothing was changed because the configuration has a newer revision",
+            ));
+        }
+        let applied = |request| {
+            let request = ApplyRequest { scope, ..request };
+            store.with_context(&current, |context| apply(&current.resources, request, context))
+        };
+        let mut notes = Vec::new();
+        let edits = match request {
+            ChangeRequest::Apply(body) => {
+                let mut request = body.load()?;
+                notes = created_keys::keep(&mut request, &current.resources);
+                applied(request)
+            }
+            ChangeRequest::Edit(edit) => {
+                if !wait_until_active(admin, current.revision).await {
+                    return Err(ApiError::unavailable(
+                        "nothing was changed: this node is loading its configuration",
+                    ));
+                }
+                let sources = edit(&current.resources, &admin.gateway.config.latest().snapshot)?;
+                applied(Manifests::Written(sources).load()?)
+            }
+            ChangeRequest::Delete(keys) => delete(&current.resources, keys, scope),
+        };
+        let edits = edits.map_err(|problems| rejected(&problems))?;
+        if is_dry_run || edits.changes.is_empty() {
+            return Ok(change_result(current.revision, (&edits, notes), options));
+        }
+        match store.write(&edits.changes, by, CHANGE_TIMEOUT).await {
+            Ok(revision) => {
+                wait_until_active(admin, revision).await;
+                return Ok(change_result(revision, (&edits, notes), options));
+            }
+            Err(StoreWriteError::Conflict(reason)) => conflict = reason,
+            Err(StoreWriteError::Refused(reason)) => return Err(ApiError::unprocessable(reason)),
+            Err(StoreWriteError::Unreachable(reason)) => {
+                let message = format!("the change may not have been stored; retry it: {reason}");
+                return Err(ApiError::unavailable(message));
+            }
+        }
+    }
+    Err(ApiError::conflict(format!("nothing was changed because of concurrent writes: {conflict}")))
+}
+
+/// Waits until `revision` is active on this node, so that the client's next request sees the change. Returns
+/// false after a timeout.
+async fn wait_until_active(admin: &Admin, revision: u64) -> bool {
+    let deadline = Instant::now() + CHANGE_TIMEOUT;
+    while admin.gateway.config.latest().view.revision < revision && Instant::now() < deadline {
+        sleep(POLL_INTERVAL).await;
+    }
+    admin.gateway.config.latest().view.revision >= revision
+}
+
+fn change_result(
+    revision: u64,
+    (edits, notes): (&Edits, Vec<String>),
+    options: ChangeOptions,
+) -> Json<ChangeResult> {
+    let resources = edits
+        .actions
+        .iter()
+        .map(|(name, done)| ResourceChange { resource: name.clone(), action: done.as_str() });
+    let warnings = edits.warnings.iter().map(ToString::to_string).chain(notes).collect();
+    Json(ChangeResult { revision, dry_run: options.is_dry_run, resources: resources.collect(), warnings })
+}
+
+fn rejected(problems: &[Problem]) -> ApiError {
+    let lines: Vec<String> = problems.iter().map(|one| format!("\n{one}")).collect();
+    ApiError::unprocessable(format!("nothing was changed because of these problems:{}", lines.concat()))
+        .with_problems(problems)
+}
+
+pub(super) async fn list(Call { admin, principal, uri, .. }: Call) -> JsonResult<ResourceList> {
+    let kind = only(uri.query(), "kind", |_, kind| Ok(kind.to_owned())).map_err(ApiError::bad_request)?;
+    let active = admin.gateway.config.latest();
+    let is_match = |key: &ResourceKey| kind.as_ref().is_none_or(|kind| is_kind(kind, &key.kind));
+    let all = active.view.resources.iter().filter(|(key, _)| is_match(key));
+    let resources = all.map(|(key, stored)| resource_status((&active, &principal), key, stored)).collect();
+    Ok(Json(ResourceList { revision: active.view.revision, resources }))
+}
+
+pub(super) async fn get(Call { admin, principal, path, .. }: Call) -> JsonResult<ResourceStatus> {
+    let active = admin.gateway.config.latest();
+    let (key, stored) = find(&active, &path)?;
+    Ok(Json(resource_status((&active, &principal), &key, &stored)))
+}
+
+/// Finds a resource by `kind/namespace/name`, or by `kind/name` if it has no namespace.
+fn find(active: &ActiveConfig, segments: &[String]) -> Result<(ResourceKey, Arc<StoredResource>), ApiError> {
+    let (kind, name) = (&segments[0], &segments[segments.len() - 1]);
+    let namespace = if let [_, namespace, _] = segments { namespace } else { "" };
+    let is_match =
+        |key: &ResourceKey| is_kind(kind, &key.kind) && key.namespace == namespace && key.name == *name;
+    let found = active.view.resources.iter().find(|(key, _)| is_match(key));
+    let found = found.map(|(key, stored)| (key.clone(), Arc::clone(stored)));
+    found.ok_or_else(|| {
+        ApiError::not_found(if namespace.is_empty() {
+            format!("there is no {kind} {name} without a namespace; use {kind}/NAMESPACE/{name}")
+        } else {
+            format!("there is no {kind} {namespace}/{name}")
+        })
+    })
+}
+
+/// Matches a kind case-insensitively, in singular or plural: `budgets` matches `Budget`.
+pub fn is_kind(requested: &str, kind: &str) -> bool {
+    let (requested, kind) = (requested.to_ascii_lowercase(), kind.to_ascii_lowercase());
+    let plural = kind.strip_suffix('y').map_or_else(|| format!("{kind}s"), |stem| format!("{stem}ies"));
+    requested == kind || requested == plural
+}
+
+/// Returns a resource's status, without secrets.
+fn resource_status(
+    (active, principal): (&ActiveConfig, &Principal),
+    key: &ResourceKey,
+    stored: &StoredResource,
+) -> ResourceStatus {
+    let name = name_of(key);
+    let problems: Vec<&Problem> = active.problems.iter().filter(|one| one.resource == name).collect();
+    let is_rejected = problems.iter().any(|one| one.severity == Severity::Rejected);
+    let status = match (is_rejected, stored.entry.good.is_some()) {
+        (false, _) => "good",
+        (true, true) => "rejected: the last good version serves",
+        (true, false) => "rejected",
+    };
+    let written = &stored.entry.written;
+    let mut object = written.redacted();
+    if principal.grant.role != Role::Admin {
+        hide_credentials("", &mut object);
+    }
+    let ResourceKey { group, kind, namespace, name } = key.clone();
+    ResourceStatus {
+        group,
+        kind,
+        namespace,
+        name,
+        source: stored.entry.source.to_string(),
+        at: Location { file: written.file.clone(), line: written.line },
+        revision: stored.revision,
+        status,
+        problems: problems.into_iter().map(ConfigProblem::from).collect(),
+        object,
+    }
+}
+
+/// Hides what may contain or reveal a credential: key hashes, inline values, and the values of headers that are added.
+fn hide_credentials(field: &str, value: &mut Value) {
+    match value {
+        _ if field == "matches" => {}
+        Value::Object(fields) => fields.iter_mut().for_each(|(name, value)| hide_credentials(name, value)),
+        Value::Array(items) => items.iter_mut().for_each(|item| hide_credentials(field, item)),
+        Value::String(_) | Value::Number(_)
+            if ["hash", "inline", "value"].contains(&field)
+                || field.ends_with("last-applied-configuration") =>
+        {
+            *value = "REDACTED".into();
+        }
+        Value::Null | Value::Bool(_) | Value::Number(_) | Value::String(_) => {}
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn kinds_match_in_any_case_and_in_plural() {
+        #[rustfmt::skip]
+        let rows = [
+            ("budget",                "Budget",                true),
+            ("Budgets",               "Budget",                true),
+            ("backendsecuritypolicies", "BackendSecurityPolicy", true),
+            ("budge",                 "Budget",                false),
+            ("",                      "Budget",                false),
+        ];
+        for (requested, kind, want) in rows {
+            assert_eq!(is_kind(requested, kind), want, "{requested}");
+        }
+    }
+}

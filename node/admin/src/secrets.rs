@@ -1,0 +1,107 @@
+//! Online rotation of the join token and the gossip key.
+
+use std::time::{Duration, SystemTime};
+
+use schemars::JsonSchema;
+use serde::Serialize;
+use tollgate_cluster::identity::secret::Purpose;
+use tollgate_cluster::state::ciphertext::Ciphertext;
+use tollgate_cluster::state::cluster::{Change, Setting};
+use tollgate_cluster::state::{Applied, Proposal};
+use tollgate_member::Member;
+
+use super::nodes::{catch_up, wait_until, write};
+use super::params;
+use super::reply::{ApiError, Json, JsonResult};
+use super::route::{Call, Parameter, Values};
+
+/// How long to wait for reachable nodes to apply a rotation step. Other nodes read it from the log when they return.
+const PROPAGATION_TIMEOUT: Duration = Duration::from_secs(5);
+const HOUR: Duration = Duration::from_hours(1);
+
+pub(super) const JOIN_TOKEN_PARAMETERS: [Parameter; 1] = [Parameter::new(
+    "valid_hours",
+    Values::PositiveInteger,
+    "The token's lifetime. By default it does not expire.",
+)];
+
+#[derive(Serialize, JsonSchema)]
+pub(super) struct NewJoinToken {
+    join_token: String,
+}
+
+#[derive(Serialize, JsonSchema)]
+pub(super) struct GossipKeyRotated {
+    replaced: &'static str,
+    /// The nodes that have not applied the change yet.
+    away: Vec<u64>,
+}
+
+/// Rotates the join token. The previous token becomes invalid.
+pub(super) async fn join_token(Call { admin, uri, .. }: Call) -> JsonResult<NewJoinToken> {
+    let member = &admin.gateway.member;
+    let hours = params::valid_hours(uri.query()).map_err(ApiError::bad_request)?;
+    let expires = hours.and_then(|hours| SystemTime::now().checked_add(HOUR.checked_mul(hours)?));
+    if hours.is_some() && expires.is_none() {
+        return Err(ApiError::bad_request("valid_hours: value is too large"));
+    }
+    let token = member.node.identity().new_token(expires);
+    change(member, Setting::JoinToken(Some(token.hash().0))).await.map_err(ApiError::unavailable)?;
+    if let Err(error) = member.node.identity().save_token(&token) {
+        tracing::warn!(why = %error, "cannot save the new join token in the data directory");
+    }
+    if let Some(secret) = &admin.join_secret {
+        member.runtime().spawn(secret.clone().replace(token.clone()));
+    }
+    Ok(Json(NewJoinToken { join_token: token.to_string() }))
+}
+
+/// Rotates the gossip key in three steps: accept both keys, send with the new key, then drop the old key. All nodes can
+/// communicate at every step.
+pub(super) async fn gossip_key(Call { admin, .. }: Call) -> JsonResult<GossipKeyRotated> {
+    let member = &admin.gateway.member;
+    let (old, new) = {
+        let home = member.node.identity();
+        let (cluster, secret) = (home.name().cluster, home.secret().clone());
+        let encrypt = |key: &[u8]| Ciphertext(secret.encrypt(cluster, Purpose::GossipKeys, key));
+        let fresh: [u8; 32] = rand::random();
+        let stored =
+            member.node.replica().with_state(|state| state.cluster()?.secrets.gossip_keys.last().cloned());
+        (stored.unwrap_or_else(|| encrypt(&secret.key(cluster, Purpose::GossipKeys))), encrypt(&fresh))
+    };
+    let steps = [vec![new.clone(), old.clone()], vec![old, new.clone()], vec![new]];
+    let mut lagging = Vec::new();
+    for keys in steps {
+        let entry = change(member, Setting::GossipKeys(keys)).await.map_err(ApiError::unavailable)?;
+        lagging = wait_until_applied(member, entry).await;
+    }
+    Ok(Json(GossipKeyRotated { replaced: "gossip-key", away: lagging }))
+}
+
+/// Waits until all reachable nodes have applied `entry`. Returns the members that have not applied it.
+async fn wait_until_applied(member: &Member, entry: u64) -> Vec<u64> {
+    let peers = member.node.gossip().peers();
+    wait_until(PROPAGATION_TIMEOUT, || peers.borrow().values().all(|peer| peer.applied >= entry)).await;
+    let ids: Vec<u64> =
+        member.node.replica().with_state(|state| state.nodes().all().map(|(id, _)| id).collect());
+    let has_applied = |id: &u64| peers.borrow().get(id).is_some_and(|peer| peer.applied >= entry);
+    ids.into_iter().filter(|id| *id != member.node.id() && !has_applied(id)).collect()
+}
+
+/// Commits a cluster setting and returns its log index.
+async fn change(member: &Member, setting: Setting) -> Result<u64, String> {
+    catch_up(member).await?;
+    let expects = member.node.replica().with_state(|state| state.cluster().map(|cluster| cluster.revision));
+    let expects = expects.ok_or("there is no cluster yet")?;
+    match write(member, Proposal::Change(Box::new(Change { expects, setting }))).await? {
+        Applied::ClusterChanged { revision } => Ok(revision),
+        Applied::Refused(error) => Err(error.to_string()),
+        Applied::Nothing
+        | Applied::Quota(_)
+        | Applied::Bootstrapped
+        | Applied::Registered { .. }
+        | Applied::StartRecorded
+        | Applied::Forgotten
+        | Applied::ResourcesEdited { .. } => Err("unexpected response from the cluster".to_owned()),
+    }
+}

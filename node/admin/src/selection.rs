@@ -1,0 +1,265 @@
+//! Decides which budget buckets belong to a team, a user or a consumer.
+//!
+//! A bucket's key has only the values of its budget's `per`, so the key of a user's bucket does not name the team. The
+//! configuration and the recent ledger supply that.
+
+use std::collections::BTreeSet;
+use std::sync::{Arc, Mutex, PoisonError};
+use std::time::{Duration, Instant};
+
+use percent_encoding::percent_decode_str;
+use tollgate_identity::person;
+use tollgate_ledger::query::{Field, Filter, Query};
+use tollgate_ratelimit::budget::{Budget, Key};
+use tollgate_ratelimit::ledger::rows::Column;
+use tollgate_ratelimit::selector::{Dimension, matches};
+use tollgate_ratelimit::time::{DAY_MS, HOUR_MS};
+use tollgate_runtime::clock;
+
+use super::Admin;
+use super::principal::Principal;
+
+/// A caller without a Consumer is known for this long after a request. It covers a monthly window.
+const RECENT_MS: u64 = 35 * DAY_MS;
+const MIN_CACHE_TTL: Duration = Duration::from_secs(2);
+/// The query runs at most a twentieth of the time.
+const CACHE_TTL_FACTOR: u32 = 20;
+const COLUMNS: [Column; 4] = [Column::Organization, Column::Team, Column::User, Column::Consumer];
+
+/// A known caller. Missing values are empty.
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub(super) struct Caller {
+    pub(super) organization: String,
+    pub(super) team: String,
+    pub(super) user: String,
+    pub(super) consumer: String,
+}
+
+/// The callers in the recent ledger, and when they expire.
+#[derive(Default)]
+pub(super) struct CallerCache(Mutex<Option<(Instant, Arc<[Caller]>)>>);
+
+/// The buckets that match a caller's scope and filters. The default selects all.
+#[derive(Default)]
+pub(super) struct Selection {
+    filters: Vec<Filter>,
+    /// The known callers that match the filters.
+    pub(super) callers: BTreeSet<Caller>,
+    teams: BTreeSet<String>,
+    users: BTreeSet<String>,
+    consumers: BTreeSet<String>,
+}
+
+/// Whose requests a bucket counts. `None` means those of several.
+#[derive(Debug, PartialEq, Eq)]
+pub(super) struct Owner {
+    pub(super) team: Option<String>,
+    pub(super) user: Option<String>,
+    pub(super) consumer: Option<String>,
+}
+
+impl Selection {
+    /// Blocks.
+    pub(super) fn new(admin: &Admin, principal: &Principal, mut filters: Vec<Filter>) -> Self {
+        filters.extend(principal.scope());
+        let (config, recent) = (admin.gateway.config.latest(), recent_callers(admin));
+        let text = |value: &Option<String>| value.clone().unwrap_or_default();
+        let configured = config.snapshot.quota.consumers.all().iter().map(|one| Caller {
+            organization: text(&one.organization),
+            team: text(&one.team),
+            user: text(&one.user),
+            consumer: one.full_name.clone(),
+        });
+        let grant = &principal.grant;
+        let consumer = grant.user.as_deref().map(person::full_consumer_name);
+        let own = Caller {
+            organization: text(&grant.organization),
+            team: text(&grant.team),
+            user: text(&grant.user),
+            consumer: text(&consumer),
+        };
+        Self::of(filters, configured.chain(recent.iter().cloned()).chain([own]))
+    }
+
+    fn of(filters: Vec<Filter>, known: impl Iterator<Item = Caller>) -> Self {
+        let is_match = |caller: &Caller| {
+            filters
+                .iter()
+                .all(|filter| caller.column(filter.field.column()).is_none_or(|value| filter.matches(value)))
+        };
+        let callers: BTreeSet<Caller> = known.filter(is_match).collect();
+        let names = |name: fn(&Caller) -> &String| {
+            callers.iter().map(name).filter(|name| !name.is_empty()).cloned().collect()
+        };
+        let (teams, users, consumers) =
+            (names(|one| &one.team), names(|one| &one.user), names(|one| &one.consumer));
+        Self { filters, callers, teams, users, consumers }
+    }
+
+    /// A team has its own buckets and those of its users and consumers. A user has their own and their team's. Buckets
+    /// that several teams share belong to nobody, because they would reveal what others spend.
+    pub(super) fn has_bucket(&self, budget: &Budget, key: &Key) -> bool {
+        let filters = |column| self.filters.iter().filter(move |filter| filter.field.column() == column);
+        if !filters(Column::Model).all(|filter| may_count_model(budget, key, filter)) {
+            return false;
+        }
+        let selects_person = filters(Column::User).chain(filters(Column::Consumer)).next().is_some();
+        if !selects_person && filters(Column::Team).next().is_none() {
+            return true;
+        }
+        let Owner { team, user, consumer } = Owner::of(budget, key);
+        if let Some(team) = team.as_ref().filter(|_| !selects_person) {
+            return filters(Column::Team).all(|filter| filter.matches(team));
+        }
+        let owners = [(team, &self.teams), (user, &self.users), (consumer, &self.consumers)];
+        owners.iter().any(|(name, _)| name.is_some())
+            && owners.iter().all(|(name, known)| name.as_ref().is_none_or(|name| known.contains(name)))
+    }
+
+    /// The keys of the selected buckets that the known callers would use, if the budget depends only on the caller.
+    pub(super) fn expected_keys(&self, budget: &Budget) -> BTreeSet<Key> {
+        let key = |caller: &Caller| {
+            let is_covered =
+                budget.covers.matchers.iter().all(|matcher| match caller.value(&matcher.dimension) {
+                    Some(value) => {
+                        !value.is_empty() && matcher.patterns.iter().any(|pattern| matches(pattern, value))
+                    }
+                    None => !matches!(matcher.dimension, Dimension::Label(_)),
+                });
+            let values =
+                budget.per.iter().map(|dimension| caller.value(dimension).filter(|value| !value.is_empty()));
+            Key::from_values(values.collect::<Option<Vec<_>>>().filter(|_| is_covered)?).ok()
+        };
+        let mut keys: BTreeSet<Key> = if budget.per.is_empty() {
+            [Key::default()].into()
+        } else {
+            self.callers.iter().filter_map(key).collect()
+        };
+        keys.retain(|key| self.has_bucket(budget, key));
+        keys
+    }
+}
+
+impl Caller {
+    /// Returns `None` for a dimension that depends on the request.
+    pub(super) fn value(&self, dimension: &Dimension) -> Option<&str> {
+        let dimensions = [Dimension::Organization, Dimension::Team, Dimension::User, Dimension::Consumer];
+        self.column(COLUMNS[dimensions.iter().position(|one| one == dimension)?])
+    }
+
+    fn column(&self, column: Column) -> Option<&str> {
+        let values = [&self.organization, &self.team, &self.user, &self.consumer];
+        Some(values[COLUMNS.iter().position(|one| *one == column)?])
+    }
+}
+
+impl Owner {
+    pub(super) fn of(budget: &Budget, key: &Key) -> Self {
+        let value = |dimension| only_value(budget, key, &dimension);
+        let of_key = || Some(value(Dimension::ApiKey)?.rsplit_once('/')?.0.to_owned());
+        // Without a trusted application, the end user is the consumer.
+        let consumer = value(Dimension::Consumer).or_else(of_key).or_else(|| value(Dimension::EndUser));
+        Self { team: value(Dimension::Team), user: value(Dimension::User), consumer }
+    }
+}
+
+/// The value that all requests of a bucket have in this dimension.
+fn only_value(budget: &Budget, key: &Key, dimension: &Dimension) -> Option<String> {
+    let mut values = budget.per.iter().zip(key.0.split('/'));
+    if let Some((_, value)) = values.find(|(one, value)| *one == dimension && !value.is_empty()) {
+        return Some(percent_decode_str(value).decode_utf8_lossy().into_owned());
+    }
+    let mut matchers = budget.covers.matchers.iter().filter(|matcher| matcher.dimension == *dimension);
+    matchers.find_map(|matcher| match &matcher.patterns[..] {
+        [only] if !only.contains('*') => Some(only.clone()),
+        _ => None,
+    })
+}
+
+fn may_count_model(budget: &Budget, key: &Key, filter: &Filter) -> bool {
+    let mut matchers = budget.covers.matchers.iter().filter(|matcher| matcher.dimension == Dimension::Model);
+    let overlaps = |pattern: &String| matches(pattern, &filter.pattern) || filter.matches(pattern);
+    only_value(budget, key, &Dimension::Model).map_or_else(
+        || matchers.all(|matcher| matcher.patterns.iter().any(overlaps)),
+        |model| filter.matches(&model),
+    )
+}
+
+fn recent_callers(admin: &Admin) -> Arc<[Caller]> {
+    let mut cache = admin.caches.callers.0.lock().unwrap_or_else(PoisonError::into_inner);
+    let started = Instant::now();
+    if let Some((_, callers)) = cache.as_ref().filter(|(expires, _)| started < *expires) {
+        return Arc::clone(callers);
+    }
+    let first_hour = u32::try_from(clock::unix_ms().saturating_sub(RECENT_MS) / HOUR_MS).unwrap_or(0);
+    let query = Query {
+        hours: (first_hour, u32::MAX),
+        group_by: COLUMNS.map(Field::Column).into(),
+        allow_partial: true,
+        ..Query::default()
+    };
+    let found = query.run(&admin.gateway.history.archiver);
+    let found =
+        found.inspect_err(|error| tracing::warn!("cannot read the recent callers from the ledger: {error}"));
+    let callers = found.iter().flat_map(|found| &found.lines).map(|line| {
+        let mut values = line.values().map(str::to_owned);
+        let [organization, team, user, consumer] = COLUMNS.map(|_| values.next().unwrap_or_default());
+        Caller { organization, team, user, consumer }
+    });
+    let callers: Arc<[Caller]> = callers.collect();
+    *cache = Some((
+        Instant::now() + MIN_CACHE_TTL.max(started.elapsed() * CACHE_TTL_FACTOR),
+        Arc::clone(&callers),
+    ));
+    callers
+}
+
+#[cfg(test)]
+mod tests {
+    use tollgate_ratelimit::budget::{Enforcement, OnExhausted};
+    use tollgate_ratelimit::selector::{BudgetSelector, Matcher};
+    use tollgate_ratelimit::unit::Unit;
+    use tollgate_ratelimit::window::Window;
+
+    use super::*;
+
+    #[test]
+    #[rustfmt::skip]
+    fn a_bucket_belongs_to_those_whose_requests_it_counts() {
+        use Dimension::{ApiKey, Model, Organization, Team, User};
+        let callers = [("a", "ann"), ("a", "al"), ("b", "bo")].map(|(team, user)| Caller {
+            organization: "acme".into(), team: team.into(), user: user.into(), consumer: format!("default/{user}"),
+        });
+        let select = |column, pattern: &str| {
+            Selection::of(vec![Filter { field: Field::Column(column), pattern: pattern.into() }], callers.iter().cloned())
+        };
+        let (team, user) = (select(Column::Team, "a"), select(Column::User, "ann"));
+        let rows = [
+            // match,            per,                key,                 team a, ann
+            (None,               vec![],             "",                  false, false),
+            (None,               vec![Organization], "acme",              false, false),
+            (None,               vec![Team],         "a",                 true,  true),
+            (None,               vec![Team],         "b",                 false, false),
+            (None,               vec![Team],         "",                  false, false),
+            (None,               vec![User],         "ann",               true,  true),
+            (None,               vec![User],         "al",                true,  false),
+            (None,               vec![User],         "bo",                false, false),
+            (None,               vec![Team, User],   "a/unknown",         true,  false),
+            (None,               vec![Team, User],   "b/ann",             false, false),
+            (None,               vec![ApiKey],       "default%2Fal%2Fk",  true,  false),
+            (None,               vec![Model],        "a",                 false, false),
+            (Some((Team, "a")),  vec![Model],        "gpt",               true,  true),
+            (Some((Team, "a*")), vec![],             "",                  false, false),
+            (Some((Team, "b")),  vec![User],         "ann",               false, false),
+        ];
+        for (matcher, per, key, of_team, of_user) in rows {
+            let matchers = matcher.into_iter().map(|(dimension, pattern)| Matcher { dimension, patterns: vec![pattern.into()] });
+            let budget = Budget {
+                name: "a/b".into(), covers: BudgetSelector { matchers: matchers.collect() }, per, unit: Unit::Requests,
+                limit: 1, window: Window::Lifetime, enforcement: Enforcement::Strict, on_exhausted: OnExhausted::Refuse,
+            };
+            let got = [&team, &user, &Selection::default()].map(|selection| selection.has_bucket(&budget, &Key(key.into())));
+            assert_eq!(got, [of_team, of_user, true], "{key} of {budget:?}");
+        }
+    }
+}

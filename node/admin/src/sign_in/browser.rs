@@ -1,0 +1,152 @@
+//! The steps of a sign-in that a browser visits.
+
+use axum::response::Response;
+use http::{HeaderValue, StatusCode, header};
+use openidconnect::PkceCodeChallenge;
+use schemars::JsonSchema;
+use serde::Serialize;
+use tollgate_crds::{KeySource, SignIn};
+use tollgate_identity::extract::CredentialFinder;
+use tollgate_identity::session::{TokenCipher, TokenKind};
+
+use super::{Client, SIGN_IN_TIMEOUT_MS, begin, expiry_ms, finish, read_state, settings};
+use crate::params::pairs;
+use crate::principal::SESSION_COOKIE;
+use crate::reply::{ApiError, Content, Json, Reply, TEXT, response};
+use crate::route::{Call, Parameter, Values};
+
+pub(crate) const LOGIN_PATH: &str = "/auth/login";
+pub(crate) const LOGIN_PARAMETERS: [Parameter; 2] = [
+    Parameter::new("team", Values::Text, "The team to act for, if the person has several."),
+    Parameter::new("next", Values::Text, "The dashboard's query string after the sign-in."),
+];
+/// Holds the PKCE verifier, which ties a sign-in to the browser that began it.
+const VERIFIER_COOKIE: &str = "tollgate_sign_in";
+/// Both parameters travel in `state`, whose length providers limit.
+const MAX_PARAMETER_BYTES: usize = 300;
+
+#[derive(Serialize, JsonSchema)]
+pub(crate) struct SignInConfig {
+    /// Null if sign-in is not configured.
+    login_url: Option<String>,
+}
+
+/// A redirect or a text for a person to read.
+pub(crate) struct Page {
+    status: StatusCode,
+    text: String,
+    headers: Vec<(header::HeaderName, String)>,
+}
+
+pub(crate) async fn config(Call { admin, .. }: Call) -> Json<SignInConfig> {
+    Json(SignInConfig { login_url: settings(&admin).ok().map(|sign_in| sign_in.url + LOGIN_PATH) })
+}
+
+pub(crate) async fn login(Call { admin, uri, .. }: Call) -> Page {
+    let redirect = async {
+        let sign_in = settings(&admin)?;
+        let bounded = |name| parameter(uri.query(), name).filter(|value| value.len() <= MAX_PARAMETER_BYTES);
+        let next = form_urlencoded::Serializer::new(String::new())
+            .extend_pairs(pairs(bounded("next").as_deref()))
+            .finish();
+        let (challenge, verifier) = PkceCodeChallenge::new_random_sha256();
+        let (url, _) =
+            begin(&admin, challenge.as_str().to_owned(), bounded("team"), Client::Browser(next)).await?;
+        Ok(Page::redirect(url).with_cookie(
+            &sign_in,
+            (VERIFIER_COOKIE, verifier.secret()),
+            SIGN_IN_TIMEOUT_MS / 1_000,
+        ))
+    };
+    redirect.await.unwrap_or_else(|error| Page::failure(&error))
+}
+
+pub(crate) async fn callback(call: Call) -> Page {
+    respond_to_provider(call).await.unwrap_or_else(|error| Page::failure(&error))
+}
+
+async fn respond_to_provider(Call { admin, uri, headers, .. }: Call) -> Result<Page, ApiError> {
+    let (sign_in, query) = (settings(&admin)?, uri.query());
+    let state = read_state(&admin, &sign_in, &parameter(query, "state").unwrap_or_default())?;
+    let code = parameter(query, "code").ok_or_else(|| {
+        let reason = ["error", "error_description"].map(|name| parameter(query, name).unwrap_or_default());
+        ApiError::forbidden(format!("the provider has refused: {}", reason.join(" ").trim()))
+    });
+    let next = match &state.client {
+        Client::Cli(Some(port)) => {
+            return Ok(Page::redirect(format!("http://127.0.0.1:{port}/?{}", query.unwrap_or_default())));
+        }
+        Client::Cli(None) => {
+            let text = format!(
+                "Paste this code into `tollgate login`. Do not give it to anybody else.\n\n{}\n",
+                code?
+            );
+            return Ok(Page { status: StatusCode::OK, text, headers: Vec::new() });
+        }
+        Client::Browser(next) => format!("{}/?{next}", sign_in.url),
+    };
+    let verifier = CredentialFinder { headers: &headers, query: "" }
+        .find(&KeySource::Cookie(VERIFIER_COOKIE.to_owned()));
+    let (person, _) = finish(&sign_in, state, code?, verifier.unwrap_or_default().into_owned()).await?;
+    let session = TokenCipher::new(&admin.gateway.member, &sign_in).encrypt(
+        TokenKind::Session,
+        &person,
+        expiry_ms(&sign_in),
+    );
+    Ok(Page::redirect(next.trim_end_matches('?').to_owned())
+        .with_cookie(&sign_in, (SESSION_COOKIE, &session), sign_in.token_lifetime.as_secs())
+        .with_cookie(&sign_in, (VERIFIER_COOKIE, ""), 0))
+}
+
+pub(crate) async fn logout(Call { admin, .. }: Call) -> Page {
+    let page = Page { status: StatusCode::OK, text: "Signed out.\n".to_owned(), headers: Vec::new() };
+    settings(&admin).map_or_else(
+        |error| Page::failure(&error),
+        |sign_in| page.with_cookie(&sign_in, (SESSION_COOKIE, ""), 0),
+    )
+}
+
+fn parameter(query: Option<&str>, name: &str) -> Option<String> {
+    pairs(query).into_iter().find(|(key, value)| key == name && !value.is_empty()).map(|(_, value)| value)
+}
+
+impl Page {
+    fn redirect(url: String) -> Self {
+        Self { status: StatusCode::SEE_OTHER, text: String::new(), headers: vec![(header::LOCATION, url)] }
+    }
+
+    fn failure(error: &ApiError) -> Self {
+        Self {
+            status: error.status(),
+            text: format!("Sign-in failed: {}\n", error.message),
+            headers: Vec::new(),
+        }
+    }
+
+    fn with_cookie(mut self, sign_in: &SignIn, (name, value): (&str, &str), max_age_s: u64) -> Self {
+        let secure = if sign_in.url.starts_with("https:") { "; Secure" } else { "" };
+        let cookie = format!("{name}={value}; Max-Age={max_age_s}; Path=/; HttpOnly; SameSite=Lax{secure}");
+        self.headers.push((header::SET_COOKIE, cookie));
+        self
+    }
+}
+
+impl Reply for Page {
+    fn into_response(self) -> Response {
+        let mut response = response(self.status, TEXT, self.text);
+        for (name, value) in self.headers {
+            response.headers_mut().append(
+                name,
+                HeaderValue::try_from(value).expect("URLs and tokens have no control characters"),
+            );
+        }
+        response
+    }
+
+    fn responses() -> Vec<(StatusCode, Content)> {
+        let statuses = [200, 303, 400, 401, 403, 404, 502]
+            .into_iter()
+            .filter_map(|code| StatusCode::from_u16(code).ok());
+        statuses.map(|status| (status, Content::of::<String>(TEXT))).collect()
+    }
+}

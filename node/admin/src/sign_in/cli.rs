@@ -1,0 +1,115 @@
+//! The steps of a sign-in that `tollgate login` and `tollgate token` call.
+
+use schemars::JsonSchema;
+use serde::{Deserialize, Serialize};
+use tollgate_crds::{Person, SignIn};
+use tollgate_identity::session::{TokenCipher, TokenKind};
+use tollgate_ratelimit::time::DAY_MS;
+use tollgate_runtime::clock;
+
+use super::provider::Provider;
+use super::{Client, begin, expiry_ms, finish, read_state, settings};
+use crate::Admin;
+use crate::reply::{ApiError, Json, JsonResult};
+use crate::route::Call;
+
+/// The time after which a person must sign in again, even if the provider would still refresh.
+const MAX_SESSION_MS: u64 = 30 * DAY_MS;
+/// The length of a SHA-256 hash in Base64 without padding.
+const CHALLENGE_BYTES: usize = 43;
+
+#[derive(Deserialize, JsonSchema)]
+#[serde(deny_unknown_fields)]
+pub(crate) struct StartRequest {
+    /// The PKCE challenge, with the method S256.
+    challenge: String,
+    /// The port on 127.0.0.1 that receives the code. Without it, the browser shows the code.
+    port: Option<u16>,
+    /// The team to act for, if the person has several.
+    team: Option<String>,
+}
+
+#[derive(Serialize, JsonSchema)]
+pub struct Started {
+    /// The URL to open in a browser.
+    url: String,
+    state: String,
+}
+
+/// Either `code`, `state` and `verifier`, or `refresh_token`.
+#[derive(Default, Deserialize, JsonSchema)]
+#[serde(default, deny_unknown_fields)]
+pub(crate) struct TokenRequest {
+    code: String,
+    state: String,
+    /// The PKCE verifier.
+    verifier: String,
+    refresh_token: Option<String>,
+}
+
+/// The tokens of a person who has signed in.
+#[derive(Clone, Serialize, Deserialize, JsonSchema)]
+pub struct Tokens {
+    /// The bearer token for the admin API.
+    pub session_token: String,
+    /// The API key for the client port. Null if the person may not call models.
+    pub model_token: Option<String>,
+    /// Null if the provider has issued none.
+    pub refresh_token: Option<String>,
+    /// The lifetime of the first two tokens.
+    pub expires_in_s: u64,
+}
+
+/// The content of a refresh token.
+#[derive(Serialize, Deserialize)]
+struct Refresh {
+    provider_token: String,
+    subject: String,
+    team: Option<String>,
+}
+
+pub async fn start(Call { admin, body, .. }: Call) -> JsonResult<Started> {
+    let StartRequest { challenge, port, team } = body.json().await?;
+    if challenge.len() != CHALLENGE_BYTES {
+        return Err(ApiError::bad_request("challenge: expected a PKCE challenge with the method S256"));
+    }
+    let (url, state) = begin(&admin, challenge, team, Client::Cli(port)).await?;
+    Ok(Json(Started { url, state }))
+}
+
+pub async fn token(Call { admin, body, .. }: Call) -> JsonResult<Tokens> {
+    let TokenRequest { code, state, verifier, refresh_token } = body.json().await?;
+    let sign_in = settings(&admin)?;
+    let (person, provider_token, team, end_ms) = if let Some(token) = refresh_token {
+        let refresh = TokenCipher::new(&admin.gateway.member, &sign_in).decrypt(TokenKind::Refresh, &token);
+        let (end_ms, Refresh { provider_token, subject, team }) =
+            refresh.map_err(|_| ApiError::unauthorized("the session has ended; sign in again"))?;
+        let identity = Provider::discover(&sign_in).await?.refresh(provider_token, &subject).await?;
+        let person = sign_in.person(&identity.claims, team.clone()).map_err(ApiError::forbidden)?;
+        (person, identity.refresh_token, team, end_ms)
+    } else {
+        let state = read_state(&admin, &sign_in, &state)?;
+        let team = state.team.clone();
+        let (person, provider_token) = finish(&sign_in, state, code, verifier).await?;
+        (person, provider_token, team, clock::unix_ms() + MAX_SESSION_MS)
+    };
+    let refresh = provider_token
+        .map(|provider_token| (Refresh { provider_token, subject: person.subject.clone(), team }, end_ms));
+    issue(&admin, &sign_in, &person, refresh).map(Json)
+}
+
+fn issue(
+    admin: &Admin,
+    sign_in: &SignIn,
+    person: &Person,
+    refresh: Option<(Refresh, u64)>,
+) -> Result<Tokens, ApiError> {
+    let may_call_models = sign_in.authorize(person).map_err(ApiError::forbidden)?.may_call_models;
+    let (cipher, expires_ms) = (TokenCipher::new(&admin.gateway.member, sign_in), expiry_ms(sign_in));
+    Ok(Tokens {
+        session_token: cipher.encrypt(TokenKind::Session, person, expires_ms),
+        model_token: may_call_models.then(|| cipher.encrypt(TokenKind::Model, person, expires_ms)),
+        refresh_token: refresh.map(|(refresh, end_ms)| cipher.encrypt(TokenKind::Refresh, &refresh, end_ms)),
+        expires_in_s: sign_in.token_lifetime.as_secs(),
+    })
+}

@@ -1,0 +1,115 @@
+//! Sign-in with OpenID Connect: the authorization code flow with PKCE.
+//!
+//! ```text
+//! browser  GET /auth/login ─▶ provider ─▶ GET /auth/callback ─▶ session cookie
+//! CLI      POST /auth/start ─▶ provider ─▶ GET /auth/callback ─▶ the CLI's port ─▶ POST /auth/token
+//! ```
+//!
+//! Nodes store nothing, so each step can reach another node. The `state` parameter is encrypted, and only the client
+//! that began a sign-in has its PKCE verifier.
+
+pub(super) mod browser;
+pub mod cli;
+mod provider;
+
+use openidconnect::{PkceCodeChallenge, PkceCodeVerifier};
+use serde::{Deserialize, Serialize};
+use tollgate_crds::{Person, SignIn};
+use tollgate_identity::session::{TokenCipher, TokenKind};
+use tollgate_runtime::clock;
+
+pub(super) use self::provider::DiscoveryCache;
+use self::provider::{AuthorizationRequest, Provider};
+use super::Admin;
+use super::reply::ApiError;
+
+pub(super) const CALLBACK_PATH: &str = "/auth/callback";
+/// The time that a person has at the provider.
+const SIGN_IN_TIMEOUT_MS: u64 = 10 * 60 * 1_000;
+
+/// A sign-in that is in progress.
+#[derive(Serialize, Deserialize)]
+struct State {
+    nonce: String,
+    /// The PKCE challenge.
+    challenge: String,
+    team: Option<String>,
+    client: Client,
+}
+
+/// Where a sign-in began.
+#[derive(Serialize, Deserialize)]
+enum Client {
+    /// The dashboard, with the query string to return to.
+    Browser(String),
+    /// The CLI, with the loopback port on which it waits. Without a port, the person copies the code.
+    Cli(Option<u16>),
+}
+
+fn settings(admin: &Admin) -> Result<SignIn, ApiError> {
+    let sign_in = admin.gateway.config.latest().snapshot.sign_in.clone();
+    sign_in.ok_or_else(|| ApiError::not_found("sign-in is not configured: there is no valid SignIn resource"))
+}
+
+/// Returns the provider's URL for a new sign-in, and its `state` parameter.
+async fn begin(
+    admin: &Admin,
+    challenge: String,
+    team: Option<String>,
+    client: Client,
+) -> Result<(String, String), ApiError> {
+    let sign_in = settings(admin)?;
+    let provider = Provider::cached(&sign_in, &admin.caches.discovery).await?;
+    let is_offline = matches!(client, Client::Cli(_));
+    let pending = State { nonce: hex::encode(rand::random::<[u8; 16]>()), challenge, team, client };
+    let expires_ms = clock::unix_ms() + SIGN_IN_TIMEOUT_MS;
+    let state =
+        TokenCipher::new(&admin.gateway.member, &sign_in).encrypt(TokenKind::State, &pending, expires_ms);
+    let request = AuthorizationRequest {
+        state: &state,
+        nonce: &pending.nonce,
+        challenge: &pending.challenge,
+        is_offline,
+    };
+    Ok((provider.authorization_url(&request), state))
+}
+
+fn read_state(admin: &Admin, sign_in: &SignIn, state: &str) -> Result<State, ApiError> {
+    let state = TokenCipher::new(&admin.gateway.member, sign_in).decrypt(TokenKind::State, state);
+    state
+        .map(|(_, state)| state)
+        .map_err(|_| ApiError::bad_request("this sign-in has expired or is invalid; start again"))
+}
+
+/// Redeems the provider's code. Returns the person and the provider's refresh token.
+async fn finish(
+    sign_in: &SignIn,
+    state: State,
+    code: String,
+    verifier: String,
+) -> Result<(Person, Option<String>), ApiError> {
+    // Checked here too, because some providers ignore PKCE. The lengths are those of RFC 7636, section 4.1.
+    let verifier = Some(verifier).filter(|text| (43..=128).contains(&text.len())).map(PkceCodeVerifier::new);
+    let verifier = verifier
+        .filter(|verifier| PkceCodeChallenge::from_code_verifier_sha256(verifier).as_str() == state.challenge)
+        .ok_or_else(|| {
+            ApiError::bad_request("this sign-in began elsewhere, or a newer one has replaced it; start again")
+        })?;
+    let identity = Provider::discover(sign_in).await?.redeem(code, verifier, state.nonce).await?;
+    let person = sign_in.person(&identity.claims, state.team).map_err(ApiError::forbidden)?;
+    let missing = sign_in.missing_claims(&identity.claims).join("`, `");
+    let note =
+        if missing.is_empty() { String::new() } else { format!(" (the provider sent no claim `{missing}`)") };
+    let refuse = |reason| {
+        tracing::warn!("sign-in refused: {reason}{note}");
+        ApiError::forbidden(format!("{reason}{note}"))
+    };
+    let grant = sign_in.authorize(&person).map_err(refuse)?.grant;
+    tracing::info!(user = %person.user, role = %grant.role, team = grant.team, "signed in{note}");
+    Ok((person, identity.refresh_token))
+}
+
+/// When tokens that are issued now expire, in Unix milliseconds.
+fn expiry_ms(sign_in: &SignIn) -> u64 {
+    clock::unix_ms() + sign_in.token_lifetime.as_secs() * 1_000
+}

@@ -1,0 +1,249 @@
+//! The requests to the OpenID provider, and the verification of its responses.
+
+use std::error::Error;
+use std::io;
+use std::sync::{Mutex, PoisonError};
+use std::time::{Duration, Instant};
+
+use bytes::Bytes;
+use http::StatusCode;
+use openidconnect::core::{
+    CoreAuthPrompt, CoreAuthenticationFlow, CoreClient, CoreClientAuthMethod, CoreErrorResponseType,
+    CoreGenderClaim, CoreProviderMetadata, CoreRequestTokenError, CoreTokenResponse,
+};
+use openidconnect::{
+    AdditionalClaims, AuthType, AuthorizationCode, ClientId, ClientSecret, CsrfToken, EndpointMaybeSet,
+    EndpointNotSet, EndpointSet, HttpRequest, HttpResponse, IssuerUrl, Nonce, NonceVerifier,
+    OAuth2TokenResponse as _, PkceCodeVerifier, RedirectUrl, RefreshToken, RequestTokenError, Scope,
+    SubjectIdentifier, TokenResponse as _, UserInfoClaims,
+};
+use serde::{Deserialize, Serialize};
+use serde_json::{Map, Value, json};
+use tollgate_crds::SignIn;
+use tollgate_identity::token::Token;
+
+use crate::reply::ApiError;
+
+const REQUEST_TIMEOUT: Duration = Duration::from_secs(10);
+/// Anybody can begin a sign-in, so that step must not cause a request to the provider each time.
+const CACHE_TTL: Duration = Duration::from_mins(5);
+/// Asks for a refresh token (OpenID Connect Core, section 11).
+const OFFLINE_SCOPE: &str = "offline_access";
+
+type Client = CoreClient<
+    EndpointSet,
+    EndpointNotSet,
+    EndpointNotSet,
+    EndpointNotSet,
+    EndpointMaybeSet,
+    EndpointMaybeSet,
+>;
+
+/// The last discovery document.
+#[derive(Default)]
+pub(crate) struct DiscoveryCache(Mutex<Option<(Instant, CoreProviderMetadata)>>);
+
+pub(super) struct Provider<'a> {
+    sign_in: &'a SignIn,
+    client: Client,
+    supported_scopes: Vec<String>,
+}
+
+pub(super) struct AuthorizationRequest<'a> {
+    pub(super) state: &'a str,
+    pub(super) nonce: &'a str,
+    pub(super) challenge: &'a str,
+    /// Whether to ask for a refresh token.
+    pub(super) is_offline: bool,
+}
+
+/// What the provider has confirmed.
+pub(super) struct VerifiedIdentity {
+    pub(super) claims: Value,
+    pub(super) refresh_token: Option<String>,
+}
+
+#[derive(Debug, Serialize, Deserialize)]
+struct OtherClaims {
+    #[serde(flatten)]
+    all: Map<String, Value>,
+}
+
+impl AdditionalClaims for OtherClaims {}
+
+impl<'a> Provider<'a> {
+    /// Fetches the provider's discovery document and current keys.
+    pub(super) async fn discover(sign_in: &'a SignIn) -> Result<Self, ApiError> {
+        Self::new(sign_in, fetch_metadata(sign_in).await?)
+    }
+
+    /// Like `discover`, but the keys may be out of date.
+    pub(super) async fn cached(sign_in: &'a SignIn, cache: &DiscoveryCache) -> Result<Self, ApiError> {
+        let slot = || cache.0.lock().unwrap_or_else(PoisonError::into_inner);
+        let known = slot()
+            .clone()
+            .filter(|(at, known)| at.elapsed() < CACHE_TTL && **known.issuer() == sign_in.issuer);
+        if let Some((_, metadata)) = known {
+            return Self::new(sign_in, metadata);
+        }
+        let metadata = fetch_metadata(sign_in).await?;
+        *slot() = Some((Instant::now(), metadata.clone()));
+        Self::new(sign_in, metadata)
+    }
+
+    fn new(sign_in: &'a SignIn, metadata: CoreProviderMetadata) -> Result<Self, ApiError> {
+        let supported_scopes =
+            metadata.scopes_supported().into_iter().flatten().map(|scope| scope.to_string()).collect();
+        // Basic authentication is the default (OpenID Connect Discovery, section 3).
+        let methods = metadata.token_endpoint_auth_methods_supported();
+        let takes_basic =
+            methods.is_none_or(|methods| methods.contains(&CoreClientAuthMethod::ClientSecretBasic));
+        let secret =
+            sign_in.client_secret.as_ref().map(|secret| ClientSecret::new(secret.expose().to_owned()));
+        let redirect = RedirectUrl::new(format!("{}{}", sign_in.url, super::CALLBACK_PATH));
+        let client =
+            CoreClient::from_provider_metadata(metadata, ClientId::new(sign_in.client_id.clone()), secret)
+                .set_redirect_uri(redirect.map_err(|error| failure("spec.url is invalid", &error))?)
+                .set_auth_type(if takes_basic { AuthType::BasicAuth } else { AuthType::RequestBody });
+        Ok(Self { sign_in, client, supported_scopes })
+    }
+
+    pub(super) fn authorization_url(&self, request: &AuthorizationRequest<'_>) -> String {
+        let supports = |scope: &str| self.supported_scopes.iter().any(|supported| supported == scope);
+        let defaults = ["email", "profile"].into_iter().chain(supports("groups").then_some("groups"));
+        let mut scopes = self.sign_in.scopes.clone().unwrap_or_else(|| defaults.map(str::to_owned).collect());
+        scopes.retain(|scope| !["openid", OFFLINE_SCOPE].contains(&scope.as_str()));
+        scopes.extend((request.is_offline && supports(OFFLINE_SCOPE)).then(|| OFFLINE_SCOPE.to_owned()));
+        let (state, nonce) = (CsrfToken::new(request.state.to_owned()), Nonce::new(request.nonce.to_owned()));
+        let mut url = self
+            .client
+            .authorize_url(CoreAuthenticationFlow::AuthorizationCode, || state, || nonce)
+            .add_scopes(scopes.into_iter().map(Scope::new))
+            .add_extra_param("code_challenge", request.challenge)
+            .add_extra_param("code_challenge_method", "S256");
+        if request.is_offline {
+            // Google has `access_type` instead of the scope (its guide "OpenID Connect", "Refresh tokens").
+            url = url.add_prompt(CoreAuthPrompt::Consent).add_extra_param("access_type", "offline");
+        }
+        url.url().0.into()
+    }
+
+    /// Exchanges an authorization code.
+    pub(super) async fn redeem(
+        &self,
+        code: String,
+        verifier: PkceCodeVerifier,
+        nonce: String,
+    ) -> Result<VerifiedIdentity, ApiError> {
+        let request = self.client.exchange_code(AuthorizationCode::new(code));
+        let request = request.map_err(|error| failure("the provider has no token endpoint", &error))?;
+        let response = request.set_pkce_verifier(verifier).request_async(&send).await.map_err(token_error)?;
+        let claims = self.verify(&response, &Nonce::new(nonce))?;
+        let claims =
+            claims.ok_or_else(|| ApiError::new(StatusCode::BAD_GATEWAY, "the provider sent no ID token"))?;
+        self.complete(claims, &response).await
+    }
+
+    /// Asks the provider for a person's current claims.
+    pub(super) async fn refresh(&self, token: String, subject: &str) -> Result<VerifiedIdentity, ApiError> {
+        let token = RefreshToken::new(token);
+        let request = self.client.exchange_refresh_token(&token);
+        let request = request.map_err(|error| failure("the provider has no token endpoint", &error))?;
+        let response = request.request_async(&send).await.map_err(token_error)?;
+        // This ID token is optional and needs no nonce (OpenID Connect Core, section 12.2).
+        let claims =
+            self.verify(&response, |_: Option<&Nonce>| Ok(()))?.unwrap_or_else(|| json!({"sub": subject}));
+        if claims["sub"] != subject {
+            return Err(ApiError::unauthorized("the provider has refreshed the session of another subject"));
+        }
+        let identity = self.complete(claims, &response).await?;
+        Ok(VerifiedIdentity {
+            refresh_token: identity.refresh_token.or(Some(token.into_secret())),
+            ..identity
+        })
+    }
+
+    /// Verifies the response's ID token, if it has one, and returns all its claims.
+    fn verify(
+        &self,
+        response: &CoreTokenResponse,
+        nonce: impl NonceVerifier,
+    ) -> Result<Option<Value>, ApiError> {
+        let Some(token) = response.id_token() else { return Ok(None) };
+        let invalid = |reason: &str| {
+            ApiError::new(StatusCode::BAD_GATEWAY, format!("the ID token is invalid: {reason}"))
+        };
+        // Further audiences are allowed, because the token must have been issued to this client.
+        let verifier = self.client.id_token_verifier().set_other_audience_verifier_fn(|_| true);
+        let claims = token.claims(&verifier, nonce).map_err(|error| invalid(&causes(&error)))?;
+        if claims.authorized_party().is_some_and(|party| **party != self.sign_in.client_id) {
+            return Err(invalid("it was issued to another client (`azp`)"));
+        }
+        Ok(Some(Token::parse(&token.to_string()).map_err(|error| invalid(error.reason()))?.into_claims()))
+    }
+
+    /// Adds the claims that the provider gives only at its userinfo endpoint.
+    async fn complete(
+        &self,
+        mut claims: Value,
+        response: &CoreTokenResponse,
+    ) -> Result<VerifiedIdentity, ApiError> {
+        let subject = SubjectIdentifier::new(claims["sub"].as_str().unwrap_or_default().to_owned());
+        if !self.sign_in.missing_claims(&claims).is_empty()
+            && let Ok(request) = self.client.user_info(response.access_token().clone(), Some(subject))
+        {
+            let info: UserInfoClaims<OtherClaims, CoreGenderClaim> = request
+                .request_async(&send)
+                .await
+                .map_err(|error| failure("the userinfo request failed", &error))?;
+            for (name, value) in json!(info).as_object().into_iter().flatten() {
+                if claims[name].is_null() {
+                    claims[name] = value.clone();
+                }
+            }
+        }
+        Ok(VerifiedIdentity {
+            claims,
+            refresh_token: response.refresh_token().map(|token| token.secret().clone()),
+        })
+    }
+}
+
+async fn fetch_metadata(sign_in: &SignIn) -> Result<CoreProviderMetadata, ApiError> {
+    let issuer =
+        IssuerUrl::new(sign_in.issuer.clone()).map_err(|error| failure("spec.issuer is invalid", &error))?;
+    let metadata = CoreProviderMetadata::discover_async(issuer, &send).await;
+    metadata.map_err(|error| failure(&format!("OpenID discovery at {} failed", sign_in.issuer), &error))
+}
+
+async fn send(request: HttpRequest) -> io::Result<HttpResponse> {
+    let response = tollgate_ledger::outbound::call(request.map(Bytes::from), REQUEST_TIMEOUT).await;
+    Ok(response.map_err(io::Error::other)?.map(Vec::from))
+}
+
+fn token_error(error: CoreRequestTokenError<io::Error>) -> ApiError {
+    match &error {
+        RequestTokenError::ServerResponse(response)
+            if *response.error() == CoreErrorResponseType::InvalidGrant =>
+        {
+            ApiError::unauthorized(format!("the provider has ended this sign-in ({response}); sign in again"))
+        }
+        RequestTokenError::ServerResponse(_)
+        | RequestTokenError::Request(_)
+        | RequestTokenError::Parse(..)
+        | RequestTokenError::Other(_) => {
+            failure("the token request failed; check the client ID and secret", &{ error })
+        }
+    }
+}
+
+fn failure(what: &str, error: &dyn Error) -> ApiError {
+    ApiError::new(StatusCode::BAD_GATEWAY, format!("{what}: {}", causes(error)))
+}
+
+fn causes(error: &dyn Error) -> String {
+    std::iter::successors(Some(error), |error| (*error).source())
+        .map(ToString::to_string)
+        .collect::<Vec<_>>()
+        .join(": ")
+}

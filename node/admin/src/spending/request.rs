@@ -1,0 +1,149 @@
+//! Parses the query parameters of `/v1/ledger`.
+
+use jiff::Zoned;
+use tollgate_ledger::query::{Field, Filter, Period, Query, time};
+use tollgate_ratelimit::ledger::rows::Column;
+
+use crate::params::{self, pairs};
+use crate::route::{Parameter, Values};
+
+const DEFAULT_GROUP_BY: &str = "consumer,model,backend,day";
+/// The maximum number of filters and group-by fields combined.
+const MAX_FIELDS: usize = 32;
+
+#[derive(Debug, Default)]
+pub(super) struct LedgerRequest {
+    pub(super) query: Query,
+    pub(super) is_csv: bool,
+    /// Whether to read the local replica immediately, without catching up with the leader.
+    pub(super) reads_replica: bool,
+}
+
+pub(crate) fn parameters() -> Vec<Parameter> {
+    let others = [
+        Parameter::new("tag:", Values::Prefixed, "Filter by tags, as `tag:NAME=PATTERN`."),
+        params::SINCE,
+        params::UNTIL,
+        params::TIME_ZONE,
+        Parameter::new(
+            "group_by",
+            Values::Text,
+            "Comma-separated filter fields, and `hour`, `day` or `month`.",
+        ),
+        Parameter::new("top", Values::PositiveInteger, "Return only this number of the largest rows."),
+        Parameter::new("partial", Values::Boolean, "Respond even if this node lacks some volumes."),
+        Parameter::new("format", Values::OneOf(&["json", "csv"]), "The response format."),
+        Parameter::new(
+            "freshness",
+            Values::OneOf(&["current", "replica"]),
+            "`replica` reads this node's copy without contacting the leader.",
+        ),
+    ];
+    Column::ALL.into_iter().map(|column| params::filter(column.name())).chain(others).collect()
+}
+
+pub(super) fn parse(query: Option<&str>) -> Result<LedgerRequest, String> {
+    let pairs = pairs(query);
+    let (now, mut request) = (params::now(&pairs)?, LedgerRequest::default());
+    let query = &mut request.query;
+    group(query, DEFAULT_GROUP_BY)?;
+    for (name, value) in &pairs {
+        let either = |no: &str, yes: &str| {
+            (value == no || value == yes)
+                .then_some(value == yes)
+                .ok_or_else(|| format!("{name}: expected {no} or {yes}, got `{value}`"))
+        };
+        match name.as_str() {
+            "since" => query.hours.0 = hour(name, value, &now)?,
+            "until" => query.hours.1 = hour(name, value, &now)?,
+            "time_zone" => query.zone = now.time_zone().clone(),
+            "group_by" => group(query, value)?,
+            "top" => query.top = Some(params::count(name, value)?),
+            "partial" => query.allow_partial = either("false", "true")?,
+            "format" => request.is_csv = either("json", "csv")?,
+            "freshness" => request.reads_replica = either("current", "replica")?,
+            _ => {
+                let field =
+                    field(name, "since, until, time_zone, group_by, top, partial, format or freshness")?;
+                query.filters.push(Filter { field, pattern: params::pattern(name, value)? });
+            }
+        }
+    }
+    if query.filters.len() + query.group_by.len() > MAX_FIELDS {
+        return Err(format!("expected at most {MAX_FIELDS} filters and groups"));
+    }
+    Ok(request)
+}
+
+fn field(name: &str, others: &str) -> Result<Field, String> {
+    Field::parse(name).ok_or_else(|| {
+        format!("expected {}, tag:NAME, {others}, got `{name}`", Column::ALL.map(Column::name).join(", "))
+    })
+}
+
+fn group(query: &mut Query, names: &str) -> Result<(), String> {
+    let (mut fields, mut periods) = (Vec::new(), Vec::new());
+    for name in names.split(',').map(str::trim).filter(|name| !name.is_empty()) {
+        match name {
+            "hour" => periods.push(Period::Hour),
+            "day" => periods.push(Period::Day),
+            "month" => periods.push(Period::Month),
+            _ => {
+                fields.push(field(name, "hour, day or month").map_err(|error| format!("group_by: {error}"))?);
+            }
+        }
+    }
+    // Key names are unique only within a consumer.
+    if fields.contains(&Field::Column(Column::Key)) {
+        fields.push(Field::Column(Column::Consumer));
+    }
+    fields
+        .sort_by_key(|field| (!matches!(field.column(), Column::Organization | Column::Team), field.clone()));
+    fields.dedup();
+    (query.group_by, query.period) = (fields, periods.into_iter().min());
+    Ok(())
+}
+
+/// Parses a time into a ledger hour, the finest resolution. A relative time such as `2h` is rounded down.
+fn hour(name: &str, value: &str, now: &Zoned) -> Result<u32, String> {
+    let at = time::parse_time(value, now).map_err(|error| format!("{name}: {error}"))?;
+    let is_full = |offset_s: i32| (at.as_second() + i64::from(offset_s)) % 3_600 == 0;
+    if is_full(0) || is_full(now.time_zone().to_offset(at).seconds()) {
+        Ok(time::hour_from(at))
+    } else if value.contains(':') {
+        Err(format!("{name}: expected a full hour, because the ledger has hourly rows; got `{value}`"))
+    } else {
+        Ok(time::hour_from(at).saturating_sub(1))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn queries_are_parsed_and_invalid_parameters_rejected() {
+        let query =
+            parse(Some("tag:a=b%2Fc&group_by=key,month,team,day&since=1970-01-03&time_zone=Asia/Tokyo"))
+                .unwrap()
+                .query;
+        assert_eq!(query.filters, [Filter { field: Field::Tag("a".into()), pattern: "b/c".into() }]);
+        assert_eq!(query.group_by, [Column::Team, Column::Consumer, Column::Key].map(Field::Column));
+        assert_eq!((query.hours, query.period), ((48 - 9, u32::MAX), Some(Period::Day)));
+        assert_eq!(parse(Some("since=1970-01-01T13:00Z&until=1970-01-02")).unwrap().query.hours, (13, 24));
+        for (query, field) in [
+            ("consumr=x", "`consumr`"),
+            ("group_by=modle", "`modle`"),
+            ("since=soon", "since"),
+            ("since=2026-11-23T14:30Z", "14:30"),
+            ("since=1969-12-31", "since"),
+            ("time_zone=Berlin", "Europe/Berlin"),
+            ("top=0", "top"),
+            ("format=xml", "format"),
+            ("freshness=old", "freshness"),
+        ] {
+            let error = parse(Some(query)).unwrap_err();
+            assert!(error.contains(field), "{query}: {error}");
+        }
+    }
+}

@@ -1,0 +1,205 @@
+//! This node's probes, metrics and status.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::fmt::Write as _;
+
+use axum::response::Response;
+use http::StatusCode;
+use schemars::JsonSchema;
+use serde::Serialize;
+use serde_json::Value;
+use tollgate_cluster::cluster_metrics;
+use tollgate_cluster::run::Refusing;
+use tollgate_config::{ActiveConfig, expiry};
+use tollgate_crds::Severity;
+use tollgate_ratelimit::budget::Enforcement;
+use tollgate_upstream::choice::Readiness;
+use tollgate_upstream::keys::KeyStats;
+
+use super::nodes::ClusterStatus;
+use super::reply::{ApiError, ConfigProblem, Content, Json, Reply, response};
+use super::route::Call;
+
+const PROMETHEUS: &str = "text/plain; version=0.0.4; charset=utf-8";
+
+/// The state of this node.
+#[derive(Serialize, JsonSchema)]
+pub(super) struct Status {
+    version: &'static str,
+    uptime_s: u64,
+    draining: bool,
+    running_requests: u64,
+    /// The limit on concurrent requests (`--max-running`).
+    most_running_requests: u64,
+    config: ConfigStatus,
+    /// Keys and certificates that expire soon. In each, `what` is the name and `ends` is the expiry time.
+    #[schemars(with = "Vec<BTreeMap<String, String>>")]
+    ending: Vec<Value>,
+    backends: Vec<BackendStatus>,
+    cluster: ClusterStatus,
+}
+
+#[derive(Serialize, JsonSchema)]
+struct ConfigStatus {
+    revision: u64,
+    problems: Vec<ConfigProblem>,
+}
+
+#[derive(Serialize, JsonSchema)]
+struct BackendStatus {
+    name: String,
+    /// Whether the health is `ready` or `doubted`.
+    usable: bool,
+    /// One of:
+    ///
+    /// - `ready`: healthy, or due for a probe.
+    /// - `doubted`: healthy on this node, but other nodes report failures.
+    /// - `resting`: the provider asked for a pause.
+    /// - `broken`: the circuit breaker is open, or the backend's configuration is unusable.
+    health: &'static str,
+    keys: Vec<BackendKeyStatus>,
+}
+
+#[derive(Serialize, JsonSchema)]
+struct BackendKeyStatus {
+    /// The key's position in the backend's list, never the key itself.
+    key: u32,
+    /// In-flight requests that use this key.
+    running: u32,
+    requests: u64,
+    /// Requests that the provider rejected because of this key.
+    turned_away: u64,
+    /// The remaining time for which this key is paused.
+    rests_ms: u64,
+}
+
+/// Metrics in the Prometheus text format.
+pub(super) struct Metrics(String);
+
+impl Reply for Metrics {
+    fn into_response(self) -> Response {
+        response(StatusCode::OK, PROMETHEUS, self.0)
+    }
+
+    fn responses() -> Vec<(StatusCode, Content)> {
+        vec![(StatusCode::OK, Content::of::<String>(PROMETHEUS))]
+    }
+}
+
+/// The readiness probe. Succeeds if the node is serving and can admit requests.
+pub(super) async fn ready(Call { admin, .. }: Call) -> Result<String, ApiError> {
+    let config = admin.gateway.config.latest();
+    let slots = &admin.gateway.slots;
+    let reason = if *admin.draining.borrow() {
+        "draining: this node is shutting down"
+    } else if config.revision == 0 {
+        "no configuration yet"
+    } else if !*admin.is_serving.borrow() {
+        "starting: this node does not accept clients yet"
+    } else if slots.held() >= slots.limit() {
+        "at the limit of concurrent requests"
+    } else if let Some(failure) = admin.gateway.member.failure() {
+        return Err(ApiError::unavailable(failure));
+    } else {
+        let wallet = &admin.gateway.member.wallet;
+        return match (admin.gateway.member.partition_reason(), wallet.refusing()) {
+            // Without a leader, strict budgets have only this node's remaining leases.
+            (Some(cause), _) if has_strict_budgets(&config) && !wallet.is_regional() => {
+                Err(ApiError::unavailable(format!("cannot renew leases for strict budgets: {cause}")))
+            }
+            (Some(cause), Refusing::Recently | Refusing::Now) => Err(ApiError::unavailable(format!(
+                "this region has run out of quota for many requests: {cause}"
+            ))),
+            (Some(cause), Refusing::No) => Ok(format!("ready\n{cause}\n{}", warnings(&config))),
+            (None, Refusing::Now) => {
+                Err(ApiError::unavailable("many requests timed out waiting for the leader"))
+            }
+            (None, Refusing::Recently | Refusing::No) => Ok(format!("ready\n{}", warnings(&config))),
+        };
+    };
+    Err(ApiError::unavailable(reason))
+}
+
+fn has_strict_budgets(config: &ActiveConfig) -> bool {
+    config.snapshot.quota.budgets.all().iter().any(|kept| kept.budget.enforcement == Enforcement::Strict)
+}
+
+/// The liveness probe. Fails only if the node needs a restart.
+pub(super) async fn healthy(Call { admin, .. }: Call) -> Result<String, ApiError> {
+    match admin.gateway.member.restart_reason() {
+        Some(failure) => Err(ApiError::unavailable(format!("this node must be restarted: {failure}"))),
+        None => Ok("ok\n".to_owned()),
+    }
+}
+
+/// Returns warnings that do not affect readiness. The probe is unauthenticated, so they contain counts and kinds but no
+/// names.
+fn warnings(config: &ActiveConfig) -> String {
+    let rejected = config.problems.iter().filter(|problem| problem.severity == Severity::Rejected);
+    let mut kinds: BTreeMap<&str, BTreeSet<&str>> = BTreeMap::new();
+    for problem in rejected {
+        let kind = problem.resource.split(' ').next().unwrap_or_default();
+        kinds.entry(kind).or_default().insert(&problem.resource);
+    }
+    let rejected =
+        kinds.into_iter().map(|(kind, all)| format!("{kind}: {} rejected in whole or in part\n", all.len()));
+    let mut text: String = rejected.collect();
+    let expiring = expiry::expiring_soon(&config.snapshot).len();
+    if expiring > 0 {
+        let _infallible = writeln!(text, "keys and certificates: {expiring} expired or expiring soon");
+    }
+    if !text.is_empty() {
+        text.push_str("GET /v1/status lists them\n");
+    }
+    text
+}
+
+#[expect(clippy::cast_precision_loss, reason = "running requests are far below 2^52")]
+pub(super) async fn metrics(Call { admin, .. }: Call) -> Metrics {
+    admin.gauges.in_flight.set(admin.gateway.slots.held() as f64);
+    let member = &admin.gateway.member;
+    cluster_metrics::observe(&member.node, &member.wallet);
+    Metrics(admin.prometheus.render() + &super::budget_metrics::render(&admin.gateway.history))
+}
+
+pub(super) async fn status(Call { admin, .. }: Call) -> Json<Status> {
+    let config = admin.gateway.config.latest();
+    let now_ms = admin.gateway.elapsed_ms();
+    let backends = config.snapshot.backends.iter().map(|backend| {
+        let upstream = config.upstreams.get(&backend.name);
+        let readiness = upstream.map_or(Readiness::Unhealthy, |upstream| upstream.readiness("", now_ms));
+        let health = match readiness {
+            Readiness::Ready => "ready",
+            Readiness::Suspect => "doubted",
+            Readiness::Paused => "resting",
+            Readiness::Unhealthy => "broken",
+        };
+        let keys = upstream.and_then(|upstream| upstream.auth.keys.as_ref());
+        let keys = keys.iter().flat_map(|keys| keys.stats(now_ms)).map(key_status).collect();
+        BackendStatus {
+            name: backend.name.to_string(),
+            usable: readiness <= Readiness::Suspect,
+            health,
+            keys,
+        }
+    });
+    Json(Status {
+        version: env!("CARGO_PKG_VERSION"),
+        uptime_s: now_ms / 1_000,
+        draining: *admin.draining.borrow(),
+        running_requests: admin.gateway.slots.held(),
+        most_running_requests: admin.gateway.slots.limit(),
+        config: ConfigStatus {
+            revision: config.revision,
+            problems: config.problems.iter().map(ConfigProblem::from).collect(),
+        },
+        ending: expiry::expiring_soon(&config.snapshot).iter().map(expiry::Expiry::to_json).collect(),
+        backends: backends.collect(),
+        cluster: super::nodes::summary(&admin.gateway.member),
+    })
+}
+
+fn key_status(key: KeyStats) -> BackendKeyStatus {
+    let KeyStats { number, in_flight, requests, rejected, pause_ms } = key;
+    BackendKeyStatus { key: number, running: in_flight, requests, turned_away: rejected, rests_ms: pause_ms }
+}

@@ -1,0 +1,191 @@
+//! Creates, lists and deletes AdminTokens: credentials with a role, for Prometheus and scripts.
+
+use jiff::Timestamp;
+use schemars::JsonSchema;
+use serde::{Deserialize, Serialize};
+use serde_json::json;
+use tollgate_cluster::state::resources::ResourceKey;
+use tollgate_config::ActiveConfig;
+use tollgate_config::entry::ResourceMap;
+use tollgate_crds::{AdminToken, Grant, ResourceName, ResourceSource, Role, Snapshot};
+use tollgate_identity::{person, secret};
+
+use super::principal::{Credential, Principal, TOKEN_PREFIX, max_expiry};
+use super::reply::{ApiError, Json, JsonResult};
+use super::resources::{ChangeOptions, ChangeRequest, ChangeResult, change};
+use super::route::Call;
+
+const KIND: &str = "AdminToken";
+/// The annotation with the claims of the team admin or member who has created a token.
+const CREATOR: &str = "tollgate.dev/creator";
+/// The same as the max number of keys of a Consumer.
+const MAX_TOKENS_PER_USER: usize = 32;
+
+/// A token to create.
+#[derive(Deserialize, JsonSchema)]
+#[serde(deny_unknown_fields)]
+pub(super) struct TokenSpec {
+    /// A DNS label. Unless the caller is an admin, the name of their Consumer is put in front.
+    name: String,
+    role: Role,
+    organization: Option<String>,
+    team: Option<String>,
+    user: Option<String>,
+    /// When the token expires (RFC 3339).
+    not_after: Option<String>,
+}
+
+#[derive(Serialize, JsonSchema)]
+pub(super) struct NewToken {
+    name: String,
+    /// The token. The cluster stores only its hash.
+    token: String,
+    not_after: Option<String>,
+}
+
+#[derive(Serialize, JsonSchema)]
+pub(super) struct TokenList {
+    tokens: Vec<TokenStatus>,
+}
+
+#[derive(Serialize, JsonSchema)]
+struct TokenStatus {
+    name: String,
+    #[serde(flatten)]
+    grant: Grant,
+    not_after_ms: Option<u64>,
+}
+
+pub(super) async fn list(Call { admin, principal, .. }: Call) -> Json<TokenList> {
+    let config = admin.gateway.config.latest();
+    let status = |token: &AdminToken| TokenStatus {
+        name: short_name(&token.name),
+        grant: token.grant.clone(),
+        not_after_ms: token.not_after_s.map(|at_s| at_s * 1_000),
+    };
+    let mut tokens: Vec<_> = visible(&config.snapshot, &principal).map(status).collect();
+    tokens.sort_by(|one, other| one.name.cmp(&other.name));
+    Json(TokenList { tokens })
+}
+
+pub(super) async fn create(Call { admin, principal, operator, body, .. }: Call) -> JsonResult<NewToken> {
+    let spec = limit(body.json().await?, &principal, &admin.gateway.config.latest().snapshot)?;
+    let TokenSpec { name, role, organization, team, user, not_after } = spec;
+    let (token, hash) = secret::generate(TOKEN_PREFIX);
+    let mut spec = json!({"role": role, "hash": hash});
+    for (field, value) in
+        [("organization", &organization), ("team", &team), ("user", &user), ("notAfter", &not_after)]
+    {
+        if let Some(value) = value {
+            spec[field] = json!(value);
+        }
+    }
+    let mut object = json!({"apiVersion": "tollgate.dev/v1alpha1", "kind": KIND, "metadata": {"name": name}, "spec": spec});
+    if let Credential::Session { person, .. } = &principal.credential
+        && principal.scope().is_some()
+    {
+        object["metadata"]["annotations"][CREATOR] = json!(person).to_string().into();
+    }
+    let edit = |resources: &ResourceMap, _: &Snapshot| {
+        if resources.contains_key(&key(&ResourceName::new(person::NAMESPACE, &*name))) {
+            return Err(ApiError::conflict(format!("there is already a token named {name}")));
+        }
+        Ok(vec![ResourceSource::plain("api", &object.to_string())])
+    };
+    let Json(created) =
+        change(&admin, &ChangeRequest::Edit(&edit), ChangeOptions::DEFAULT, &operator).await?;
+    super::revocation::confirm(&admin, created.revision).await;
+    Ok(Json(NewToken { name, token, not_after }))
+}
+
+pub(super) async fn delete(Call { admin, principal, operator, path, .. }: Call) -> JsonResult<ChangeResult> {
+    let (config, name) = (admin.gateway.config.latest(), &path[0]);
+    let names = [name.clone(), personal_name(&principal, name)];
+    let found = names.iter().find_map(|name| {
+        visible(&config.snapshot, &principal).find(|token| short_name(&token.name) == *name)
+    });
+    let token = found
+        .ok_or_else(|| ApiError::not_found(format!("there is no token {name}; see `tollgate token list`")))?;
+    change(&admin, &ChangeRequest::Delete(vec![key(&token.name)]), ChangeOptions::DEFAULT, &operator).await
+}
+
+/// Whether the SignIn's current rules no longer give the token's creator its role.
+pub(super) fn exceeds_creator(config: &ActiveConfig, token: &AdminToken) -> bool {
+    let loaded = config.view.resources.get(&key(&token.name)).and_then(|stored| stored.written.as_ref());
+    let Some(claims) = loaded.and_then(|loaded| loaded.json["metadata"]["annotations"][CREATOR].as_str())
+    else {
+        return false;
+    };
+    let current = || config.snapshot.sign_in.as_ref()?.authorize(&serde_json::from_str(claims).ok()?).ok();
+    current()
+        .is_none_or(|current| current.grant.role < token.grant.role || current.grant.team != token.grant.team)
+}
+
+/// A token's name, without the default namespace.
+pub(super) fn short_name(name: &ResourceName) -> String {
+    if name.namespace == person::NAMESPACE { name.name.clone() } else { name.to_string() }
+}
+
+/// Limits a token to what its creator may do.
+fn limit(spec: TokenSpec, principal: &Principal, snapshot: &Snapshot) -> Result<TokenSpec, ApiError> {
+    if !person::is_label(&spec.name) {
+        return Err(ApiError::bad_request("name: expected up to 63 lowercase letters, digits and `-`"));
+    }
+    let Grant { role, organization, team, user } = principal.grant.clone();
+    if role == Role::Admin {
+        return Ok(spec);
+    }
+    // Otherwise a token could replace itself before it expires.
+    if !matches!(principal.credential, Credential::Session { .. }) {
+        return Err(ApiError::forbidden("only admins and people who have signed in can create tokens"));
+    }
+    let requested = [(&spec.organization, &organization), (&spec.team, &team), (&spec.user, &user)];
+    if spec.role > role || requested.iter().any(|(wanted, own)| wanted.is_some() && wanted != own) {
+        return Err(ApiError::forbidden(format!(
+            "a token can have at most your role ({role}), team and user"
+        )));
+    }
+    if snapshot.admin_tokens.all().filter(|token| token.grant.user == user).count() >= MAX_TOKENS_PER_USER {
+        return Err(ApiError::unprocessable(format!(
+            "you have {MAX_TOKENS_PER_USER} tokens; delete one first"
+        )));
+    }
+    let not_after = Some(bounded_expiry(spec.not_after.as_deref(), max_expiry(snapshot))?);
+    Ok(TokenSpec {
+        name: personal_name(principal, &spec.name),
+        role: spec.role,
+        organization,
+        team,
+        user,
+        not_after,
+    })
+}
+
+/// Checks that a requested expiry is no later than `max`, which is also the default.
+pub(super) fn bounded_expiry(requested: Option<&str>, max: Timestamp) -> Result<String, ApiError> {
+    match requested.map(str::parse::<Timestamp>).transpose() {
+        Err(error) => Err(ApiError::bad_request(format!("expected an RFC 3339 time as the expiry: {error}"))),
+        // A client that asks for the max lifetime computes it with its own clock.
+        Ok(Some(end)) if end.duration_since(max).as_mins() >= 5 => {
+            Err(ApiError::forbidden(format!("the expiry must not be later than {max}")))
+        }
+        Ok(end) => Ok(end.unwrap_or(max).min(max).to_string()),
+    }
+}
+
+fn personal_name(principal: &Principal, name: &str) -> String {
+    format!("{}.{name}", person::consumer_name(principal.grant.user.as_deref().unwrap_or_default()))
+}
+
+fn visible<'a>(snapshot: &'a Snapshot, principal: &'a Principal) -> impl Iterator<Item = &'a AdminToken> {
+    snapshot.admin_tokens.all().filter(|AdminToken { grant, .. }| {
+        let user = grant.user.as_deref();
+        let is_in_scope = principal.is_user(user) || principal.sees(grant.team.as_deref(), user);
+        principal.scope().is_none() || is_in_scope && grant.role <= Role::TeamAdmin
+    })
+}
+
+fn key(name: &ResourceName) -> ResourceKey {
+    let ResourceName { namespace, name } = name.clone();
+    ResourceKey { group: "tollgate.dev".to_owned(), kind: KIND.to_owned(), namespace, name }
+}

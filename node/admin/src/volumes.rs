@@ -1,0 +1,75 @@
+//! Lists the ledger's volumes, and closes the current one on demand.
+
+use std::sync::atomic::Ordering;
+
+use schemars::JsonSchema;
+use serde::Serialize;
+use tollgate_pipeline::history::History;
+use tollgate_ratelimit::ledger::rows::{Granularity, TimePeriod};
+
+use super::reply::{ApiError, Json, JsonResult};
+use super::route::Call;
+
+#[derive(Serialize, JsonSchema)]
+pub(super) struct VolumeList {
+    /// The cluster's data format.
+    format: Option<u32>,
+    rows_in_memory: usize,
+    /// The number of exported volumes, if this node exports.
+    exported: Option<usize>,
+    /// The number of days for which volumes are kept. Null keeps everything.
+    retention_days: Option<u32>,
+    /// The number of volumes that the retention has deleted.
+    expired: usize,
+    volumes: Vec<VolumeStatus>,
+}
+
+#[derive(Serialize, JsonSchema)]
+struct VolumeStatus {
+    digest: String,
+    since: String,
+    until: String,
+    rows: u64,
+    bytes: u64,
+    /// Whether this node has the file.
+    here: bool,
+    /// Whether this node's file is damaged, and no other node has supplied a good copy yet.
+    damaged: bool,
+}
+
+pub(super) async fn list(Call { admin, .. }: Call) -> Json<VolumeList> {
+    describe(&admin.gateway.history)
+}
+
+pub(super) fn describe(history: &History) -> Json<VolumeList> {
+    let (format, rows, archive) = history.cluster.with_state(|state| {
+        let format = state.cluster().map(|cluster| cluster.format);
+        (format, state.quota().rows().count(), state.history().archive.clone())
+    });
+    let volumes = archive.volumes.iter().map(|one| VolumeStatus {
+        digest: one.digest.to_string(),
+        since: format_hour(one.first_hour),
+        until: format_hour(one.end_hour),
+        rows: one.rows,
+        bytes: one.bytes,
+        here: history.archiver.setup.folder.volume(one.digest).exists(),
+        damaged: history.archiver.setup.folder.is_damaged(one.digest),
+    });
+    Json(VolumeList {
+        format,
+        volumes: volumes.collect(),
+        retention_days: archive.retention.days,
+        expired: archive.expired.len(),
+        rows_in_memory: rows + archive.closing.map_or(0, |closing| closing.rows.count()),
+        exported: history.exported.as_ref().map(|count| count.load(Ordering::Relaxed)),
+    })
+}
+
+pub(super) async fn close(call: Call) -> JsonResult<VolumeList> {
+    call.admin.gateway.history.archiver.close().map_err(ApiError::unavailable)?;
+    Ok(list(call).await)
+}
+
+pub(super) fn format_hour(hour: u32) -> String {
+    TimePeriod::of(Granularity::Hour, hour).to_string()
+}

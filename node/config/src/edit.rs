@@ -1,0 +1,297 @@
+//! Turns an admin API request into an atomic set of store changes. This module does no I/O.
+
+use std::collections::{BTreeMap, BTreeSet, btree_map};
+use std::sync::Arc;
+
+use tollgate_cluster::state::resources::{Expected, ResourceKey};
+use tollgate_crds::{Loaded, Problem, Severity};
+
+use super::defaults::{is_provider_copy, outdated_copies, unused_copies};
+use super::entry::{Entry, MAX_ENTRY_BYTES, ResourceMap, Source, StoredResource, key_of, name_of, rejection};
+use super::plan::{Change, name_conflict, precondition};
+use super::revision::{CompileContext, deduplicate, rejected, revise};
+
+/// The resources of an apply request.
+pub struct ApplyRequest {
+    pub loaded: Vec<Loaded>,
+    /// Problems found while parsing the request.
+    pub problems: Vec<Problem>,
+    /// Time of the request, in Unix seconds.
+    pub at_s: u64,
+    pub scope: EditScope,
+}
+
+/// Which existing resources a request may modify.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum EditScope {
+    /// Only resources created through the admin API.
+    ApiOnly,
+    /// Also resources that came from files (`--take-over`), for when no node has those files any more.
+    ApiAndFiles,
+}
+
+impl EditScope {
+    fn covers(self, stored: &StoredResource) -> bool {
+        match stored.entry.source {
+            Source::Api => true,
+            Source::Files => self == Self::ApiAndFiles,
+            Source::Kubernetes(_) | Source::Environment => false,
+        }
+    }
+
+    /// Returns the hint to append to the error for a resource that is out of scope. The hint names the commands,
+    /// because `tollgate key` gets the same error and has no `--take-over` flag.
+    fn hint(stored: &StoredResource) -> &'static str {
+        if stored.entry.source == Source::Files {
+            "; if no node has the file any more, pass --take-over to `tollgate apply` or `tollgate delete`"
+        } else {
+            ""
+        }
+    }
+}
+
+/// The result of a valid request.
+#[derive(Debug, Default)]
+pub struct Edits {
+    pub changes: Vec<Change>,
+    /// The action for each resource, keyed by its name as in `Problem::resource`.
+    pub actions: BTreeMap<String, EditAction>,
+    /// Fields that are recognized but have no effect.
+    pub warnings: Vec<Problem>,
+}
+
+/// The effect of a request on one resource.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum EditAction {
+    Created,
+    Changed,
+    Unchanged,
+    Deleted,
+}
+
+/// Computes the changes that create or update the requested resources. Fails if any resource is rejected.
+pub fn apply(
+    resources: &ResourceMap,
+    request: ApplyRequest,
+    context: CompileContext<'_>,
+) -> Result<Edits, Vec<Problem>> {
+    let ApplyRequest { loaded, mut problems, at_s, scope } = request;
+    let mut edits = Edits::default();
+    let mut after = resources.clone();
+    for item in &loaded {
+        let key = key_of(item);
+        let stored = resources.get(&key);
+        let entry =
+            Entry { source: Source::Api, written_at_s: at_s, written: item.source().clone(), good: None };
+        let btree_map::Entry::Vacant(slot) = edits.actions.entry(name_of(&key)) else {
+            problems.push(item.problem("metadata.name", item.name.to_string(), "each resource only once"));
+            continue;
+        };
+        if let Some(other) = stored.filter(|stored| !scope.covers(stored) && !is_provider_copy(stored)) {
+            let problem = name_conflict(item, other);
+            problems.push(Problem { expected: problem.expected.clone() + EditScope::hint(other), ..problem });
+        } else if entry.encode().len() > MAX_ENTRY_BYTES {
+            problems.push(item.problem("", "", format!("at most {MAX_ENTRY_BYTES} bytes")));
+        } else if stored.is_some_and(|stored| {
+            stored.entry.written == entry.written && stored.entry.source == entry.source
+        }) {
+            slot.insert(EditAction::Unchanged);
+        } else {
+            slot.insert(if stored.is_some() { EditAction::Changed } else { EditAction::Created });
+            let expects = precondition(stored);
+            after.insert(key.clone(), Arc::new(StoredResource::parse(0, entry.clone())));
+            edits.changes.push(Change { key, expects, entry: Some(entry) });
+        }
+    }
+    edits.sync_provider_copies(resources, &mut after, (context.defaults, at_s));
+    // The requested resources must be valid, and must not make other resources invalid.
+    let names: BTreeSet<&String> = edits.actions.keys().collect();
+    let before = revise(resources, context).problems;
+    let found = revise(&after, context).problems.into_iter();
+    problems.extend(found.filter(|item| names.contains(&item.resource) || !before.contains(item)));
+    if rejected(&problems).is_empty() {
+        edits.warnings = problems;
+        Ok(edits)
+    } else {
+        problems.retain(|problem| problem.severity == Severity::Rejected);
+        Err(deduplicate(problems))
+    }
+}
+
+impl Edits {
+    /// Adds copies of the environment's providers that routes now reference, and deletes unreferenced copies.
+    fn sync_provider_copies(
+        &mut self,
+        resources: &ResourceMap,
+        after: &mut ResourceMap,
+        (defaults, at_s): (&ResourceMap, u64),
+    ) {
+        for (key, stored) in outdated_copies(after, defaults) {
+            let existing = resources.get(&key);
+            if existing.is_some_and(|existing| existing.entry.source != Source::Api) {
+                continue; // The node that reads the files maintains this copy.
+            }
+            let entry = Entry { source: Source::Api, written_at_s: at_s, ..stored.entry.clone() };
+            let action = if existing.is_some() { EditAction::Changed } else { EditAction::Created };
+            self.actions.insert(name_of(&key), action);
+            after.insert(key.clone(), Arc::new(StoredResource::parse(0, entry.clone())));
+            self.changes.push(Change { key, expects: precondition(existing), entry: Some(entry) });
+        }
+        for key in unused_copies(after) {
+            let Some(existing) = resources.get(&key).filter(|stored| stored.entry.source == Source::Api)
+            else {
+                continue;
+            };
+            self.actions.insert(name_of(&key), EditAction::Deleted);
+            after.remove(&key);
+            self.changes.push(Change { key, expects: precondition(Some(existing)), entry: None });
+        }
+    }
+}
+
+/// Computes the changes that delete `keys`. Resources that still reference them report a problem afterwards.
+pub fn delete(
+    resources: &ResourceMap,
+    keys: &[ResourceKey],
+    scope: EditScope,
+) -> Result<Edits, Vec<Problem>> {
+    let (mut edits, mut problems) = (Edits::default(), Vec::new());
+    for key in keys {
+        let problem = |expected| rejection(name_of(key), expected);
+        match resources.get(key) {
+            None => problems.push(problem("a resource that exists".to_owned())),
+            Some(stored) if !scope.covers(stored) => {
+                let Entry { source, written, .. } = &stored.entry;
+                let message = "a resource created through the admin API: delete this resource at its source";
+                let location = format!("{source} ({}:{})", written.file, written.line);
+                problems.push(problem(format!("{message}, {location}{}", EditScope::hint(stored))));
+            }
+            Some(stored) if edits.actions.insert(name_of(key), EditAction::Deleted).is_none() => {
+                let expects = Expected::Revision(stored.revision);
+                edits.changes.push(Change { key: key.clone(), expects, entry: None });
+            }
+            Some(_named_twice) => {}
+        }
+    }
+    if !problems.is_empty() {
+        return Err(problems);
+    }
+    let mut after = resources.clone();
+    after.retain(|key, _| !keys.contains(key));
+    edits.sync_provider_copies(resources, &mut after, (&ResourceMap::new(), 0));
+    Ok(edits)
+}
+
+impl EditAction {
+    pub fn as_str(self) -> &'static str {
+        match self {
+            Self::Created => "created",
+            Self::Changed => "changed",
+            Self::Unchanged => "unchanged",
+            Self::Deleted => "deleted",
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn apply(resources: &ResourceMap, request: ApplyRequest) -> Result<Edits, Vec<Problem>> {
+        super::apply(resources, request, CompileContext::EMPTY)
+    }
+
+    fn apply_request(text: &str) -> ApplyRequest {
+        let (loaded, problems) = tollgate_crds::parse_as_is("api", text);
+        ApplyRequest { loaded, problems, at_s: 1, scope: EditScope::ApiOnly }
+    }
+
+    fn secret(name: &str, key: &str) -> String {
+        format!(
+            "---\napiVersion: v1\nkind: Secret\nmetadata: {{name: {name}}}\nstringData: {{apiKey: \"{key}\"}}\n"
+        )
+    }
+
+    fn policy(secret: &str) -> String {
+        format!(
+            "---\napiVersion: aigateway.envoyproxy.io/v1beta1\nkind: BackendSecurityPolicy\nmetadata: {{name: p}}\nspec:\n  \
+             targetRefs: [{{group: aigateway.envoyproxy.io, kind: AIServiceBackend, name: b}}]\n  type: APIKey\n  \
+             apiKey: {{secretRef: {{name: {secret}}}}}\n---\n\
+             apiVersion: aigateway.envoyproxy.io/v1beta1\nkind: AIServiceBackend\nmetadata: {{name: b}}\nspec:\n  \
+             schema: {{name: OpenAI}}\n  backendRef: {{group: tollgate.dev, kind: Host, name: \"127.0.0.1:9000\"}}\n"
+        )
+    }
+
+    fn put(resources: &mut ResourceMap, edits: Edits) {
+        for Change { key, entry, .. } in edits.changes {
+            match entry {
+                Some(entry) => _ = resources.insert(key, Arc::new(StoredResource::parse(5, entry))),
+                None => _ = resources.remove(&key),
+            }
+        }
+    }
+
+    #[test]
+    fn apply_is_all_or_nothing() {
+        let mut resources = ResourceMap::new();
+        let good = apply(&resources, apply_request(&(secret("k", "sk-1") + &policy("k")))).unwrap();
+        assert_eq!(good.changes.len(), 3);
+        assert!(good.changes.iter().all(|change| change.expects == Expected::Absent));
+        put(&mut resources, good);
+        let from_files = secret("f", "sk-2");
+        let loaded = tollgate_crds::parse_as_is("a.yaml", &from_files).0.remove(0);
+        let entry =
+            Entry { source: Source::Files, written_at_s: 0, written: loaded.source().clone(), good: None };
+        resources.insert(key_of(&loaded), Arc::new(StoredResource::parse(6, entry)));
+
+        #[rustfmt::skip]
+        let rows = [
+            // asked for                                      a word of the problem
+            (secret("n", "x") + &policy("absent"),            "absent"),            // it refers to nobody
+            (secret("n", "x") + "---\nkind: [",               "expected valid YAML"),// it can't be read
+            (secret("n", "x") + &secret("n", "y"),            "each resource only once"),
+            (secret("n", "x") + &secret("f", "y"),            "existing resource from files (a.yaml:1)"), // it is not ours
+            (secret("k", ""),                                 "is empty"),          // what is there needs it
+        ];
+        for (text, word) in rows {
+            let problems = apply(&resources, apply_request(&text)).unwrap_err();
+            assert!(problems.iter().any(|one| one.to_string().contains(word)), "{word}: {problems:?}");
+        }
+
+        let again = apply(&resources, apply_request(&(secret("k", "sk-1") + &secret("n", "x")))).unwrap();
+        let done: Vec<_> = again.actions.iter().map(|(name, done)| (name.as_str(), *done)).collect();
+        assert_eq!(
+            done,
+            [("Secret default/k", EditAction::Unchanged), ("Secret default/n", EditAction::Created)]
+        );
+        assert_eq!(again.changes.len(), 1);
+        let changed = apply(&resources, apply_request(&secret("k", "sk-3"))).unwrap();
+        assert_eq!(changed.changes[0].expects, Expected::Revision(5));
+    }
+
+    #[test]
+    fn delete_removes_only_resources_in_scope() {
+        let mut resources = ResourceMap::new();
+        put(&mut resources, apply(&ResourceMap::new(), apply_request(&secret("k", "sk-1"))).unwrap());
+        let key = resources.keys().next().unwrap().clone();
+        let absent = ResourceKey { name: "absent".to_owned(), ..key.clone() };
+        let deleted = delete(&resources, &[key.clone(), key.clone()], EditScope::ApiOnly).unwrap();
+        assert_eq!((deleted.changes.len(), deleted.actions["Secret default/k"]), (1, EditAction::Deleted));
+        let problems = delete(&resources, &[key.clone(), absent], EditScope::ApiOnly).unwrap_err();
+        assert_eq!(problems[0].to_string(), "Secret default/absent: expected a resource that exists");
+
+        let entry = Entry { source: Source::Files, ..resources[&key].entry.clone() };
+        resources.insert(key.clone(), Arc::new(StoredResource::parse(6, entry)));
+        let problems = delete(&resources, std::slice::from_ref(&key), EditScope::ApiOnly).unwrap_err();
+        assert!(problems[0].to_string().contains("at its source, files (api:1)"), "{problems:?}");
+        let problems = apply(&resources, apply_request(&secret("k", "sk-2"))).unwrap_err();
+        assert!(problems[0].expected.contains("--take-over to `tollgate apply`"), "{problems:?}");
+
+        // The file no longer exists on any node.
+        let taken = ApplyRequest { scope: EditScope::ApiAndFiles, ..apply_request(&secret("k", "sk-1")) };
+        let taken = apply(&resources, taken).unwrap();
+        assert_eq!(taken.actions["Secret default/k"], EditAction::Changed);
+        assert_eq!(taken.changes[0].entry.as_ref().map(|entry| &entry.source), Some(&Source::Api));
+        assert_eq!(delete(&resources, &[key], EditScope::ApiAndFiles).unwrap().changes.len(), 1);
+    }
+}

@@ -1,0 +1,271 @@
+//! The stored form of a resource: its source, its text and, if that is invalid, its last valid version.
+//!
+//! Entries that may contain secrets are encrypted, and the ciphertext is bound to the resource's key.
+
+use std::collections::BTreeMap;
+use std::fmt;
+use std::sync::Arc;
+
+use serde::{Deserialize, Serialize};
+use tollgate_cluster::identity::ClusterId;
+use tollgate_cluster::identity::secret::{ClusterSecret, Purpose};
+use tollgate_cluster::state::ciphertext::Ciphertext;
+use tollgate_cluster::state::resources::{MAX_MANIFEST_BYTES, Manifest, ResourceKey};
+use tollgate_crds::{Loaded, Problem, ResourceSource, Severity};
+
+use super::fail_closed::CONSUMER;
+
+/// Version of the entry format. Increment it when older releases could not read new entries.
+const FORMAT: u32 = 1;
+/// Upper bound on the bytes that encryption adds.
+const ENCRYPTION_OVERHEAD_BYTES: usize = 64;
+/// Max size of an encoded entry.
+pub const MAX_ENTRY_BYTES: usize = MAX_MANIFEST_BYTES - ENCRYPTION_OVERHEAD_BYTES;
+
+/// The origin of a resource. One source cannot overwrite the resources of another.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "lowercase")]
+pub enum Source {
+    /// A node's configuration files.
+    Files,
+    /// The admin API.
+    Api,
+    /// The Kubernetes API server.
+    Kubernetes(Origin),
+    /// This node's environment variables. Never used for stored entries.
+    Environment,
+}
+
+/// Identifies one version of a Kubernetes object.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Origin {
+    pub uid: String,
+    /// Increases with every change to the object, unless the API server's storage was rolled back.
+    pub resource_version: u64,
+}
+
+/// A resource as it is serialized in the store.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Entry {
+    pub source: Source,
+    /// In Unix seconds.
+    pub written_at_s: u64,
+    /// The latest version, which may be invalid.
+    pub written: ResourceSource,
+    /// The last valid version, which stays active while `written` is invalid.
+    pub good: Option<ResourceSource>,
+}
+
+#[derive(Serialize, Deserialize)]
+struct Versioned<E> {
+    format: u32,
+    #[serde(flatten)]
+    entry: E,
+}
+
+/// An entry together with its parsed versions.
+#[derive(Debug)]
+pub struct StoredResource {
+    /// The entry's revision in the store, or 0 if it is not stored.
+    pub revision: u64,
+    pub entry: Entry,
+    /// `entry.written`, parsed. `None` if it cannot be parsed.
+    pub written: Option<Arc<Loaded>>,
+    /// `entry.good`, parsed.
+    pub good: Option<Arc<Loaded>>,
+    /// Problems of this resource alone, independent of other resources.
+    pub problems: Vec<Problem>,
+}
+
+/// Resources by key.
+pub type ResourceMap = BTreeMap<ResourceKey, Arc<StoredResource>>;
+
+impl Entry {
+    /// Serializes the entry without encryption.
+    pub fn encode(&self) -> Vec<u8> {
+        serde_json::to_vec(&Versioned { format: FORMAT, entry: self })
+            .expect("strings and numbers serialize to JSON")
+    }
+
+    fn decode(bytes: &[u8]) -> Result<Self, String> {
+        #[derive(Deserialize)]
+        struct Header {
+            format: u32,
+        }
+        // The errors become `Problem::expected`, which is printed after the word "expected".
+        let malformed = |error: serde_json::Error| format!("a stored resource that can be decoded: {error}");
+        let Header { format } = serde_json::from_slice(bytes).map_err(malformed)?;
+        if format > FORMAT {
+            return Err(format!("format {FORMAT} or older, got format {format}: upgrade this node"));
+        }
+        serde_json::from_slice(bytes).map(|Versioned { entry, .. }| entry).map_err(malformed)
+    }
+
+    fn may_be_secret(&self, key: &ResourceKey) -> bool {
+        let versions = [Some(&self.written), self.good.as_ref()];
+        // A Consumer may contain a plaintext key instead of its hash, and an AIServiceBackend its `apiKey`.
+        let is_secret = ["Secret", CONSUMER, "AdminToken", "AIServiceBackend"].contains(&key.kind.as_str());
+        is_secret || versions.into_iter().flatten().any(ResourceSource::has_variables)
+    }
+}
+
+impl StoredResource {
+    pub fn parse(revision: u64, entry: Entry) -> Self {
+        let (written, problems) = entry.written.load();
+        let good = entry.good.as_ref().and_then(|good| good.load().0).map(Arc::new);
+        Self { revision, written: written.map(Arc::new), good, problems, entry }
+    }
+
+    /// Wraps a newly parsed resource that has no previous version.
+    pub fn new(loaded: Loaded, problems: Vec<Problem>, (source, written_at_s): (Source, u64)) -> Self {
+        let entry = Entry { source, written_at_s, written: loaded.source().clone(), good: None };
+        Self { revision: 0, entry, written: Some(Arc::new(loaded)), good: None, problems }
+    }
+
+    /// Returns a copy with a new source and timestamp.
+    #[must_use]
+    pub fn with_source(&self, (source, written_at_s): (Source, u64)) -> Self {
+        Self {
+            revision: self.revision,
+            entry: Entry { source, written_at_s, ..self.entry.clone() },
+            written: self.written.clone(),
+            good: self.good.clone(),
+            problems: self.problems.clone(),
+        }
+    }
+
+    /// Whether the resource passes the checks that do not involve other resources.
+    pub fn is_valid(&self) -> bool {
+        let rejected = self.problems.iter().any(|problem| problem.severity == Severity::Rejected);
+        !rejected && self.written.as_ref().is_some_and(|written| !written.is_rejected())
+    }
+}
+
+/// Converts entries to and from their stored form, encrypting those that may contain secrets.
+#[derive(Clone)]
+pub(crate) struct EntryCodec {
+    pub secret: ClusterSecret,
+    pub cluster: ClusterId,
+}
+
+impl EntryCodec {
+    /// Encodes an entry for the store.
+    pub(crate) fn encode(&self, key: &ResourceKey, entry: &Entry) -> Manifest {
+        let bytes = entry.encode();
+        if !entry.may_be_secret(key) {
+            return Manifest::Plain(bytes);
+        }
+        let bound = (&bytes[..], &*key.to_string());
+        Manifest::Encrypted(Ciphertext(self.secret.encrypt_named(self.cluster, Purpose::Resources, bound)))
+    }
+
+    /// Decodes a stored entry.
+    pub(crate) fn decode(&self, key: &ResourceKey, manifest: &Manifest) -> Result<Entry, String> {
+        match manifest {
+            Manifest::Plain(bytes) => Entry::decode(bytes),
+            Manifest::Encrypted(Ciphertext(bytes)) => {
+                let decrypted =
+                    self.secret.decrypt_named(self.cluster, Purpose::Resources, (bytes, &key.to_string()));
+                Entry::decode(&decrypted.map_err(|error| error.to_string())?)
+            }
+        }
+    }
+}
+
+/// Returns the store key of a resource.
+pub fn key_of(loaded: &Loaded) -> ResourceKey {
+    // A policy without a name must still be stored, because it protects its namespace.
+    let name = if loaded.name.name.is_empty() { "-" } else { &loaded.name.name };
+    ResourceKey {
+        group: loaded.group().to_owned(),
+        kind: loaded.kind.to_owned(),
+        namespace: loaded.name.namespace.clone(),
+        name: name.to_owned(),
+    }
+}
+
+/// Formats a key as in `Problem::resource`.
+pub fn name_of(key: &ResourceKey) -> String {
+    let ResourceKey { group: _, kind, namespace, name } = key;
+    if namespace.is_empty() { format!("{kind} {name}") } else { format!("{kind} {namespace}/{name}") }
+}
+
+/// Returns a problem that rejects a whole resource.
+pub(super) fn rejection(resource: String, expected: String) -> Problem {
+    let (field, value) = (String::new(), String::new());
+    Problem { resource, field, value, expected, severity: Severity::Rejected, location: None }
+}
+
+impl fmt::Display for Source {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str(match self {
+            Self::Files => "files",
+            Self::Api => "api",
+            Self::Kubernetes(_) => "kubernetes",
+            Self::Environment => "environment",
+        })
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn codec() -> EntryCodec {
+        EntryCodec { secret: ClusterSecret::random(), cluster: ClusterId::random() }
+    }
+
+    fn entry(text: &str) -> (ResourceKey, Entry) {
+        let variable = |name: &str| (name == "KEY").then(|| "sk-1".to_owned());
+        let (loaded, _) = tollgate_crds::parse("a.yaml", text, &variable);
+        let written = loaded[0].source().clone();
+        (key_of(&loaded[0]), Entry { source: Source::Files, written_at_s: 7, written, good: None })
+    }
+
+    const SECRET: &str = "apiVersion: v1\nkind: Secret\nmetadata: {name: a}\nstringData: {k: sk-1}\n";
+    const BACKEND: &str =
+        "kind: AIServiceBackend\nmetadata: {name: a}\nspec: {url: 'http://a', apiKey: sk-1}\n";
+    const MAP: &str = "apiVersion: v1\nkind: ConfigMap\nmetadata: {name: a}\ndata: {k: VALUE}\n";
+
+    #[test]
+    fn possible_secrets_are_encrypted_and_bound_to_their_key() {
+        let from_variable = MAP.replace("VALUE", "\"${KEY}\"");
+        #[rustfmt::skip]
+        let rows = [
+            (SECRET,         true),   // a Secret always is
+            (&from_variable, true),   // the variable may hold a secret
+            (BACKEND,        true),
+            (MAP,            false),
+        ];
+        let vault = codec();
+        for (text, is_encrypted) in rows {
+            let (key, entry) = entry(text);
+            let manifest = vault.encode(&key, &entry);
+            assert_eq!(matches!(manifest, Manifest::Encrypted(_)), is_encrypted, "{text}");
+            assert_eq!(vault.decode(&key, &manifest), Ok(entry), "{text}");
+            let (Manifest::Plain(bytes) | Manifest::Encrypted(Ciphertext(bytes))) = &manifest;
+            assert!(!is_encrypted || !String::from_utf8_lossy(bytes).contains("sk-1"), "{text}");
+            let other = ResourceKey { name: "b".to_owned(), ..key };
+            assert_eq!(
+                vault.decode(&other, &manifest).is_err(),
+                is_encrypted,
+                "moved to another name: {text}"
+            );
+        }
+        let (key, mut entry) = entry(MAP);
+        entry.good = Some(self::entry(&from_variable).1.written);
+        assert!(
+            matches!(vault.encode(&key, &entry), Manifest::Encrypted(_)),
+            "the version before it counts, too"
+        );
+    }
+
+    #[test]
+    fn a_newer_format_is_reported() {
+        let (key, entry) = entry(MAP);
+        let text = String::from_utf8(entry.encode()).unwrap().replace("\"format\":1", "\"format\":2");
+        let error = codec().decode(&key, &Manifest::Plain(text.into_bytes())).unwrap_err();
+        assert!(error.contains("format 2"), "{error}");
+        assert!(codec().decode(&key, &Manifest::Plain(b"{".to_vec())).is_err());
+    }
+}

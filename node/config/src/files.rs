@@ -1,0 +1,188 @@
+//! Reads the files and directories given with `-f`, in a stable order.
+
+use std::os::unix::fs::MetadataExt;
+use std::path::{Path, PathBuf};
+use std::time::{Duration, UNIX_EPOCH};
+use std::{fs, io};
+
+use tollgate_crds::Problem;
+
+use super::mcp_servers::{self, Converter};
+
+/// A larger file is assumed to be a mistake.
+const MAX_FILE_BYTES: u64 = 64 * 1024 * 1024;
+
+/// File timestamps are coarse. A file modified more recently than this can change again without a new timestamp.
+const MIN_STABLE_AGE: Duration = Duration::from_secs(2);
+
+/// A file's contents, or the error from reading it.
+pub struct File {
+    pub path: PathBuf,
+    pub text: Result<String, String>,
+    /// Set for an `mcpServers` file: the problems of its invalid entries.
+    pub server_list: Option<Vec<Problem>>,
+}
+
+/// Reads the files in `paths`. A directory expands to its `.yaml`, `.yml` and `.json` files, sorted by name. An
+/// unreadable path does not affect the others. An `mcpServers` file is converted to manifests.
+pub fn read(paths: &[PathBuf]) -> Vec<File> {
+    let (mut files, mut converter) = (read_as_is(paths), Converter::default());
+    let mut lists = Vec::new();
+    for file in &mut files {
+        let Some(parsed) = file.text.as_ref().ok().and_then(|text| mcp_servers::parse(&file.path, text))
+        else {
+            continue;
+        };
+        let added = parsed.map(|parsed| converter.add(parsed));
+        file.server_list = Some(added.as_ref().map(|(_, problems)| problems.clone()).unwrap_or_default());
+        file.text = added.map(|(text, _)| text);
+        lists.push(file);
+    }
+    // The files share one route, so all keep their last valid version if one is invalid.
+    if let Some(invalid) = lists.iter().find(|file| file.text.is_err()).map(|file| file.path.clone()) {
+        for file in lists.into_iter().filter(|file| file.text.is_ok()) {
+            file.text = Err(format!("an MCP route that also needs {}", invalid.display()));
+        }
+    } else if let Some(Ok(text)) = lists.first_mut().map(|file| &mut file.text) {
+        *text += &converter.finish();
+    }
+    files
+}
+
+/// Like `read`, but does not convert `mcpServers` files.
+pub fn read_as_is(paths: &[PathBuf]) -> Vec<File> {
+    let mut files = Vec::new();
+    for path in paths {
+        match expand(path) {
+            Ok(found) => files.extend(found.into_iter().map(|path| File {
+                text: read_text(&path),
+                path,
+                server_list: None,
+            })),
+            Err(error) => {
+                files.push(File { path: path.clone(), text: Err(error.to_string()), server_list: None });
+            }
+        }
+    }
+    files
+}
+
+/// Returns the latest modification time of the files in Unix seconds, or `None` if there are no files.
+pub(crate) fn written_at_s(paths: &[PathBuf]) -> Option<u64> {
+    let files = paths.iter().filter_map(|path| expand(path).ok()).flatten();
+    let written = files.filter_map(|path| fs::metadata(path).and_then(|file| file.modified()).ok()).max()?;
+    Some(written.duration_since(UNIX_EPOCH).unwrap_or_default().as_secs())
+}
+
+/// A file's path, inode, size and ctime, which reveal a change without reading the file.
+pub(crate) type Fingerprint = (PathBuf, Option<(u64, u64, i64, i64)>);
+
+/// Returns the files' fingerprints, or `None` if a file was modified too recently for its fingerprint to be reliable.
+pub(crate) fn fingerprints(paths: &[PathBuf]) -> Option<Vec<Fingerprint>> {
+    let fingerprint = |path: PathBuf| {
+        let file = fs::metadata(&path).ok();
+        let is_old = |file: &fs::Metadata| {
+            file.modified().is_ok_and(|at| at.elapsed().is_ok_and(|age| age > MIN_STABLE_AGE))
+        };
+        if file.as_ref().is_some_and(|file| !is_old(file)) {
+            return None;
+        }
+        Some((path, file.map(|file| (file.ino(), file.len(), file.ctime(), file.ctime_nsec()))))
+    };
+    let files = paths.iter().flat_map(|path| expand(path).unwrap_or_else(|_| vec![path.clone()]));
+    files.map(fingerprint).collect()
+}
+
+fn expand(path: &Path) -> io::Result<Vec<PathBuf>> {
+    if !fs::metadata(path)?.is_dir() {
+        return Ok(vec![path.to_owned()]);
+    }
+    let mut found = Vec::new();
+    for entry in fs::read_dir(path)? {
+        let path = entry?.path();
+        let manifest = path
+            .extension()
+            .is_some_and(|extension| ["yaml", "yml", "json"].iter().any(|known| extension == *known));
+        if manifest && path.is_file() {
+            found.push(path);
+        }
+    }
+    found.sort();
+    Ok(found)
+}
+
+pub(super) fn read_text(path: &Path) -> Result<String, String> {
+    let length = fs::metadata(path).map_err(|error| error.to_string())?.len();
+    if length > MAX_FILE_BYTES {
+        return Err(format!("expected at most {MAX_FILE_BYTES} bytes, got {length}"));
+    }
+    let text = decode(fs::read(path).map_err(|error| error.to_string())?)?;
+    // Old editors end lines with CR only. Convert them, or several YAML documents would be read as one.
+    Ok(if text.contains('\n') { text } else { text.replace('\r', "\n") })
+}
+
+/// Decodes UTF-8, or UTF-16 as written by Windows editors and shells. Without a byte order mark, the encoding is
+/// detected from the first character, which is ASCII in any manifest.
+fn decode(bytes: Vec<u8>) -> Result<String, String> {
+    let utf16 = |bytes: &[u8], unit: fn([u8; 2]) -> u16| {
+        let units: Vec<u16> = bytes.chunks_exact(2).map(|pair| unit([pair[0], pair[1]])).collect();
+        let text = String::from_utf16(&units).ok().filter(|_| bytes.len().is_multiple_of(2));
+        text.ok_or_else(|| "expected UTF-8 text, got invalid UTF-16".to_owned())
+    };
+    match bytes[..] {
+        [0xFF, 0xFE, ref rest @ ..] => utf16(rest, u16::from_le_bytes),
+        [0xFE, 0xFF, ref rest @ ..] => utf16(rest, u16::from_be_bytes),
+        [1..=0x7F, 0, ..] => utf16(&bytes, u16::from_le_bytes),
+        [0, 1..=0x7F, ..] => utf16(&bytes, u16::from_be_bytes),
+        _ => String::from_utf8(bytes).map_err(|error| {
+            let valid = &error.as_bytes()[..error.utf8_error().valid_up_to()];
+            let line = valid.split(|byte| *byte == b'\n').count();
+            format!("expected UTF-8 text, got invalid bytes on line {line}")
+        }),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn utf8_and_utf16_files_are_decoded() {
+        let text = "kind: Müll\r\n";
+        let wide = |unit: fn(u16) -> [u8; 2]| text.encode_utf16().flat_map(unit).collect::<Vec<u8>>();
+        let (little, big) = (wide(u16::to_le_bytes), wide(u16::to_be_bytes));
+        #[rustfmt::skip]
+        let rows = [
+            (text.as_bytes().to_vec(),                      Ok(text),     "UTF-8"),
+            ([&[0xFF, 0xFE], &little[..]].concat(),         Ok(text),     "UTF-16 with its mark"),
+            ([&[0xFE, 0xFF], &big[..]].concat(),            Ok(text),     "the other way round"),
+            (little.clone(),                                Ok(text),     "without a mark"),
+            (big,                                           Ok(text),     "the same"),
+            (little[..little.len() - 1].to_vec(),           Err("invalid UTF-16"), "half a character"),
+            (b"a: 1\nb: M\xFCll\n".to_vec(),               Err("line 2"), "Latin-1"),
+            (Vec::new(),                                    Ok(""),       "nothing"),
+        ];
+        for (bytes, want, why) in rows {
+            match (decode(bytes), want) {
+                (Ok(text), Ok(want)) => assert_eq!(text, want, "{why}"),
+                (Err(error), Err(want)) => assert!(error.contains(want), "{why}: {error}"),
+                (got, want) => panic!("{why}: {got:?}, not {want:?}"),
+            }
+        }
+    }
+
+    #[test]
+    fn a_directory_expands_to_its_manifests_in_order() {
+        let folder = tempfile::tempdir().unwrap();
+        for name in ["b.yaml", "a.yml", "c.json", "notes.txt", ".hidden.swp"] {
+            fs::write(folder.path().join(name), name).unwrap();
+        }
+        fs::create_dir(folder.path().join("d.yaml")).unwrap();
+        let missing = folder.path().join("missing.yaml");
+        let files = read(&[folder.path().to_owned(), missing.clone()]);
+        let texts: Vec<_> = files.iter().filter_map(|file| file.text.as_deref().ok()).collect();
+        assert_eq!(texts, ["a.yml", "b.yaml", "c.json"]);
+        let wrong: Vec<_> = files.iter().filter(|file| file.text.is_err()).map(|file| &file.path).collect();
+        assert_eq!(wrong, [&missing]);
+    }
+}

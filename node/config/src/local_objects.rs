@@ -1,0 +1,190 @@
+//! Selects the Services, endpoints and pools that a node uses, when several Kubernetes clusters supply them. This module
+//! does no I/O.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
+use serde_json::Value;
+use tollgate_cluster::state::resources::ResourceKey;
+
+use super::clusters::{ClusterNumber, is_local_kind, split_key};
+use super::entry::{ResourceMap, Source, StoredResource};
+
+/// The label by which an EndpointSlice names its Service.
+const SERVICE_LABEL: &str = "kubernetes.io/service-name";
+
+/// The stored resources, divided by scope. All keys are without a cluster's number.
+#[derive(Debug, Default)]
+pub struct ScopedResources {
+    /// The config cluster's global resources, and everything from files and the admin API.
+    global: ResourceMap,
+    local: BTreeMap<ClusterNumber, ResourceMap>,
+}
+
+type Item<'a> = (&'a ResourceKey, &'a Arc<StoredResource>);
+
+impl ScopedResources {
+    pub(super) fn new(stored: &ResourceMap) -> Self {
+        let mut scoped = Self::default();
+        for (key, stored) in stored {
+            let (key, cluster) = split_key(key);
+            let is_local = is_local_kind(&key.kind) && matches!(stored.entry.source, Source::Kubernetes(_));
+            let scope = if is_local { scoped.local.entry(cluster).or_default() } else { &mut scoped.global };
+            scope.insert(key, Arc::clone(stored));
+        }
+        scoped
+    }
+
+    /// The global resources and the local objects of one cluster.
+    pub fn of_cluster(&self, cluster: ClusterNumber) -> ResourceMap {
+        let mut all = self.global.clone();
+        add_missing(&mut all, self.local.get(&cluster).into_iter().flatten());
+        all
+    }
+
+    pub(super) fn local_keys(&self, cluster: ClusterNumber) -> impl Iterator<Item = &ResourceKey> {
+        self.local.get(&cluster).into_iter().flat_map(BTreeMap::keys)
+    }
+
+    /// The resources for a node. Each Service and pool has the endpoints of the first cluster in `preference` in which
+    /// one of them is ready.
+    pub(super) fn select(&self, preference: &[ClusterNumber]) -> ResourceMap {
+        let clusters: Vec<&ResourceMap> =
+            preference.iter().filter_map(|number| self.local.get(number)).collect();
+        if self.local.len() <= 1 {
+            return self.of_cluster(self.local.keys().next().copied().unwrap_or(0));
+        }
+        let mut all = self.global.clone();
+        let slices: Vec<_> = clusters.iter().map(|cluster| slices_by_service(cluster)).collect();
+        for (key, _) in clusters.iter().flat_map(|cluster| of_kind(cluster, "Service")) {
+            let candidates = clusters.iter().zip(&slices).filter_map(|(cluster, slices)| {
+                let slices = slices.get(&(&*key.namespace, &*key.name)).map_or(&[][..], Vec::as_slice);
+                Some((cluster.get_key_value(key)?, slices))
+            });
+            let best = candidates
+                .min_by_key(|(service, slices)| !is_external(*service) && !slices.iter().any(is_ready));
+            add_missing(
+                &mut all,
+                best.into_iter().flat_map(|(service, slices)| slices.iter().copied().chain([service])),
+            );
+        }
+        add_missing(&mut all, clusters.iter().flat_map(|cluster| of_kind(cluster, "InferencePool")));
+        let pods: Vec<Item<'_>> = of_kind(&all, "InferencePool")
+            .filter_map(|pool| {
+                clusters.iter().map(|cluster| pods_of(pool, cluster)).find(|pods| pods.iter().any(is_ready))
+            })
+            .flatten()
+            .collect();
+        add_missing(&mut all, pods.into_iter());
+        all
+    }
+}
+
+fn add_missing<'a>(all: &mut ResourceMap, items: impl Iterator<Item = Item<'a>>) {
+    for (key, stored) in items {
+        all.entry(key.clone()).or_insert_with(|| Arc::clone(stored));
+    }
+}
+
+fn of_kind<'a>(resources: &'a ResourceMap, kind: &'static str) -> impl Iterator<Item = Item<'a>> {
+    resources.iter().filter(move |(key, _)| key.kind == kind)
+}
+
+fn json((_, stored): Item<'_>) -> &Value {
+    stored.written.as_ref().map_or(&Value::Null, |written| &written.json)
+}
+
+/// A cluster's EndpointSlices, by the namespace and name of their Service.
+fn slices_by_service(cluster: &ResourceMap) -> BTreeMap<(&str, &str), Vec<Item<'_>>> {
+    let mut all: BTreeMap<_, Vec<_>> = BTreeMap::new();
+    for slice @ (key, _) in of_kind(cluster, "EndpointSlice") {
+        let service = json(slice)["metadata"]["labels"][SERVICE_LABEL].as_str().unwrap_or_default();
+        all.entry((&*key.namespace, service)).or_default().push(slice);
+    }
+    all
+}
+
+fn pods_of<'a>(pool: Item<'_>, cluster: &'a ResourceMap) -> Vec<Item<'a>> {
+    let selector = json(pool)["spec"]["selector"]["matchLabels"].as_object();
+    let is_selected = |pod: &Item<'_>| {
+        let labels = &json(*pod)["metadata"]["labels"];
+        pod.0.namespace == pool.0.namespace
+            && selector.into_iter().flatten().all(|(name, value)| labels[name] == *value)
+    };
+    of_kind(cluster, "Pod").filter(is_selected).collect()
+}
+
+/// Whether a Service is an alias for a DNS name, and so needs no endpoints.
+fn is_external(service: Item<'_>) -> bool {
+    json(service)["spec"]["type"] == "ExternalName"
+}
+
+/// Whether a Pod, or any endpoint of an EndpointSlice, is ready.
+fn is_ready(item: &Item<'_>) -> bool {
+    let mut endpoints = json(*item)["endpoints"].as_array().into_iter().flatten();
+    json(*item)["status"]["conditions"][0]["status"] == "True"
+        || endpoints.any(|endpoint| endpoint["conditions"]["ready"] != false)
+}
+
+#[cfg(test)]
+mod tests {
+    use serde_json::json;
+
+    use super::super::clusters::stored_key;
+    use super::super::entry::{Origin, key_of};
+    use super::*;
+
+    fn stored(cluster: ClusterNumber, object: &Value) -> (ResourceKey, Arc<StoredResource>) {
+        let (mut loaded, problems) =
+            tollgate_crds::parse_as_is(tollgate_crds::API_SERVER, &object.to_string());
+        assert_eq!(problems, []);
+        let (key, source) = (
+            key_of(&loaded[0]),
+            Source::Kubernetes(Origin { uid: cluster.to_string(), resource_version: 1 }),
+        );
+        (stored_key(&key, cluster), Arc::new(StoredResource::new(loaded.remove(0), problems, (source, 0))))
+    }
+
+    /// A Service and a pool with one endpoint each. All clusters use the same names.
+    fn objects(
+        cluster: ClusterNumber,
+        is_ready: bool,
+    ) -> impl Iterator<Item = (ResourceKey, Arc<StoredResource>)> {
+        let metadata = json!({"name": "m", "labels": {SERVICE_LABEL: "m", "app": "m"}});
+        let ready = json!([{"type": "Ready", "status": if is_ready { "True" } else { "False" }}]);
+        let objects = [
+            json!({"apiVersion": "v1", "kind": "Service", "metadata": metadata, "spec": {"ports": [{"port": 80}]}}),
+            json!({"apiVersion": "discovery.k8s.io/v1", "kind": "EndpointSlice", "metadata": metadata,
+                "endpoints": [{"addresses": ["10.0.0.1"], "conditions": {"ready": is_ready}}]}),
+            json!({"apiVersion": "inference.networking.k8s.io/v1", "kind": "InferencePool", "metadata": metadata,
+                "spec": {"selector": {"matchLabels": {"app": "m"}}, "targetPorts": [{"number": 80}]}}),
+            json!({"apiVersion": "v1", "kind": "Pod", "metadata": metadata, "status": {"podIP": "10.0.0.1", "conditions": ready}}),
+        ];
+        objects.into_iter().map(move |object| stored(cluster, &object))
+    }
+
+    #[test]
+    fn a_node_uses_the_nearest_cluster_with_a_ready_endpoint() {
+        #[rustfmt::skip]
+        let rows = [
+            // ready in 0, 1   preference  cluster of the Pod, Service, EndpointSlice and InferencePool
+            ([true, true],     [0, 1],     "0000"),
+            ([true, true],     [1, 0],     "1111"),
+            ([true, false],    [1, 0],     "0001"),
+            ([false, false],   [1, 0],     "111"),
+        ];
+        for (ready, preference, expected) in rows {
+            let all = objects(0, ready[0]).chain(objects(1, ready[1])).collect();
+            let selected = ScopedResources::new(&all).select(&preference);
+            let cluster = |stored: &Arc<StoredResource>| match &stored.entry.source {
+                Source::Kubernetes(origin) => origin.uid.clone(),
+                Source::Files | Source::Api | Source::Environment => unreachable!(),
+            };
+            assert_eq!(
+                selected.values().map(cluster).collect::<String>(),
+                expected,
+                "{ready:?} {preference:?}"
+            );
+        }
+    }
+}

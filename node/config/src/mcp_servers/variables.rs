@@ -1,0 +1,159 @@
+//! The variables and `.env` files of an `mcpServers` file, as in VS Code's "Variables reference" and Cursor's "Config
+//! interpolation". Errors are phrases that follow "expected".
+
+use std::collections::BTreeMap;
+use std::path::{Path, PathBuf};
+
+use serde_json::Value;
+
+use crate::files::read_text;
+
+#[derive(Clone)]
+pub(super) struct Variables<'a> {
+    workspace: PathBuf,
+    /// The file is in an editor's directory.
+    is_editors: bool,
+    /// VS Code's `inputs`.
+    inputs: &'a Value,
+    environment: &'a dyn Fn(&str) -> Option<String>,
+    /// The variables of the entry's `envFile`.
+    pub(super) from_file: BTreeMap<String, String>,
+}
+
+impl<'a> Variables<'a> {
+    /// The workspace is the directory of `file` or, if that is an editor's such as `.vscode`, its parent.
+    pub(super) fn new(
+        file: &Path,
+        inputs: &'a Value,
+        environment: &'a dyn Fn(&str) -> Option<String>,
+    ) -> Self {
+        let mut workspace = std::path::absolute(file).unwrap_or_default();
+        workspace.pop();
+        let is_editors =
+            [".vscode", ".cursor", ".gemini", ".roo"].iter().any(|editor| workspace.ends_with(editor));
+        if is_editors {
+            workspace.pop();
+        }
+        Self { workspace, is_editors, inputs, environment, from_file: BTreeMap::new() }
+    }
+
+    /// An editor starts its servers in the workspace.
+    pub(super) fn working_directory(&self, cwd: Option<String>) -> Option<PathBuf> {
+        if self.is_editors {
+            Some(self.workspace.join(cwd.unwrap_or_default()))
+        } else {
+            cwd.map(PathBuf::from)
+        }
+    }
+
+    pub(super) fn load_env_file(&mut self, path: &str) -> Result<(), String> {
+        let path = self.workspace.join(path);
+        let text =
+            read_text(&path).map_err(|error| format!("a readable file at {}: {error}", path.display()))?;
+        self.from_file =
+            parse_env(&text).map_err(|line| format!("NAME=value on line {line} of {}", path.display()))?;
+        Ok(())
+    }
+
+    /// Expands every `${…}`. `$${` is a literal `${`.
+    pub(super) fn expand(&self, text: &str) -> Result<String, String> {
+        let (mut out, mut rest) = (String::new(), text);
+        while let Some((before, after)) = rest.split_once("${") {
+            out.push_str(before);
+            if before.ends_with('$') {
+                out.push('{');
+                rest = after;
+                continue;
+            }
+            let (name, tail) =
+                after.split_once('}').ok_or("a `}` after `${` (write `$${` for a literal `${`)")?;
+            out.push_str(&self.value(name)?);
+            rest = tail;
+        }
+        Ok(out + rest)
+    }
+
+    fn value(&self, inside: &str) -> Result<String, String> {
+        let lookup = |name: &str| self.from_file.get(name).cloned().or_else(|| (self.environment)(name));
+        if let Some(id) = inside.strip_prefix("input:") {
+            // Nobody can be prompted.
+            let name = id.to_uppercase().replace(|character: char| !character.is_ascii_alphanumeric(), "_");
+            let input = self.inputs.as_array().into_iter().flatten().find(|input| input["id"] == id);
+            let default = || input?["default"].as_str().map(str::to_owned);
+            return lookup(&name)
+                .or_else(default)
+                .ok_or_else(|| format!("the variable {name} to be set, for ${{{inside}}}"));
+        }
+        let name = match inside {
+            "workspaceFolder" | "workspaceRoot" => return Ok(self.workspace.display().to_string()),
+            "workspaceFolderBasename" => {
+                return Ok(self.workspace.file_name().unwrap_or_default().display().to_string());
+            }
+            "pathSeparator" | "/" => return Ok("/".to_owned()),
+            "userHome" => "HOME",
+            _ => inside.strip_prefix("env:").unwrap_or(inside),
+        };
+        match name.split_once(":-") {
+            Some((name, default)) => {
+                Ok(lookup(name).filter(|value| !value.is_empty()).unwrap_or_else(|| default.to_owned()))
+            }
+            None => lookup(name).ok_or_else(|| {
+                let name = name.escape_debug();
+                format!("the variable {name} to be set, or a default: ${{{name}:-…}}")
+            }),
+        }
+    }
+}
+
+/// Rewrites `$NAME` and `Bearer $NAME`, as Gemini CLI's files have them. Any other `$` is literal.
+pub(super) fn add_braces(value: &str) -> Option<String> {
+    let (prefix, name) = value.split_once('$').filter(|(prefix, _)| matches!(*prefix, "" | "Bearer "))?;
+    let is_name = name.starts_with(|first: char| first.is_ascii_uppercase())
+        && name.bytes().all(|byte| byte.is_ascii_uppercase() || byte.is_ascii_digit() || byte == b'_');
+    is_name.then(|| format!("{prefix}${{{name}}}"))
+}
+
+/// Parses a `.env` file, or returns the number of the first invalid line. Unlike the `dotenvy` crate, it expands no
+/// variables: editors do not, and a password may contain `$`.
+pub(super) fn parse_env(text: &str) -> Result<BTreeMap<String, String>, usize> {
+    let (mut variables, mut lines) =
+        (BTreeMap::new(), (1..).zip(text.trim_start_matches('\u{feff}').lines()));
+    while let Some((number, line)) = lines.next() {
+        let line = line.trim_start();
+        if line.is_empty() || line.starts_with('#') {
+            continue;
+        }
+        let (name, value) = line.strip_prefix("export ").unwrap_or(line).split_once('=').ok_or(number)?;
+        let (name, value) = (name.trim(), value.trim_start());
+        if name.is_empty() || name.contains(char::is_whitespace) {
+            return Err(number);
+        }
+        let value = match value.chars().next().filter(|first| matches!(first, '"' | '\'')) {
+            Some(quote) => {
+                unquote(&value[1..], quote, &mut lines.by_ref().map(|(_, line)| line)).ok_or(number)?
+            }
+            None => value.split(" #").next().unwrap_or_default().trim_end().to_owned(),
+        };
+        variables.insert(name.to_owned(), value);
+    }
+    Ok(variables)
+}
+
+/// Reads up to the closing quote, which may be on a later line. Only double quotes have escapes.
+fn unquote<'a>(mut line: &'a str, quote: char, rest: &mut impl Iterator<Item = &'a str>) -> Option<String> {
+    let mut value = String::new();
+    loop {
+        let mut characters = line.chars().peekable();
+        while let Some(character) = characters.next() {
+            if character == quote {
+                let tail: String = characters.collect();
+                return (tail.trim().is_empty() || tail.trim_start().starts_with('#')).then_some(value);
+            }
+            let escaped = characters
+                .next_if(|next| character == '\\' && quote == '"' && matches!(next, 'n' | '"' | '\\'));
+            value.push(escaped.map_or(character, |escaped| if escaped == 'n' { '\n' } else { escaped }));
+        }
+        value.push('\n');
+        line = rest.next()?;
+    }
+}

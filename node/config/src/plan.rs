@@ -1,0 +1,287 @@
+//! Computes the changes that make the store match the configuration files. This module does no I/O.
+//!
+//! A resource that came from a file is deleted when no file defines it any more, unless its file is unreadable.
+
+use std::collections::{BTreeMap, BTreeSet, btree_map};
+use std::path::Path;
+use std::sync::Arc;
+
+use tollgate_cluster::state::resources::{Expected, ResourceKey};
+use tollgate_crds::{Loaded, Problem, SourceLocation};
+
+use super::defaults::{is_provider_copy, referenced_providers};
+use super::entry::{Entry, MAX_ENTRY_BYTES, ResourceMap, Source, StoredResource, key_of, name_of, rejection};
+use super::fail_closed::{AUTH_KINDS, keyless_consumer};
+use super::revision::{CompileContext, rejected, revise};
+
+/// Name of the keyless Consumer that stands in for any Consumers in an unreadable file.
+const UNREADABLE_PLACEHOLDER: &str = "unread";
+
+/// A file's name, and its contents or read error.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct FileText {
+    pub name: String,
+    pub text: Result<String, String>,
+    /// Set for an `mcpServers` file: the problems of the entries that `text` leaves out.
+    pub server_list: Option<Vec<Problem>>,
+}
+
+/// A change to one resource in the store.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Change {
+    pub key: ResourceKey,
+    /// The state that the stored resource must be in. Otherwise the write fails with a conflict.
+    pub expects: Expected,
+    /// `None` deletes the resource.
+    pub entry: Option<Entry>,
+}
+
+/// The result of comparing the files with the store.
+#[derive(Default)]
+pub struct Plan {
+    pub changes: Vec<Change>,
+    /// Problems with resources that cannot be stored. Stored resources report their own problems.
+    pub problems: Vec<Problem>,
+    /// Number of stored resources that are kept because their file or definition cannot be read.
+    pub(crate) retained: usize,
+    /// Number of resources whose name is already used by another source.
+    pub conflicts: usize,
+}
+
+/// The files to synchronize, and what is needed to interpret them.
+pub struct PlanInput<'a> {
+    pub texts: &'a [FileText],
+    pub variable: &'a dyn Fn(&str) -> Option<String>,
+    /// Latest modification time of the files, in Unix seconds.
+    pub written_at_s: u64,
+    pub context: CompileContext<'a>,
+}
+
+/// The resources that the files define, and the parts of the files that could not be parsed.
+#[derive(Default)]
+struct DesiredState {
+    resources: BTreeMap<ResourceKey, Loaded>,
+    problems: Vec<Problem>,
+    conflicts: usize,
+    /// Files that could not be fully parsed. Their stored resources are not deleted.
+    unreadable_files: BTreeSet<String>,
+    /// Resources whose definition was rejected. They are not deleted either.
+    rejected_resources: BTreeSet<String>,
+}
+
+/// Computes the changes that make the store match the files.
+pub fn plan(resources: &ResourceMap, files: &PlanInput<'_>) -> Plan {
+    let mut desired = DesiredState::default();
+    for text in files.texts {
+        desired.read(text, resources, files.variable);
+    }
+    let referenced = desired.copy_providers(resources, files.context.defaults);
+    let current = revise(resources, files.context);
+    let mut plan = Plan::default();
+    let mut after = resources.clone();
+    for (key, stored) in resources.iter().filter(|(_, stored)| stored.entry.source == Source::Files) {
+        // Keep a provider copy if routes still reference it and this node lacks the API key, or if this node could not
+        // read all routes.
+        let keeps_copy = || referenced.contains(&key.name) || desired.may_be_incomplete(files.texts);
+        if desired.resources.contains_key(key) || is_provider_copy(stored) && keeps_copy() {
+            continue;
+        }
+        if desired.retains(key, stored, files.texts) {
+            plan.retained += usize::from(!current.invalid.contains(&name_of(key)));
+            continue;
+        }
+        after.remove(key);
+        plan.changes.push(Change { key: key.clone(), expects: precondition(Some(stored)), entry: None });
+    }
+    for (key, loaded) in &desired.resources {
+        let stored = resources.get(key);
+        if stored.is_some_and(|stored| stored.entry.written == *loaded.source()) {
+            continue;
+        }
+        let entry = Entry {
+            source: Source::Files,
+            written_at_s: files.written_at_s,
+            written: loaded.source().clone(),
+            good: stored.and_then(|stored| last_good(stored, current.invalid.contains(&name_of(key)))),
+        };
+        if entry.encode().len() > MAX_ENTRY_BYTES {
+            let expected = format!("at most {MAX_ENTRY_BYTES} bytes including the previous version");
+            desired.problems.push(loaded.problem("", "", expected));
+            continue;
+        }
+        after.insert(key.clone(), Arc::new(StoredResource::parse(0, entry)));
+    }
+    let next = revise(&after, files.context);
+    plan.changes.extend(changes(resources, &after, (&next.invalid, |source| *source == Source::Files)));
+    plan.conflicts = desired.conflicts;
+    desired.problems.retain(|problem| !next.problems.contains(problem));
+    plan.problems = desired.problems;
+    plan
+}
+
+/// Returns the changed entries whose source matches `ours`. Valid resources drop their saved last valid version.
+pub fn changes<'a>(
+    before: &'a ResourceMap,
+    after: &'a ResourceMap,
+    (invalid, ours): (&'a BTreeSet<String>, fn(&Source) -> bool),
+) -> impl Iterator<Item = Change> + 'a {
+    after.iter().filter_map(move |(key, stored)| {
+        let stale = stored.entry.good.is_some() && !invalid.contains(&name_of(key));
+        let existing = before.get(key);
+        let changed = existing.is_none_or(|existing| !Arc::ptr_eq(existing, stored));
+        if !ours(&stored.entry.source) || !(changed || stale) {
+            return None;
+        }
+        let good = stored.entry.good.clone().filter(|_| !stale);
+        let entry = Entry { good, ..stored.entry.clone() };
+        Some(Change { key: key.clone(), expects: precondition(existing), entry: Some(entry) })
+    })
+}
+
+/// Returns the version to fall back to when `stored` is overwritten.
+pub fn last_good(stored: &StoredResource, is_invalid: bool) -> Option<tollgate_crds::ResourceSource> {
+    if is_invalid { stored.entry.good.clone() } else { Some(stored.entry.written.clone()) }
+}
+
+pub fn precondition(stored: Option<&Arc<StoredResource>>) -> Expected {
+    stored.map_or(Expected::Absent, |stored| Expected::Revision(stored.revision))
+}
+
+impl DesiredState {
+    fn read(&mut self, file: &FileText, resources: &ResourceMap, variable: &dyn Fn(&str) -> Option<String>) {
+        let (mut loaded, mut found) = match &file.text {
+            Ok(text) => tollgate_crds::parse(&file.name, text, variable),
+            Err(reason) => (Vec::new(), vec![unreadable(file, reason)]),
+        };
+        let is_from_file = |stored: &Arc<StoredResource>| stored.entry.written.file == file.name;
+        if file.text.is_err() && !resources.values().any(|stored| is_from(stored, file)) {
+            loaded.push(keyless_consumer(&file.name, UNREADABLE_PLACEHOLDER));
+        }
+        // A Budget without a readable name would refuse all requests. If the file has loaded before, skip that Budget,
+        // so that the file's last valid version stays active.
+        if resources.values().any(is_from_file) {
+            loaded.retain(|resource| resource.kind != "Budget" || !resource.name.name.is_empty());
+        }
+        let is_empty = file.text.as_ref().is_ok_and(|text| text.trim().is_empty());
+        if is_empty
+            && resources.iter().any(|(key, stored)| AUTH_KINDS.contains(&&*key.kind) && is_from_file(stored))
+        {
+            found.push(unreadable(file, "an empty file"));
+        }
+        let known: BTreeSet<String> = resources
+            .iter()
+            .filter(|(_, stored)| is_from_file(stored))
+            .map(|(key, _)| name_of(key))
+            .chain(loaded.iter().map(|resource| name_of(&key_of(resource))))
+            .collect();
+        let rejected = rejected(&found);
+        // A problem that names no known resource may belong to any resource of the file.
+        if rejected.iter().any(|name| !known.contains(name)) {
+            self.unreadable_files.insert(file.name.clone());
+        }
+        self.rejected_resources.extend(rejected);
+        self.problems.extend(found.into_iter().chain(file.server_list.iter().flatten().cloned()));
+        for resource in loaded {
+            self.add(resource, resources);
+        }
+    }
+
+    fn add(&mut self, resource: Loaded, resources: &ResourceMap) {
+        let key = key_of(&resource);
+        let other = resources
+            .get(&key)
+            .filter(|stored| stored.entry.source != Source::Files && !is_provider_copy(stored));
+        if let Some(other) = other {
+            self.conflicts += 1;
+            self.problems.push(name_conflict(&resource, other));
+            return;
+        }
+        match self.resources.entry(key) {
+            btree_map::Entry::Occupied(_) => {
+                let expected = "a name that is unique for this kind (the first resource is used)";
+                self.problems.push(resource.problem("metadata.name", resource.name.to_string(), expected));
+                // The duplicate may be a stored resource whose name was edited by mistake.
+                self.unreadable_files.insert(resource.source().file.clone());
+                self.resources.extend(blocker_for(&resource).map(|blocker| (key_of(&blocker), blocker)));
+            }
+            btree_map::Entry::Vacant(slot) => _ = slot.insert(resource),
+        }
+    }
+
+    /// Adds copies of the referenced providers that this node has. Returns the names of all referenced providers.
+    fn copy_providers(&mut self, resources: &ResourceMap, defaults: &ResourceMap) -> BTreeSet<String> {
+        let others = resources.iter().filter(|(key, stored)| {
+            // Routes from Kubernetes cannot use default providers.
+            let is_relevant = key.kind != "AIGatewayRoute" || stored.entry.source == Source::Api;
+            stored.entry.source != Source::Files && !is_provider_copy(stored) && is_relevant
+        });
+        let others = others.filter_map(|(key, stored)| Some((key, &stored.written.as_ref()?.json)));
+        let referenced = referenced_providers(
+            others.chain(self.resources.iter().map(|(key, resource)| (key, &resource.json))),
+        );
+        for (key, stored) in defaults.iter().filter(|(key, _)| referenced.contains(&key.name)) {
+            let is_free = resources
+                .get(key)
+                .is_none_or(|stored| stored.entry.source == Source::Files || is_provider_copy(stored));
+            if let (true, btree_map::Entry::Vacant(slot)) = (is_free, self.resources.entry(key.clone())) {
+                _ = stored.entry.written.load().0.map(|copy| slot.insert(copy));
+            }
+        }
+        referenced
+    }
+
+    /// Whether the files may define resources that could not be read.
+    fn may_be_incomplete(&self, texts: &[FileText]) -> bool {
+        !self.unreadable_files.is_empty()
+            || !self.rejected_resources.is_empty()
+            || texts.iter().any(|text| text.text.is_err())
+    }
+
+    fn retains(&self, key: &ResourceKey, stored: &StoredResource, texts: &[FileText]) -> bool {
+        let file = &stored.entry.written.file;
+        // The resource came from a directory that is now unreadable.
+        let in_unreadable_dir = |text: &FileText| {
+            let is_listed = || texts.iter().any(|text| text.name == *file);
+            text.text.is_err() && is_from(stored, text) && !is_listed()
+        };
+        self.unreadable_files.contains(file)
+            || self.rejected_resources.contains(&name_of(key))
+            || texts.iter().any(in_unreadable_dir)
+    }
+}
+
+/// Returns a rejected placeholder route that claims the models of `duplicate`. The store cannot hold two routes with
+/// the same name, and without the placeholder, a broader rule would serve these models.
+fn blocker_for(duplicate: &Loaded) -> Option<Loaded> {
+    let models: Vec<&str> = duplicate.model_names().collect();
+    let route = serde_json::json!({
+        "kind": duplicate.kind,
+        "metadata": {"namespace": duplicate.name.namespace, "name": format!("{}_duplicate", duplicate.name.name)},
+        "spec": {"rules": [{"models": models}]},
+    });
+    let (mut loaded, _) = tollgate_crds::parse(&duplicate.source().file, &route.to_string(), &|_| None);
+    loaded.pop().filter(|_| !models.is_empty())
+}
+
+/// Whether the resource came from this file, or from a file in this directory.
+fn is_from(stored: &StoredResource, file: &FileText) -> bool {
+    Path::new(&stored.entry.written.file).starts_with(&file.name)
+}
+
+/// Returns the problem for a name that another source already uses. The existing resource is kept.
+pub fn name_conflict(resource: &Loaded, other: &StoredResource) -> Problem {
+    let Entry { source, written, .. } = &other.entry;
+    let expected = format!(
+        "an unused name: the existing resource from {source} ({}:{}) is kept",
+        written.file, written.line
+    );
+    resource.problem("metadata.name", resource.name.to_string(), expected)
+}
+
+fn unreadable(file: &FileText, reason: &str) -> Problem {
+    Problem {
+        value: reason.to_owned(),
+        location: Some(SourceLocation { file: file.name.clone(), line: 1 }),
+        ..rejection(file.name.clone(), "a readable file".to_owned())
+    }
+}

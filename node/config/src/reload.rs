@@ -1,0 +1,259 @@
+//! Hot reload: copies configuration from files to the store, and from the store to this node.
+//!
+//! ```text
+//! config-watch thread: files ─ debounce ─ plan ─▶ Store::write ─▶ (replicated to every node)
+//! config thread:       Store::view, FileStatus and local revocations ─ revise ─▶ ActiveConfig
+//! ```
+//!
+//! The threads are separate so that stored changes still take effect while a write waits for a leader.
+
+use std::path::{Path, PathBuf};
+use std::sync::Arc;
+use std::sync::mpsc::{self, SyncSender};
+use std::time::{Duration, Instant};
+
+use tokio::sync::watch;
+use tokio::time::sleep;
+use tollgate_cluster::run::Changes;
+use tollgate_telemetry::metrics::Gauges;
+use tollgate_upstream::Upstreams;
+
+use super::debounce::{Debouncer, PollResult};
+use super::plan::{FileText, Plan, PlanInput, plan};
+use super::publisher::{FileStatus, Publisher, parse_generated};
+use super::store::{Store, StoreWriteError};
+use super::watch::{DEBOUNCE_INTERVAL, Watcher};
+use super::{Config, files};
+use crate::revocation::Revocation;
+
+/// Max wait at startup for this node's replica to catch up. After that, the node serves what it has.
+const STARTUP_TIMEOUT: Duration = Duration::from_secs(10);
+/// The same in a partitioned region, where the node has already waited for the leader in vain.
+const PARTITIONED_STARTUP_TIMEOUT: Duration = Duration::from_secs(1);
+/// Timeout for one call to the cluster.
+const RPC_TIMEOUT: Duration = Duration::from_secs(5);
+/// Max immediate attempts of a write that conflicts with other writers.
+const MAX_CONFLICTS: usize = 5;
+/// Max pause after a reload. This bounds the delay that the pause adds to a key revocation.
+const MAX_RELOAD_PAUSE: Duration = Duration::from_millis(250);
+/// Interval between retries while the published configuration may be incomplete.
+const RETRY_INTERVAL: Duration = Duration::from_secs(1);
+
+/// This node's local configuration sources.
+pub struct ConfigSources {
+    /// Files and directories.
+    pub files: Vec<PathBuf>,
+    /// Manifests generated from the environment at startup. Empty if routes are defined elsewhere.
+    pub generated: String,
+}
+
+/// The inputs needed to start reloading.
+pub struct Setup {
+    pub sources: ConfigSources,
+    pub store: Arc<Store>,
+    pub config: Config,
+    pub gauges: Gauges,
+    pub upstreams: Upstreams,
+}
+
+/// Watches the files and the store until it is dropped.
+pub struct Reloader {
+    _files: Option<Watcher>,
+    _file_status: watch::Sender<FileStatus>,
+}
+
+impl Setup {
+    /// Starts the threads. Blocks until the first revision is active or the initial load times out.
+    pub fn start(self) -> Result<Reloader, String> {
+        let Self { sources, store, config, gauges, upstreams } = self;
+        let ConfigSources { files: paths, generated: manifest } = sources;
+        let (generated, problems) = parse_generated(&manifest);
+        for problem in problems {
+            tracing::error!("{problem}");
+        }
+        let status = watch::Sender::new(FileStatus { is_stored: paths.is_empty(), ..FileStatus::default() });
+        let publisher = Publisher {
+            store: Arc::clone(&store),
+            config,
+            gauges,
+            upstreams,
+            generated,
+            published: None,
+            has_deferred_budget: false,
+        };
+        let source =
+            FileSource { paths, store, status: status.clone(), loaded: Vec::new(), needs_retry: true };
+        let (ready_tx, ready_rx) = mpsc::sync_channel(1);
+        let status_rx = status.subscribe();
+        std::thread::Builder::new()
+            .name("config".to_owned())
+            .spawn(move || run_publisher(publisher, source, (&ready_tx, status_rx)))
+            .map_err(|error| format!("cannot start the configuration thread: {error}"))?;
+        let source = ready_rx.recv().map_err(|_| "the configuration thread exited".to_owned())?;
+        let watcher = (!source.paths.is_empty()).then(|| Watcher::start(source));
+        Ok(Reloader { _files: watcher, _file_status: status })
+    }
+}
+
+fn run_publisher(
+    mut publisher: Publisher,
+    mut source: FileSource,
+    (ready_tx, mut status_rx): (&SyncSender<FileSource>, watch::Receiver<FileStatus>),
+) {
+    let store = Arc::clone(&publisher.store);
+    let timeout = if store.is_partitioned() { PARTITIONED_STARTUP_TIMEOUT } else { STARTUP_TIMEOUT };
+    if let Err(error) = store.runtime().block_on(store.catch_up(timeout)) {
+        tracing::warn!("cannot fetch the latest configuration from the cluster yet: {error}");
+    }
+    if !source.paths.is_empty() {
+        let texts = source.read_stable();
+        source.apply(texts);
+    }
+    let mut changes = store.changes();
+    changes.mark_unchanged();
+    let mut revocations = publisher.config.revocations.subscribe();
+    let mut is_complete = publisher.load(&status_rx.borrow_and_update().clone());
+    let _receiver_may_be_gone = ready_tx.send(source);
+    drop(store);
+    while wait_for_change(&publisher.store, (&mut changes, &mut revocations), (&mut status_rx, is_complete)) {
+        let started = Instant::now();
+        is_complete = publisher.load(&status_rx.borrow_and_update().clone());
+        // Leave CPU time for other work during a burst of writes. Changes made meanwhile are loaded together.
+        std::thread::sleep(started.elapsed().min(MAX_RELOAD_PAUSE));
+    }
+}
+
+/// Waits for a change or a retry. Returns `false` on shutdown.
+fn wait_for_change(
+    store: &Arc<Store>,
+    (resources, revocations): (&mut watch::Receiver<Changes>, &mut watch::Receiver<Vec<Revocation>>),
+    (status_rx, is_complete): (&mut watch::Receiver<FileStatus>, bool),
+) -> bool {
+    store.runtime().block_on(async {
+        // A change interrupts the retry, which takes its full timeout during a partition.
+        let retry = async {
+            sleep(RETRY_INTERVAL).await;
+            let _retried_on_failure = store.catch_up(RPC_TIMEOUT).await;
+        };
+        tokio::select! {
+            changed = resources.changed() => changed.is_ok(),
+            changed = status_rx.changed() => changed.is_ok(),
+            changed = revocations.changed() => changed.is_ok(),
+            () = retry, if !is_complete => true,
+        }
+    })
+}
+
+/// Synchronizes this node's files to the store.
+pub(super) struct FileSource {
+    /// The files and directories to watch.
+    pub(super) paths: Vec<PathBuf>,
+    store: Arc<Store>,
+    status: watch::Sender<FileStatus>,
+    /// The contents last passed to `apply`.
+    pub(super) loaded: Vec<FileText>,
+    /// Whether some of the loaded resources are not in the store yet.
+    pub(super) needs_retry: bool,
+}
+
+impl FileSource {
+    /// Reads the current contents of the files.
+    pub(super) fn read(&self) -> Vec<FileText> {
+        let files = files::read(&self.paths).into_iter();
+        files
+            .map(|file| FileText {
+                name: file.path.display().to_string(),
+                text: file.text,
+                server_list: file.server_list,
+            })
+            .collect()
+    }
+
+    /// Reads the files once they stop changing. They may be half written even at startup.
+    fn read_stable(&self) -> Vec<FileText> {
+        let mut debouncer = Debouncer::default();
+        while self.fingerprints().is_none() {
+            match debouncer.poll(&[], self.read()) {
+                PollResult::Pending => std::thread::sleep(DEBOUNCE_INTERVAL),
+                PollResult::Stable(texts) => return texts,
+                PollResult::Unchanged => break,
+            }
+        }
+        self.read()
+    }
+
+    /// See `files::fingerprints`.
+    pub(super) fn fingerprints(&self) -> Option<Vec<files::Fingerprint>> {
+        files::fingerprints(&self.paths)
+    }
+
+    /// Applies the loaded contents again.
+    pub(super) fn retry(&mut self) {
+        let texts = std::mem::take(&mut self.loaded);
+        self.apply(texts);
+    }
+
+    /// Updates the store to match `texts`.
+    pub(super) fn apply(&mut self, texts: Vec<FileText>) {
+        self.loaded = texts;
+        for _ in 0..MAX_CONFLICTS {
+            let plan = self.plan();
+            let written = if plan.changes.is_empty() {
+                Ok(0)
+            } else {
+                let author = self.store.files_author();
+                self.store.runtime().block_on(self.store.write(&plan.changes, &author, RPC_TIMEOUT))
+            };
+            match written {
+                Ok(_) => return self.report(plan, None),
+                Err(StoreWriteError::Conflict(reason)) => {
+                    tracing::info!("conflict while storing configuration files, will retry: {reason}");
+                }
+                Err(error @ (StoreWriteError::Refused(_) | StoreWriteError::Unreachable(_))) => {
+                    return self.report(plan, Some(&error));
+                }
+            }
+        }
+        self.needs_retry = true;
+    }
+
+    fn plan(&self) -> Plan {
+        let view = self.store.view();
+        let mut plan = self.store.with_context(&view, |context| {
+            let written_at_s = files::written_at_s(&self.paths).unwrap_or_default();
+            let variable = &|name: &str| std::env::var(name).ok();
+            plan(&view.resources, &PlanInput { texts: &self.loaded, variable, written_at_s, context })
+        });
+        // Every node that runs stdio servers needs their file. That alone must not delete another node's manifests.
+        let is_server_list =
+            |path: &PathBuf| self.loaded.iter().any(|file| file.server_list.is_some() && *path == file.name);
+        if self.paths.iter().all(is_server_list) {
+            let is_own =
+                |file: &str| self.paths.iter().any(|path| path.file_name() == Path::new(file).file_name());
+            plan.changes.retain(|change| {
+                change.entry.is_some()
+                    || view
+                        .resources
+                        .get(&change.key)
+                        .is_some_and(|stored| is_own(&stored.entry.written.file))
+            });
+        }
+        plan
+    }
+
+    fn report(&mut self, plan: Plan, error: Option<&StoreWriteError>) {
+        let Plan { problems, retained, conflicts, .. } = plan;
+        if let Some(reason) = error {
+            tracing::error!("cannot store the configuration files, will retry: {reason}");
+        }
+        self.needs_retry = error.is_some() || conflicts > 0;
+        let is_stored = error.is_none();
+        self.status.send_if_modified(|status| {
+            // `is_stored` stays true after the first successful write.
+            let updated = FileStatus { problems, retained, is_stored: is_stored || status.is_stored };
+            let is_new = *status != updated;
+            *status = updated;
+            is_new
+        });
+    }
+}

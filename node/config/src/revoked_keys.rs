@@ -1,0 +1,35 @@
+//! Revokes API keys that a manifest declares, so that applying or reloading the manifest does not enable them again.
+//!
+//! Each revocation is a Secret that holds the key's hash. Nodes of every version can store a Secret.
+
+use serde_json::json;
+use tollgate_crds::ResourceSource;
+
+use super::entry::{ResourceMap, Source};
+
+const PREFIX: &str = "revoked-key-";
+
+/// The Secret that revokes the key with this hash. `key` is its name, for operators.
+pub fn secret(hash: &str, key: &str) -> ResourceSource {
+    let object = json!({
+        "apiVersion": "v1",
+        "kind": "Secret",
+        "metadata": {"namespace": "default", "name": secret_name(hash), "labels": {"tollgate.dev/revoked-key": key}},
+        "stringData": {"hash": hash},
+    });
+    ResourceSource::plain("api", &object.to_string())
+}
+
+/// The name of the Secret that revokes the key with this hash.
+pub(crate) fn secret_name(hash: &str) -> String {
+    let digest = ring::digest::digest(&ring::digest::SHA256, hash.as_bytes());
+    format!("{PREFIX}{}", hex::encode(&digest.as_ref()[..8]))
+}
+
+/// The hashes of all revoked keys.
+pub fn hashes(resources: &ResourceMap) -> impl Iterator<Item = &str> {
+    let secrets = resources.iter().filter(|(key, stored)| {
+        key.kind == "Secret" && key.name.starts_with(PREFIX) && stored.entry.source == Source::Api
+    });
+    secrets.filter_map(|(_, stored)| stored.written.as_ref()?.json["stringData"]["hash"].as_str())
+}

@@ -1,0 +1,340 @@
+//! Access to the cluster's resource store. Reads use this node's replica, and writes go through the leader.
+
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::{Arc, Mutex, PoisonError};
+use std::time::Duration;
+
+use tokio::sync::watch;
+use tollgate_cluster::planted::{Planted, planted};
+use tollgate_cluster::raft::forward::Written;
+use tollgate_cluster::run::Changes;
+use tollgate_cluster::state::ciphertext::Ciphertext;
+use tollgate_cluster::state::history::AuditEntry;
+use tollgate_cluster::state::resources::{Edit, Expected, Manifest, Resource};
+use tollgate_cluster::state::{Applied, Proposal, Refused, State};
+use tollgate_cluster::transport::CallError;
+use tollgate_crds::{CompileSettings, CompiledBudget, Problem};
+use tollgate_member::Member;
+use tollgate_ratelimit::ledger::outcome::Rejected;
+
+use super::clusters::{ClusterNumber, Registry, SINCE_FORMAT, stored_key};
+use super::entry::{EntryCodec, ResourceMap, StoredResource, name_of, rejection};
+use super::fail_closed::placeholder_changes;
+use super::local_objects::ScopedResources;
+use super::plan::Change;
+use super::revision::CompileContext;
+
+/// The audit log's author name for changes from Kubernetes.
+const KUBERNETES_AUTHOR: &str = "Kubernetes";
+
+/// A node's handle to the resource store.
+pub struct Store {
+    member: Arc<Member>,
+    codec: EntryCodec,
+    /// The default resources: see `defaults`.
+    pub defaults: ResourceMap,
+    /// This node's own settings. The registry's platform namespaces take precedence.
+    settings: CompileSettings,
+    cache: Mutex<Arc<StoreView>>,
+    caught_up: AtomicBool,
+}
+
+/// The resources at one revision of the store.
+#[derive(Clone, Default)]
+pub struct StoreView {
+    pub revision: u64,
+    /// The resources that this node serves.
+    pub resources: ResourceMap,
+    pub settings: CompileSettings,
+    pub registry: Registry,
+    /// The registry's entry, if the store has one.
+    registry_entry: Option<Arc<Resource>>,
+    /// The resources of all Kubernetes clusters, by their keys in the store and by scope.
+    stored: Arc<ResourceMap>,
+    pub scoped: Arc<ScopedResources>,
+    /// One problem for each entry that this node cannot decode.
+    pub unreadable: Vec<Problem>,
+}
+
+/// Why a write failed.
+#[derive(Debug, thiserror::Error)]
+#[error("{0}")]
+pub enum StoreWriteError {
+    /// Another writer changed a resource first. Recompute the changes and retry.
+    Conflict(String),
+    /// The cluster rejected the write.
+    Refused(String),
+    /// The leader was unreachable, or the outcome of the write is unknown.
+    Unreachable(String),
+}
+
+impl Store {
+    pub fn new(member: Arc<Member>, defaults: ResourceMap, settings: CompileSettings) -> Self {
+        let codec = {
+            let identity = member.node.identity();
+            EntryCodec { secret: identity.secret().clone(), cluster: identity.name().cluster }
+        };
+        let cache = Mutex::new(Arc::new(StoreView { settings: settings.clone(), ..StoreView::default() }));
+        Self { member, codec, defaults, settings, cache, caught_up: AtomicBool::new(false) }
+    }
+
+    /// Subscribes to changes of the replicated state.
+    pub fn changes(&self) -> watch::Receiver<Changes> {
+        self.member.node.events().changes()
+    }
+
+    /// The audit log's author name for changes from this node's files.
+    pub(crate) fn files_author(&self) -> String {
+        format!("files of node {}", self.member.node.member().name)
+    }
+
+    /// The runtime that runs the store's tasks.
+    pub fn runtime(&self) -> &tokio::runtime::Handle {
+        self.member.runtime()
+    }
+
+    /// Returns the resources in this node's replica. Only entries that changed since the last call are decoded.
+    pub fn view(&self) -> Arc<StoreView> {
+        let mut cache = self.cache.lock().unwrap_or_else(PoisonError::into_inner);
+        let stored = self.member.node.replica().with_state(|state| {
+            let resources = state.resources();
+            let all = || {
+                resources.all().map(|(key, resource)| (key.clone(), Arc::clone(resource))).collect::<Vec<_>>()
+            };
+            (resources.revision() != cache.revision).then(|| (resources.revision(), all()))
+        });
+        let Some((revision, all)) = stored else { return Arc::clone(&cache) };
+        let mut view = StoreView { revision, settings: self.settings.clone(), ..StoreView::default() };
+        let (mut stored, registry_key) = (ResourceMap::new(), Registry::key());
+        for (key, resource) in all {
+            if key == registry_key {
+                view.set_registry(resource);
+                continue;
+            }
+            let cached = cache.stored.get(&key).filter(|parsed| parsed.revision == resource.revision);
+            let decode = || {
+                let entry = self.codec.decode(&key, &resource.manifest);
+                entry.map(|entry| Arc::new(StoredResource::parse(resource.revision, entry)))
+            };
+            let parsed = cached.cloned().map_or_else(decode, Ok);
+            match parsed {
+                Ok(parsed) => _ = stored.insert(key, parsed),
+                Err(reason) => view.unreadable.push(rejection(name_of(&key), reason)),
+            }
+        }
+        let (node, scoped) = (&self.member.node, ScopedResources::new(&stored));
+        view.resources = scoped.select(&view.registry.preference(node.id(), &node.member().region));
+        *cache = Arc::new(StoreView { stored: Arc::new(stored), scoped: Arc::new(scoped), ..view });
+        Arc::clone(&cache)
+    }
+
+    /// Calls `compile` with what compiling the resources of `view` needs.
+    pub fn with_context<T>(&self, view: &StoreView, compile: impl FnOnce(CompileContext<'_>) -> T) -> T {
+        let check_budget = &|budget: &CompiledBudget| self.check_budget(budget);
+        compile(CompileContext { check_budget, defaults: &self.defaults, settings: &view.settings })
+    }
+
+    /// Checks a budget against the ledger: see `BudgetCheck`.
+    fn check_budget(&self, compiled: &CompiledBudget) -> Option<(String, String)> {
+        let replica = self.member.node.replica();
+        let refused = replica.with_state(|state| state.quota().check_update(&compiled.budget)).err()?;
+        if let Rejected::Invalid { field, expected } = refused {
+            return Some((field, expected));
+        }
+        Some((String::new(), format!("a budget that the cluster can store ({refused})")))
+    }
+
+    /// Whether this node's replica has caught up with the leader at least once since startup.
+    pub fn has_caught_up(&self) -> bool {
+        self.caught_up.load(Ordering::Relaxed)
+    }
+
+    /// Blocks until this node has its replica's state on disk, so that a crash in a partition cannot bring back a
+    /// deleted key. A slow or failed disk must not keep a change from taking effect, so this gives up after a second.
+    pub(crate) fn persist(&self) {
+        let sync = async { tokio::time::timeout(Duration::from_secs(1), self.member.node.sync_log()).await };
+        let _reported_by_readiness = self.runtime().block_on(sync);
+    }
+
+    /// Whether this node serves from its regional group and cannot reach the cluster leader.
+    pub fn is_partitioned(&self) -> bool {
+        let wallets = &self.member.wallet;
+        wallets.is_regional() && (!wallets.has_reached_leader() || self.member.partition_reason().is_some())
+    }
+
+    /// Waits until this node's replica has applied all earlier writes.
+    pub async fn catch_up(&self, timeout: Duration) -> Result<(), CallError> {
+        self.member.node.forward().catch_up(timeout).await?;
+        self.caught_up.store(true, Ordering::Relaxed);
+        Ok(())
+    }
+
+    /// Writes the changes atomically and waits until this node has applied them. Returns the new revision.
+    pub async fn write(
+        &self,
+        changes: &[Change],
+        author: &str,
+        timeout: Duration,
+    ) -> Result<u64, StoreWriteError> {
+        // A deliberate bug that only test builds can enable, to prove that the tests detect it.
+        if planted(Planted::AcknowledgedEarly) {
+            let (forward, proposal) = (self.member.node.forward().clone(), self.proposal(changes, author));
+            self.member.runtime().spawn(async move { forward.write(proposal, timeout).await });
+            return Ok(self.view().revision);
+        }
+        let written = self.member.node.forward().write(self.proposal(changes, author), timeout).await;
+        self.finish_write(written, timeout).await
+    }
+
+    /// Like `write`, but fails unless this node is the leader of `term`.
+    pub async fn write_as_leader(
+        &self,
+        changes: &[Change],
+        term: u64,
+        timeout: Duration,
+    ) -> Result<u64, StoreWriteError> {
+        let forward = self.member.node.forward();
+        let written = forward.write_as_leader(self.proposal(changes, KUBERNETES_AUTHOR), term, timeout).await;
+        self.finish_write(written, timeout).await
+    }
+
+    /// Writes the changes of a cluster's watcher. Fails with a conflict if the registry has changed since `view`.
+    pub async fn write_as_watcher(
+        &self,
+        changes: &[Change],
+        (view, cluster): (&StoreView, ClusterNumber),
+        timeout: Duration,
+    ) -> Result<u64, StoreWriteError> {
+        let author = match view.registry.clusters.get(&cluster).filter(|_| view.registry.clusters.len() > 1) {
+            Some(cluster) => format!("{KUBERNETES_AUTHOR} cluster {}", cluster.name),
+            None => KUBERNETES_AUTHOR.to_owned(),
+        };
+        let before = self.view().scoped.of_cluster(cluster);
+        let mut edits = self.edits((&before, &view.settings), changes, cluster);
+        edits.push(view.registry_edit(&view.registry));
+        let proposal = self.audited(edits, || super::audit::entries(&before, changes, &author));
+        self.finish_write(self.member.node.forward().write(proposal, timeout).await, timeout).await
+    }
+
+    /// Replaces the registry of `view`, and deletes the local objects of the clusters that it no longer has.
+    pub async fn write_registry(
+        &self,
+        view: &StoreView,
+        registry: &Registry,
+        timeout: Duration,
+    ) -> Result<u64, StoreWriteError> {
+        let removed = view.registry.clusters.keys().filter(|number| !registry.clusters.contains_key(number));
+        let keys =
+            removed.flat_map(|number| view.scoped.local_keys(*number).map(|key| stored_key(key, *number)));
+        let deletions = keys.map(|key| Edit { key, expects: Expected::Any, manifest: None });
+        let proposal = Proposal::Edit(deletions.chain([view.registry_edit(registry)]).collect());
+        self.finish_write(self.member.node.forward().write(proposal, timeout).await, timeout).await
+    }
+
+    /// Whether the cluster's data format allows a registry of Kubernetes clusters.
+    pub fn supports_registry(&self) -> bool {
+        let supports = |state: &State| state.cluster().is_some_and(|cluster| cluster.format >= SINCE_FORMAT);
+        self.member.node.replica().with_state(supports)
+    }
+
+    fn proposal(&self, changes: &[Change], author: &str) -> Proposal {
+        let view = self.view();
+        let edits = self.edits((&view.resources, &view.settings), changes, 0);
+        self.audited(edits, || super::audit::entries(&view.resources, changes, author))
+    }
+
+    fn edits(
+        &self,
+        before: (&ResourceMap, &CompileSettings),
+        changes: &[Change],
+        cluster: ClusterNumber,
+    ) -> Vec<Edit> {
+        let placeholders = placeholder_changes(before, changes);
+        for Change { key, .. } in &placeholders {
+            tracing::warn!(consumer = %key.name, namespace = %key.namespace, "the last Consumer was deleted, but clients still need an API key: delete this placeholder to disable authentication");
+        }
+        let edit = |Change { key, expects, entry }: &Change| {
+            let key = stored_key(key, cluster);
+            Edit {
+                manifest: entry.as_ref().map(|entry| self.codec.encode(&key, entry)),
+                expects: *expects,
+                key,
+            }
+        };
+        changes.iter().chain(&placeholders).map(edit).collect()
+    }
+
+    fn audited(&self, edits: Vec<Edit>, audit: impl FnOnce() -> Vec<AuditEntry>) -> Proposal {
+        if self.member.node.replica().with_state(State::keeps_history) {
+            Proposal::AuditedEdit(edits, audit())
+        } else {
+            Proposal::Edit(edits)
+        }
+    }
+
+    async fn finish_write(
+        &self,
+        written: Result<Written, CallError>,
+        timeout: Duration,
+    ) -> Result<u64, StoreWriteError> {
+        match written.map_err(|error| from_call_error(&error))?.applied {
+            Applied::ResourcesEdited { revision } => {
+                self.catch_up(timeout).await.map_err(|error| from_call_error(&error))?;
+                Ok(revision)
+            }
+            Applied::Refused(conflict @ Refused::Conflict { .. }) => {
+                Err(StoreWriteError::Conflict(conflict.to_string()))
+            }
+            Applied::Refused(refused) => Err(StoreWriteError::Refused(refused.to_string())),
+            other @ (Applied::Nothing
+            | Applied::Quota(_)
+            | Applied::Bootstrapped
+            | Applied::ClusterChanged { .. }
+            | Applied::Registered { .. }
+            | Applied::StartRecorded
+            | Applied::Forgotten) => Err(StoreWriteError::Refused(format!(
+                "expected the result of a resource edit, got {other:?}"
+            ))),
+        }
+    }
+}
+
+impl StoreView {
+    /// Returns a copy that serves other resources.
+    pub(super) fn with_resources(&self, resources: ResourceMap) -> Self {
+        Self { resources, ..self.clone() }
+    }
+
+    fn set_registry(&mut self, entry: Arc<Resource>) {
+        let (Manifest::Plain(bytes) | Manifest::Encrypted(Ciphertext(bytes))) = &entry.manifest;
+        match serde_json::from_slice(bytes) {
+            Ok(registry) => {
+                self.registry = registry;
+                self.settings.platform_namespaces.clone_from(&self.registry.platform_namespaces);
+                self.registry_entry = Some(entry);
+            }
+            // Without the entry, every write of a watcher fails with a conflict.
+            Err(error) => {
+                self.unreadable.push(rejection(name_of(&Registry::key()), format!("valid JSON: {error}")));
+            }
+        }
+    }
+
+    /// Writes `registry` unless the entry has changed. The entry keeps its revision if it is equal.
+    fn registry_edit(&self, registry: &Registry) -> Edit {
+        let bytes = serde_json::to_vec(registry).expect("the registry is plain JSON");
+        let expects =
+            self.registry_entry.as_ref().map_or(Expected::Absent, |entry| Expected::Revision(entry.revision));
+        Edit { key: Registry::key(), expects, manifest: Some(Manifest::Plain(bytes)) }
+    }
+}
+
+fn from_call_error(error: &CallError) -> StoreWriteError {
+    match error {
+        CallError::TooLarge { .. } => StoreWriteError::Refused(error.to_string()),
+        CallError::Refused(_)
+        | CallError::Unreachable { .. }
+        | CallError::TimedOut { .. }
+        | CallError::Broken { .. } => StoreWriteError::Unreachable(error.to_string()),
+    }
+}

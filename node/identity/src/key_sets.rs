@@ -1,0 +1,193 @@
+//! A cache of issuers' key sets, both inline and remote. A remote set is fetched again when it is stale or a token
+//! names an unknown key. Fetches are rate-limited, however many tokens name unknown keys.
+
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::time::{Duration, Instant};
+
+use bytes::Bytes;
+use hashbrown::HashMap;
+use http::{Request, Uri, header};
+use http_body_util::{BodyExt, Empty, Limited};
+use hyper_util::client::legacy::Client;
+use hyper_util::rt::TokioExecutor;
+use serde_json::Value;
+use tollgate_crds::{Egress, Jwks};
+use tollgate_upstream::connect::{Connector, TransportConfig};
+
+use super::key_set::KeySet;
+
+/// How long a fetched set stays fresh. Matches Envoy Gateway's default.
+const CACHE_TTL: Duration = Duration::from_mins(5);
+/// The minimum time between two fetches of the same set.
+const MIN_FETCH_INTERVAL: Duration = Duration::from_secs(10);
+const TIMEOUT: Duration = Duration::from_secs(5);
+const MAX_RESPONSE_BYTES: usize = 1024 * 1024;
+/// When the cache reaches this size, it is cleared.
+const MAX_SETS: usize = 1_000;
+
+/// Key sets, indexed by their inline text or URLs.
+#[derive(Default)]
+pub struct KeySetCache {
+    sets: Mutex<HashMap<String, Arc<Slot>>>,
+}
+
+/// One cached set. Callers wait for a fetch if the set is missing or lacks a key. A stale set is refreshed in the
+/// background.
+#[derive(Default)]
+struct Slot {
+    state: Mutex<State>,
+    fetching: tokio::sync::Mutex<()>,
+}
+
+#[derive(Default)]
+struct State {
+    set: Option<Arc<KeySet>>,
+    /// The issuer's discovery document, if the set was found through discovery.
+    metadata: Option<Bytes>,
+    fetched_at: Option<Instant>,
+    attempted_at: Option<Instant>,
+}
+
+/// Whether the caller accepts the cached set.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Freshness {
+    /// Use the cached set, and refresh it in the background if it is stale.
+    Cached,
+    /// Fetch the set again, because the cached one lacks a key.
+    Refetch,
+}
+
+impl KeySetCache {
+    /// Returns an issuer's key set.
+    pub async fn get(&self, jwks: &Jwks, freshness: Freshness) -> Result<Arc<KeySet>, String> {
+        let slot = self.slot(jwks);
+        if let Jwks::Local(text) = jwks {
+            let mut state = slot.state();
+            if state.set.is_none() {
+                state.set = Some(Arc::new(KeySet::parse(text.as_bytes())?));
+            }
+        } else {
+            slot.refresh(jwks, freshness).await;
+        }
+        let set = slot.state().set.clone();
+        set.ok_or_else(|| "cannot fetch the issuer's JWKS".to_owned())
+    }
+
+    /// Returns the issuer's discovery document as JSON.
+    pub async fn metadata(&self, jwks: &Jwks) -> Option<Bytes> {
+        let slot = self.slot(jwks);
+        slot.refresh(jwks, Freshness::Cached).await;
+        slot.state().metadata.clone()
+    }
+
+    fn slot(&self, jwks: &Jwks) -> Arc<Slot> {
+        let name = match jwks {
+            Jwks::Local(text) | Jwks::Remote { uri: text } => text.clone(),
+            Jwks::Discovered { metadata } => metadata.join(" "),
+        };
+        let mut sets = self.sets.lock().unwrap_or_else(PoisonError::into_inner);
+        if sets.len() >= MAX_SETS && !sets.contains_key(&name) {
+            sets.clear();
+        }
+        Arc::clone(sets.entry(name).or_default())
+    }
+}
+
+impl Slot {
+    fn state(&self) -> MutexGuard<'_, State> {
+        self.state.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    /// Fetches the set if a fetch is due. On failure, the old set is kept.
+    async fn refresh(self: &Arc<Self>, jwks: &Jwks, freshness: Freshness) {
+        {
+            let mut state = self.state();
+            if !state.is_due(freshness) {
+                return;
+            }
+            if state.set.is_some() && freshness == Freshness::Cached {
+                state.attempted_at = Some(Instant::now());
+                let (slot, jwks) = (Arc::clone(self), jwks.clone());
+                tokio::spawn(async move { slot.fetch(&jwks).await });
+                return; // The stale set serves in the meantime.
+            }
+        }
+        let _fetch_guard = self.fetching.lock().await;
+        {
+            let mut state = self.state();
+            if !state.is_due(freshness) {
+                return; // Another task fetched it while this one waited.
+            }
+            state.attempted_at = Some(Instant::now());
+        }
+        self.fetch(jwks).await;
+    }
+
+    async fn fetch(&self, jwks: &Jwks) {
+        let fetched = tokio::time::timeout(TIMEOUT, fetch_set(jwks)).await;
+        match fetched.unwrap_or_else(|_| Err(format!("no response within {} s", TIMEOUT.as_secs()))) {
+            Ok((set, metadata)) => {
+                let mut state = self.state();
+                (state.set, state.fetched_at) = (Some(Arc::new(set)), Some(Instant::now()));
+                state.metadata = metadata;
+            }
+            Err(error) => tracing::warn!(%error, "cannot fetch the JWKS of a token issuer"),
+        }
+    }
+}
+
+impl State {
+    fn is_due(&self, freshness: Freshness) -> bool {
+        let within = |moment: Option<Instant>, span: Duration| moment.is_some_and(|at| at.elapsed() < span);
+        let is_fresh = within(self.fetched_at, CACHE_TTL) && freshness == Freshness::Cached;
+        !is_fresh && !within(self.attempted_at, MIN_FETCH_INTERVAL)
+    }
+}
+
+/// Fetches a key set. Also returns the discovery document, if one was used.
+async fn fetch_set(jwks: &Jwks) -> Result<(KeySet, Option<Bytes>), String> {
+    let (uri, metadata) = match jwks {
+        Jwks::Local(text) => return Ok((KeySet::parse(text.as_bytes())?, None)),
+        Jwks::Remote { uri } => (uri.clone(), None),
+        Jwks::Discovered { metadata } => {
+            let (found, uri) = discover(metadata).await?;
+            (uri, Some(found))
+        }
+    };
+    let set = fetch(&uri).await.and_then(|set| KeySet::parse(&set));
+    set.map(|set| (set, metadata)).map_err(|error| format!("{uri}: {error}"))
+}
+
+/// Returns the first discovery document that has a `jwks_uri`, and that URI.
+async fn discover(urls: &[String]) -> Result<(Bytes, String), String> {
+    let mut errors = Vec::new();
+    for url in urls {
+        let found = fetch(url).await.and_then(|text| {
+            let metadata: Value = serde_json::from_slice(&text).map_err(|error| error.to_string())?;
+            let uri = metadata["jwks_uri"].as_str().ok_or("the discovery document has no jwks_uri")?;
+            Ok((text, uri.to_owned()))
+        });
+        match found {
+            Ok(found) => return Ok(found),
+            Err(error) => errors.push(format!("{url}: {error}")),
+        }
+    }
+    Err(errors.join("; "))
+}
+
+async fn fetch(uri: &str) -> Result<Bytes, String> {
+    let uri: Uri = uri.parse().map_err(|error| format!("invalid URL: {error}"))?;
+    let connector = Connector::new(&TransportConfig::for_uri(&uri, Egress::Environment))?;
+    // No connection pooling: fetches are minutes apart and may run on different workers.
+    let client: Client<_, Empty<Bytes>> =
+        Client::builder(TokioExecutor::new()).pool_max_idle_per_host(0).build(connector);
+    let request = Request::get(uri).header(header::ACCEPT, "application/json").body(Empty::new());
+    let request = request.map_err(|error| error.to_string())?;
+    let response = client.request(request).await.map_err(|error| error.to_string())?;
+    if !response.status().is_success() {
+        return Err(format!("unexpected status {}", response.status()));
+    }
+    let body = Limited::new(response.into_body(), MAX_RESPONSE_BYTES).collect().await;
+    let body = body.map_err(|error| format!("cannot read the response body: {error}"))?;
+    Ok(body.to_bytes())
+}

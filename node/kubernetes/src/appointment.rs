@@ -1,0 +1,208 @@
+//! Registers this node in its Kubernetes cluster, and decides whether it is that cluster's watcher.
+//!
+//! The leader watches its own cluster. In every other cluster, any node replaces a watcher that is gone, is draining or
+//! cannot reach the API server. See `config::clusters` for the registry.
+
+use std::sync::Arc;
+use std::time::{Duration, Instant};
+
+use tollgate_cluster::gossip::view::ServingState;
+use tollgate_cluster::state::Proposal;
+use tollgate_cluster::state::nodes::NodeRemoval;
+use tollgate_cluster::wallet::clock;
+use tollgate_config::Store;
+use tollgate_config::clusters::{Applicant, ClusterNumber, Registry};
+use tollgate_config::store::{StoreView, StoreWriteError};
+
+use super::{STORE_TIMEOUT, Shared};
+
+/// How long a watcher may be absent from gossip before another node replaces it.
+const TAKEOVER_DELAY: Duration = Duration::from_secs(3);
+/// How often a watcher checks that its API server is reachable and still the same.
+const CHECK_INTERVAL: Duration = Duration::from_secs(10);
+/// The max delay after a failure. It is random, because all nodes of a cluster may be writing at once.
+const MAX_RETRY_DELAY: Duration = Duration::from_secs(2);
+
+/// The right to mirror a Kubernetes cluster into the store.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Appointment {
+    /// Before data format 5, the leader mirrors its API server as the only cluster.
+    Leader {
+        term: u64,
+    },
+    Watcher {
+        cluster: ClusterNumber,
+        epoch: u64,
+        is_config: bool,
+    },
+}
+
+impl Appointment {
+    /// This node's appointment according to `view`.
+    pub(super) fn current(shared: &Shared, view: &StoreView) -> Option<Self> {
+        let node = &shared.member.node;
+        if !shared.store.supports_registry() {
+            return node.leader_term().map(|term| Self::Leader { term });
+        }
+        let (cluster, record) = view.registry.cluster_of(node.id())?;
+        let is_config = cluster == view.registry.config;
+        (record.watcher == Some(node.id())).then_some(Self::Watcher {
+            cluster,
+            epoch: record.epoch,
+            is_config,
+        })
+    }
+
+    pub(super) fn is_current(self, shared: &Shared) -> bool {
+        Self::current(shared, &shared.store.view()) == Some(self)
+    }
+
+    pub(super) const fn cluster(self) -> ClusterNumber {
+        match self {
+            Self::Leader { .. } => 0,
+            Self::Watcher { cluster, .. } => cluster,
+        }
+    }
+
+    pub(super) const fn is_standby(self) -> bool {
+        matches!(self, Self::Watcher { is_config: false, .. })
+    }
+}
+
+/// Keeps this node's entry in the registry up to date.
+pub(super) struct Registration {
+    shared: Arc<Shared>,
+    /// The ID of this node's API server, and when it last responded with it.
+    cluster_id: Option<(String, Instant)>,
+    /// When the watcher was last seen in gossip.
+    watcher_seen_at: Instant,
+    last_error: String,
+}
+
+impl Registration {
+    pub(super) fn new(shared: Arc<Shared>) -> Self {
+        Self { shared, cluster_id: None, watcher_seen_at: Instant::now(), last_error: String::new() }
+    }
+
+    pub(super) async fn run(mut self) {
+        loop {
+            let result = if self.shared.store.supports_registry() { self.update().await } else { Ok(()) };
+            if let Err(error) = &result {
+                if self.last_error != *error {
+                    tracing::warn!("cannot register in the Kubernetes cluster: {error}");
+                }
+                tokio::time::sleep(MAX_RETRY_DELAY.mul_f64(0.5 + rand::random::<f64>() / 2.0)).await;
+            }
+            self.last_error = result.err().unwrap_or_default();
+            tokio::time::sleep(super::POLL_INTERVAL).await;
+        }
+    }
+
+    async fn update(&mut self) -> Result<(), String> {
+        let (view, node) = (self.shared.store.view(), self.shared.member.node.id());
+        let is_watcher = Appointment::current(&self.shared, &view).is_some();
+        let takes_over = !is_watcher && self.should_take_over(&view.registry);
+        let is_checked = self.cluster_id.as_ref().is_some_and(|(id, checked_at)| {
+            (!is_watcher || checked_at.elapsed() < CHECK_INTERVAL)
+                && self.next(&view, id, takes_over) == view.registry
+        });
+        if is_checked {
+            return self.forget_predecessors(&view.registry).await;
+        }
+        let id = self.shared.connection.cluster_id().await;
+        let mut next = view.registry.clone();
+        if let Ok(id) = &id {
+            next = self.next(&view, id, takes_over);
+            self.cluster_id = Some((id.clone(), Instant::now()));
+        } else if let Some(cluster) = next.clusters.values_mut().find(|cluster| cluster.watcher == Some(node))
+        {
+            cluster.is_unreachable = true;
+        }
+        if next != view.registry {
+            let store = Arc::clone(&self.shared.store);
+            let write = async move { write_registry(&store, &view, &next).await };
+            self.shared.on_cluster_runtime(write).await.unwrap_or(Ok(()))?;
+        }
+        id.map(drop)
+    }
+
+    fn next(&self, view: &StoreView, cluster_id: &str, takes_over: bool) -> Registry {
+        let (Shared { member, options, pod, .. }, mut next) = (&*self.shared, view.registry.clone());
+        // This includes the nodes of the cluster that a backup was restored from.
+        member
+            .node
+            .replica()
+            .with_state(|state| next.remove_nodes(|node| state.nodes().node(node).is_none()));
+        next.register(&Applicant {
+            node: member.node.id(),
+            cluster_id,
+            cluster_name: options.kubernetes_cluster.as_deref(),
+            region: &member.node.member().region,
+            pod: pod.as_deref(),
+            platform_namespaces: &options.platform_namespaces,
+            takes_over,
+        });
+        next
+    }
+
+    fn should_take_over(&mut self, registry: &Registry) -> bool {
+        let node = &self.shared.member.node;
+        let Some((_, cluster)) = registry.cluster_of(node.id()) else { return node.is_leader() };
+        let peers = node.gossip().peers();
+        let is_serving =
+            |id| peers.borrow().get(&id).map(|peer| peer.status.serving_state == ServingState::Serving);
+        let watcher_is_serving = cluster.watcher.and_then(is_serving);
+        if watcher_is_serving.is_some() {
+            self.watcher_seen_at = Instant::now();
+        }
+        let is_failing = cluster.is_unreachable
+            || watcher_is_serving == Some(false)
+            || self.watcher_seen_at.elapsed() > TAKEOVER_DELAY;
+        is_serving(node.id()) != Some(false) && (node.is_leader() || is_failing)
+    }
+
+    /// Removes the nodes that ran in this pod before it lost its volume, so that this node can take their votes.
+    async fn forget_predecessors(&self, registry: &Registry) -> Result<(), String> {
+        let local = &self.shared.member.node;
+        let mut all =
+            registry.cluster_of(local.id()).into_iter().flat_map(|(_, own)| own.predecessors(local.id()));
+        let Some(node) = all.find(|node| !local.gossip().peers().borrow().contains_key(node)) else {
+            return Ok(());
+        };
+        tracing::warn!(node, "removing the node that ran in this pod before it lost its volume");
+        let (forward, removal) = (local.forward().clone(), NodeRemoval { node, at: clock::stamp() });
+        let write = async move {
+            forward.write_idempotent(Proposal::Forget(removal), STORE_TIMEOUT).await?;
+            forward.catch_up(STORE_TIMEOUT).await
+        };
+        self.shared.on_cluster_runtime(write).await.transpose().map(drop).map_err(|error| error.to_string())
+    }
+}
+
+/// Removes a node that no longer uses Kubernetes from the registry, so that it does not stay a watcher.
+pub(super) async fn deregister(store: Arc<Store>, node: u64) {
+    loop {
+        let view = store.view();
+        let mut next = view.registry.clone();
+        next.remove_nodes(|other| other == node);
+        if next == view.registry && store.has_caught_up() {
+            return;
+        }
+        if next == view.registry || write_registry(&store, &view, &next).await.is_err() {
+            tokio::time::sleep(MAX_RETRY_DELAY).await;
+        }
+    }
+}
+
+/// A conflict is not an error. The caller decides again with the newer registry.
+async fn write_registry(store: &Store, view: &StoreView, next: &Registry) -> Result<(), String> {
+    match store.write_registry(view, next, STORE_TIMEOUT).await {
+        Ok(_) => Ok(()),
+        Err(StoreWriteError::Conflict(_)) => {
+            store.catch_up(STORE_TIMEOUT).await.map_err(|error| error.to_string())
+        }
+        Err(error @ (StoreWriteError::Refused(_) | StoreWriteError::Unreachable(_))) => {
+            Err(error.to_string())
+        }
+    }
+}

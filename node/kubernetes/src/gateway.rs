@@ -1,0 +1,173 @@
+//! Builds the status of a Gateway: its conditions (Accepted, Programmed) and addresses, and each listener's conditions
+//! (Accepted, Conflicted, Programmed, ResolvedRefs) and number of attached routes.
+
+use serde_json::{Value, json};
+use tollgate_config::entry::name_of;
+use tollgate_crds::Problem;
+
+use super::object::Object;
+use super::ownership::Ownership;
+use super::status::{Condition, GATEWAY_GROUP, StatusInputs, Validation, problem_message, truncate_message};
+
+const AI_GROUP: &str = "aigateway.envoyproxy.io";
+
+/// Returns the `status` object of a Gateway.
+pub(super) fn status(
+    view: &StatusInputs<'_>,
+    (ownership, object): (&Ownership, &Object),
+    validation: &Validation<'_>,
+) -> Value {
+    let listeners =
+        object.spec().and_then(|spec| spec["listeners"].as_array()).map_or(&[][..], Vec::as_slice);
+    let is_listener_problem =
+        |problem: &&&Problem| listeners.iter().enumerate().any(|item| concerns_listener(problem, item));
+    let (listener_problems, gateway_problems): (Vec<&Problem>, Vec<&Problem>) =
+        validation.rejected.iter().partition(|problem| is_listener_problem(problem));
+    let is_invalid = |item| listener_problems.iter().any(|problem| concerns_listener(problem, item));
+    let all_invalid = listeners.iter().enumerate().all(is_invalid);
+    let (is_true, reason) = match (gateway_problems.is_empty(), listener_problems.is_empty()) {
+        (true, true) => (true, "Accepted"),
+        (true, false) => (true, "ListenersNotValid"),
+        (false, _) if gateway_problems.iter().any(|problem| problem.field.ends_with("parametersRef")) => {
+            (false, "InvalidParameters")
+        }
+        (false, _) => (false, "Invalid"),
+    };
+    let message = validation.message();
+    let conditions = [
+        Condition { type_name: "Accepted", is_true, reason, message: message.clone() },
+        Condition::new("Programmed", is_true && !all_invalid, ("Programmed", "Invalid"), message),
+    ];
+    let listener_statuses = listeners.iter().enumerate().map(|(index, listener)| {
+        let problems: Vec<&Problem> = listener_problems
+            .iter()
+            .copied()
+            .filter(|problem| concerns_listener(problem, (index, listener)))
+            .collect();
+        let mut conditions = listener_conditions(&problems, gateway_problems.is_empty());
+        let programmed = conditions.iter_mut().find(|one| one.type_name == "Programmed" && one.is_true);
+        if let Some(programmed) = programmed.filter(|_| !view.addresses.has_port(&listener["port"])) {
+            programmed.message += ", but the Service at the Gateway's address does not have its port";
+        }
+        let mut current = object.status["listeners"].as_array().into_iter().flatten();
+        let current = current.find(|item| item["name"] == listener["name"]);
+        let current = current.map_or(&Value::Null, |item| &item["conditions"]);
+        json!({
+            "name": listener["name"],
+            "attachedRoutes": attached_routes(view, (ownership, object), (listener, &problems)),
+            "supportedKinds": supported_kinds(listener),
+            "conditions": view.serialize_conditions(&conditions, (object.generation, current)),
+        })
+    });
+    json!({
+        "conditions": view.serialize_conditions(&conditions, (object.generation, &object.status["conditions"])),
+        "listeners": listener_statuses.collect::<Vec<_>>(),
+        "addresses": view.addresses.to_status(),
+    })
+}
+
+/// The route kinds that a listener supports.
+fn supported_kinds(listener: &Value) -> Vec<Value> {
+    let wanted = listener["allowedRoutes"]["kinds"].as_array();
+    let is_wanted = |group: &str, kind: &str| {
+        let is_match =
+            |item: &Value| item["kind"] == kind && item["group"].as_str().unwrap_or(GATEWAY_GROUP) == group;
+        wanted.is_none_or(|wanted| wanted.is_empty() || wanted.iter().any(is_match))
+    };
+    let all = [(AI_GROUP, "AIGatewayRoute"), (GATEWAY_GROUP, "HTTPRoute"), (AI_GROUP, "MCPRoute")];
+    let supported = all.into_iter().filter(|(group, kind)| is_wanted(group, kind));
+    supported.map(|(group, kind)| json!({"group": group, "kind": kind})).collect()
+}
+
+/// Whether the problem is an unresolved reference of a listener, rather than an invalid listener.
+fn is_reference_problem(problem: &Problem) -> bool {
+    ["certificateRefs", ".allowedRoutes.kinds"].iter().any(|field| problem.field.contains(field))
+}
+
+fn listener_conditions(problems: &[&Problem], gateway_valid: bool) -> [Condition; 4] {
+    let (references, others): (Vec<&Problem>, Vec<&Problem>) =
+        problems.iter().partition(|problem| is_reference_problem(problem));
+    let messages = |problems: &[&Problem], default_message: &str| {
+        let messages: Vec<String> = problems.iter().map(|problem| problem_message(problem)).collect();
+        if messages.is_empty() { default_message.to_owned() } else { truncate_message(&messages.join("; ")) }
+    };
+    let granted = references.iter().all(|problem| !problem.expected.contains("ReferenceGrant"));
+    let accepted = if problems.iter().any(|problem| problem.field.ends_with(".protocol")) {
+        "UnsupportedProtocol"
+    } else {
+        "Invalid"
+    };
+    let invalid = if references.iter().any(|problem| problem.field.contains(".kinds")) {
+        "InvalidRouteKinds"
+    } else if granted {
+        "InvalidCertificateRef"
+    } else {
+        "RefNotPermitted"
+    };
+    // These prefixes must match the messages of `tollgate_crds::compile`.
+    let expects = |prefix: &str| others.iter().any(|problem| problem.expected.starts_with(prefix));
+    let has_protocol_conflict = expects("the protocol ");
+    let is_conflicted = has_protocol_conflict || expects("another port or hostname ");
+    let conflict = if has_protocol_conflict { "ProtocolConflict" } else { "HostnameConflict" };
+    let conflict_message =
+        messages(if is_conflicted { &others } else { &[] }, "no port or hostname conflicts");
+    let accepted_message = messages(&others, "the listener is valid");
+    let is_programmed = gateway_valid && problems.is_empty();
+    let programmed_message =
+        messages(problems, if gateway_valid { "the listener is ready" } else { "the Gateway is invalid" });
+    let resolved_message = messages(&references, "all references are resolved");
+    [
+        Condition::new("Conflicted", is_conflicted, (conflict, "NoConflicts"), conflict_message),
+        Condition::new("Accepted", others.is_empty(), ("Accepted", accepted), accepted_message),
+        Condition::new("Programmed", is_programmed, ("Programmed", "Invalid"), programmed_message),
+        Condition::new("ResolvedRefs", references.is_empty(), ("ResolvedRefs", invalid), resolved_message),
+    ]
+}
+
+/// Whether a problem concerns only this listener. Port conflicts identify the listener by name, not by field path.
+fn concerns_listener(problem: &Problem, (index, listener): (usize, &Value)) -> bool {
+    let name = listener["name"].as_str().unwrap_or_default();
+    let by_name = || {
+        let listener = format!("listener {name}");
+        problem.value.ends_with(&listener) || problem.expected.ends_with(&listener)
+    };
+    problem.field.starts_with(&format!("spec.listeners[{index}]"))
+        || (problem.field == "spec.listeners" && by_name())
+}
+
+/// Counts the routes attached to a listener: those whose `parentRefs` select it and were not rejected.
+fn attached_routes(
+    view: &StatusInputs<'_>,
+    (ownership, gateway): (&Ownership, &Object),
+    (listener, problems): (&Value, &[&Problem]),
+) -> usize {
+    // A listener whose only problems are unresolved references still has attached routes.
+    let only_unresolved =
+        !problems.is_empty() && problems.iter().all(|problem| is_reference_problem(problem));
+    let is_attached = |route: &&std::sync::Arc<Object>| {
+        let name = name_of(&route.key);
+        let is_rejected = |index: usize| {
+            let field = format!("spec.parentRefs[{index}]");
+            let counts = |problem: &Problem| {
+                !(only_unresolved && problem.expected.contains("listener that is served"))
+            };
+            view.compile_problems
+                .iter()
+                .any(|problem| problem.resource == name && problem.field == field && counts(problem))
+        };
+        ownership.parents(route).any(|(index, parent)| {
+            let namespace = parent["namespace"].as_str().unwrap_or(&route.key.namespace);
+            let is_this_gateway =
+                parent["name"] == gateway.key.name.as_str() && namespace == gateway.key.namespace;
+            let section = &parent["sectionName"];
+            let port = &parent["port"];
+            is_this_gateway
+                && (section.is_null() || *section == listener["name"])
+                && (port.is_null() || *port == listener["port"])
+                && !is_rejected(index)
+        })
+    };
+    let routes =
+        ["AIGatewayRoute", "HTTPRoute", "MCPRoute"].iter().flat_map(|kind| view.mirror.objects(kind));
+    routes.filter(is_attached).count()
+}

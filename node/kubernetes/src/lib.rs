@@ -1,0 +1,194 @@
+//! Kubernetes integration. One node in each Kubernetes cluster, its watcher, mirrors resources into the store and writes
+//! their status back to the API server.
+//!
+//! ```text
+//!  API server ─ watch (per kind) ──▶ Mirror ─ plan ─▶ Store, while it is the watcher ────▶ … every node …
+//!      ▲                                │                                                  │
+//!      └── report ◀────────────────── status ◀─────────── compilation problems ◀───────────┘
+//! ```
+//!
+//! This runs on a dedicated thread, because large lists must not delay consensus. While the API server is unreachable,
+//! the current configuration keeps serving.
+
+#![warn(warnings)]
+#![allow(missing_docs, reason = "the crate is internal, and a field whose name says enough has no comment")]
+#![allow(clippy::missing_panics_doc, reason = "each `expect` says why it cannot fail")]
+
+mod addresses;
+mod admin_secret;
+mod appointment;
+mod client;
+mod discover;
+mod gateway;
+mod join_secret;
+mod mirror;
+mod object;
+mod ownership;
+mod parents;
+pub mod pod;
+mod report;
+mod session;
+mod standby;
+mod status;
+mod watch;
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::{Arc, Mutex, PoisonError, mpsc};
+use std::time::Duration;
+
+use kube::core::ApiResource;
+use tokio::runtime::{Builder, Runtime};
+use tollgate_config::{Config, Store};
+use tollgate_member::Member;
+use tollgate_telemetry::kubernetes::KubernetesMetrics;
+use tollgate_telemetry::metrics::Metrics;
+
+use appointment::{Appointment, Registration};
+use client::{Activity, Connection};
+
+pub use admin_secret::load_admin_token;
+pub use join_secret::{JoinSecret, JoinSettings, StartAction};
+pub use standby::{Difference, DifferenceRequests};
+
+/// Timeout of one store operation.
+const STORE_TIMEOUT: Duration = Duration::from_secs(10);
+/// How often to check whether this node is the watcher.
+const POLL_INTERVAL: Duration = Duration::from_millis(100);
+/// Kubernetes sets this environment variable in every pod.
+const SERVICE_HOST_VAR: &str = "KUBERNETES_SERVICE_HOST";
+
+/// The node components that the controller needs.
+pub struct Setup {
+    pub store: Arc<Store>,
+    pub config: Config,
+    pub member: Arc<Member>,
+    pub differences: DifferenceRequests,
+}
+
+/// The settings of the controller.
+pub struct Options {
+    /// `None` enables it only inside a pod.
+    pub is_enabled: Option<bool>,
+    /// The `controllerName` of the GatewayClasses that this node serves.
+    pub controller: String,
+    pub kubernetes_cluster: Option<String>,
+    pub platform_namespaces: BTreeSet<String>,
+    pub gateway_service: Option<String>,
+    /// The name of this node's StatefulSet pod.
+    pub pod: Option<String>,
+}
+
+/// State shared by the controller's tasks.
+struct Shared {
+    store: Arc<Store>,
+    config: Config,
+    member: Arc<Member>,
+    controller: String,
+    options: Options,
+    /// The namespace and name of this node's StatefulSet pod.
+    pod: Option<String>,
+    differences: DifferenceRequests,
+    connection: Connection,
+    activity: Activity,
+    metrics: KubernetesMetrics,
+    /// The discovered API resource of each kind.
+    resources: Mutex<BTreeMap<&'static str, ApiResource>>,
+}
+
+/// Whether to watch Kubernetes: as `--kubernetes` specifies, and by default only inside a pod.
+fn is_enabled(options: &Options) -> bool {
+    let is_pod = || std::env::var_os(SERVICE_HOST_VAR).is_some_and(|host| !host.is_empty());
+    options.is_enabled.unwrap_or_else(is_pod)
+}
+
+/// Starts the controller thread, which watches Kubernetes whenever this node is the watcher. Returns false if the
+/// controller is disabled. Fails if it was explicitly enabled and no API client can be created.
+pub fn start(options: Options, setup: Setup, metrics: &Metrics) -> Result<bool, String> {
+    let (store, node) = (Arc::clone(&setup.store), setup.member.node.id());
+    let is_started = is_enabled(&options) && start_thread(options, setup, metrics)?;
+    if !is_started {
+        store.runtime().clone().spawn(appointment::deregister(store, node));
+    }
+    Ok(is_started)
+}
+
+fn start_thread(options: Options, setup: Setup, metrics: &Metrics) -> Result<bool, String> {
+    let Setup { store, config, member, differences } = setup;
+    let metrics = metrics.kubernetes(tollgate_crds::kinds().iter().map(|kind| kind.kind));
+    let (controller, is_optional) = (options.controller.clone(), options.is_enabled.is_none());
+    let (started_tx, started_rx) = mpsc::sync_channel::<Result<(), String>>(1);
+    let run = move || {
+        let (activity, resources) = (Activity::default(), Mutex::default());
+        let connected = connect(&activity);
+        let _receiver_gone = started_tx.send(connected.as_ref().map(|_| ()).map_err(String::clone));
+        let Ok((runtime, connection)) = connected else { return };
+        let pod =
+            options.pod.as_ref().map(|name| format!("{}/{name}", connection.client.default_namespace()));
+        let shared = Arc::new(Shared {
+            store,
+            config,
+            member,
+            controller,
+            options,
+            pod,
+            differences,
+            connection,
+            activity,
+            metrics,
+            resources,
+        });
+        runtime.spawn(Registration::new(Arc::clone(&shared)).run());
+        runtime.block_on(run_while_appointed(&shared));
+    };
+    std::thread::Builder::new()
+        .name("kubernetes".to_owned())
+        .spawn(run)
+        .map_err(|error| format!("cannot start the Kubernetes thread: {error}"))?;
+    match started_rx.recv().map_err(|_| "the Kubernetes thread exited".to_owned())? {
+        // A pod may intentionally have no API access.
+        Err(error) if is_optional => {
+            tracing::warn!("not watching Kubernetes: {error}");
+            Ok(false)
+        }
+        connected => connected.map(|()| true).map_err(|error| format!("--kubernetes: {error}")),
+    }
+}
+
+/// Creates the controller's runtime and API client. The API server need not be reachable.
+fn connect(activity: &Activity) -> Result<(Runtime, Connection), String> {
+    let runtime = Builder::new_current_thread().enable_all().build();
+    let runtime = runtime.map_err(|error| format!("cannot start a runtime: {error}"))?;
+    let connection = runtime.block_on(client::connect(activity))?;
+    Ok((runtime, connection))
+}
+
+async fn run_while_appointed(shared: &Arc<Shared>) {
+    loop {
+        if let Some(appointment) = Appointment::current(shared, &shared.store.view()) {
+            shared.metrics.watching.set(1.0);
+            let session = Arc::clone(shared);
+            // A separate task, so that a panic caused by one object does not stop the controller.
+            let session = tokio::spawn(async move { session::run(&session, appointment).await });
+            if let Err(error) = session.await {
+                tracing::error!("the Kubernetes controller failed and will restart: {error}");
+            }
+            shared.metrics.watching.set(0.0);
+            shared.metrics.kinds.values().for_each(|of_kind| of_kind.event_age_s.set(0.0));
+        }
+        tokio::time::sleep(POLL_INTERVAL).await;
+    }
+}
+
+impl Shared {
+    /// Runs `task` on the runtime that owns the cluster connections. Returns `None` if the node is shutting down.
+    async fn on_cluster_runtime<T: Send + 'static>(
+        &self,
+        task: impl Future<Output = T> + Send + 'static,
+    ) -> Option<T> {
+        self.store.runtime().spawn(task).await.ok()
+    }
+
+    fn resource(&self, kind: &str) -> Option<ApiResource> {
+        self.resources.lock().unwrap_or_else(PoisonError::into_inner).get(kind).cloned()
+    }
+}

@@ -1,0 +1,414 @@
+//! An in-memory mirror of the API server's resources. Turns watch events into changes to the store, without I/O.
+//!
+//! ```text
+//!  Init, Listed…, InitDone ─▶ ┐
+//!  Applied, Deleted ────────▶ ├ objects by kind ─ filter by owner ─ resolve references ─ diff with the store ─▶ Plan
+//!  Missing, Forbidden, Stalled┘
+//! ```
+//!
+//! 1. Only a complete list proves that an object is gone. Nothing is deleted until every kind has been listed once,
+//!    so that a route never briefly loses an object that another list is about to deliver.
+//! 2. Nothing is written until every kind is listed or known to be unavailable, so a watcher change yields one diff.
+//! 3. Resources from other sources (files, the admin API) are never changed. An object of the same name gets a problem.
+//! 4. Secrets, ConfigMaps, Services, EndpointSlices and Pods are stored only while a stored resource refers to them.
+//! 5. A mirror starts empty and lives for one appointment as watcher.
+//! 6. The mirror of a standby cluster changes only that cluster's local objects.
+
+use std::cell::LazyCell;
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
+use tollgate_cluster::state::resources::ResourceKey;
+use tollgate_config::clusters::is_local_kind;
+use tollgate_config::entry::{Entry, MAX_ENTRY_BYTES, ResourceMap, Source, StoredResource, name_of};
+use tollgate_config::plan::{Change, changes, last_good, name_conflict, precondition};
+use tollgate_config::revision::{CompileContext, Revision, layer_of, revise};
+use tollgate_crds::{Problem, ReferenceSet};
+
+use super::object::Object;
+use super::ownership::Ownership;
+
+/// Consecutive discovery misses before a kind counts as absent. A starting API server does not serve all kinds yet.
+const MISSES_UNTIL_ABSENT: u32 = 2;
+/// Max changes in one proposal.
+const MAX_BATCH_CHANGES: usize = 256;
+/// Max size of a proposal. A single larger change is proposed alone.
+const MAX_BATCH_BYTES: usize = 4 << 20;
+
+/// A watch or discovery event for one kind.
+#[derive(Debug)]
+pub(crate) enum Event {
+    /// A full list begins.
+    Init,
+    /// One object of the list.
+    Listed(Box<Object>),
+    /// The list is complete.
+    InitDone,
+    /// An object was created or updated.
+    Applied(Box<Object>),
+    /// An object was deleted.
+    Deleted(Box<Object>),
+    /// Discovery did not find the kind.
+    Missing,
+    /// The API server denies access to the kind.
+    Forbidden,
+    /// The kind could not be listed in time.
+    Stalled,
+}
+
+/// The sync state of one kind.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+enum SyncState {
+    #[default]
+    Unknown,
+    Stalled,
+    Forbidden,
+    /// Discovery missed the kind this many times in a row.
+    Missing(u32),
+    Synced,
+}
+
+#[derive(Debug, Default)]
+struct WatchedKind {
+    state: SyncState,
+    objects: BTreeMap<ResourceKey, Arc<Object>>,
+    /// The objects of the list in progress.
+    staged: BTreeMap<ResourceKey, Arc<Object>>,
+}
+
+/// The watched objects, by kind.
+#[derive(Debug)]
+pub(crate) struct Mirror {
+    controller: String,
+    kinds: BTreeMap<&'static str, WatchedKind>,
+    /// The dependencies (rule 4 above) that the last plan referred to, whether or not they existed.
+    referred: Option<ReferenceSet>,
+    pub(super) is_standby: bool,
+    /// The local objects of other clusters that this node uses. They can make a route valid.
+    pub(super) foreign: ResourceMap,
+}
+
+/// The changes that bring the store in line with the API server.
+#[derive(Debug, Default)]
+pub(crate) struct Plan {
+    /// Ordered so that a partially applied plan does the least harm.
+    pub changes: Vec<Change>,
+    /// Problems of objects that cannot be stored.
+    pub problems: Vec<Problem>,
+    /// Objects whose resource version decreased, which means that the API server was restored from a backup.
+    pub(crate) rolled_back: Vec<ResourceKey>,
+}
+
+impl Mirror {
+    /// Creates an empty mirror of `kinds`. It owns the GatewayClasses that name `controller`.
+    pub(crate) fn new(controller: &str, kinds: impl Iterator<Item = &'static str>) -> Self {
+        let kinds = kinds.map(|kind| (kind, WatchedKind::default())).collect();
+        Self {
+            controller: controller.to_owned(),
+            kinds,
+            referred: None,
+            is_standby: false,
+            foreign: ResourceMap::new(),
+        }
+    }
+
+    /// Applies an event. Returns false if the event cannot affect the store, such as a status update.
+    pub(crate) fn handle_event(&mut self, kind: &str, event: Event) -> bool {
+        let affects_store = if let Event::Applied(object) | Event::Deleted(object) = &event {
+            self.is_relevant(object)
+        } else {
+            true
+        };
+        let Some(watched) = self.kinds.get_mut(kind) else { return false };
+        match event {
+            Event::Init => watched.staged.clear(),
+            Event::Listed(object) => _ = watched.staged.insert(object.key.clone(), Arc::from(object)),
+            Event::InitDone => {
+                watched.objects = std::mem::take(&mut watched.staged);
+                watched.state = SyncState::Synced;
+            }
+            Event::Applied(object) => return watched.apply(*object) && affects_store,
+            Event::Deleted(object) => {
+                // The name may already belong to a newer object.
+                let existing = watched.objects.get(&object.key);
+                if existing.is_some_and(|existing| existing.origin.uid == object.origin.uid) {
+                    watched.objects.remove(&object.key);
+                }
+            }
+            Event::Missing => watched.record_miss(),
+            Event::Forbidden if watched.state != SyncState::Synced => watched.state = SyncState::Forbidden,
+            Event::Stalled if watched.state == SyncState::Unknown => watched.state = SyncState::Stalled,
+            // Keep the last known objects.
+            Event::Forbidden | Event::Stalled => {}
+        }
+        affects_store
+    }
+
+    /// Whether the object may affect the store. Most Secrets and ConfigMaps belong to other applications.
+    fn is_relevant(&self, object: &Object) -> bool {
+        let refers_to =
+            |all: &ReferenceSet| object.resource.as_ref().is_none_or(|stored| is_referred(all, stored));
+        !is_dependency_kind(&object.key.kind) || self.referred.as_ref().is_none_or(refers_to)
+    }
+
+    /// The kinds that are neither listed nor known to be unavailable.
+    pub(crate) fn unknown_kinds(&self) -> Vec<&'static str> {
+        let unknown = self.kinds.iter().filter(|(_, watched)| watched.state == SyncState::Unknown);
+        unknown.map(|(kind, _)| *kind).collect()
+    }
+
+    /// The current objects of a kind.
+    pub(crate) fn objects(&self, kind: &str) -> impl Iterator<Item = &Arc<Object>> {
+        self.kinds.get(kind).into_iter().flat_map(|watched| watched.objects.values())
+    }
+
+    /// Whether the mirror is authoritative for a kind, so that an object absent from it does not exist.
+    pub(super) fn is_authoritative(&self, kind: &str, resources: &ResourceMap) -> bool {
+        match self.kinds.get(kind).map(|watched| watched.state) {
+            Some(SyncState::Synced) => true,
+            Some(SyncState::Missing(misses)) => {
+                let is_stored = |(key, stored): (&ResourceKey, &Arc<StoredResource>)| {
+                    key.kind == kind && is_mirrored(stored)
+                };
+                misses >= MISSES_UNTIL_ABSENT || !resources.iter().any(is_stored)
+            }
+            Some(SyncState::Unknown | SyncState::Stalled | SyncState::Forbidden) | None => false,
+        }
+    }
+
+    /// The controller name that owned GatewayClasses specify.
+    pub(super) fn controller(&self) -> &str {
+        &self.controller
+    }
+
+    /// Plans the changes to the store. Returns `None` while the state of any kind is unknown.
+    pub(crate) fn plan(&mut self, resources: &ResourceMap, known: CompileContext<'_>) -> Option<Plan> {
+        if self.kinds.values().any(|watched| watched.state == SyncState::Unknown) {
+            return None;
+        }
+        // References rarely change, so first plan with only the objects that the previous plan referred to. If the new
+        // plan refers to other objects, plan again with all objects.
+        let previous = self.referred.take();
+        let narrow = previous.map(|previous| (self.plan_with(resources, known, Some(&previous)), previous));
+        let (plan, referred) = match narrow {
+            Some(((plan, referred), previous)) if previous.covers(&referred) => (plan, referred),
+            Some(_) | None => self.plan_with(resources, known, None),
+        };
+        self.referred = Some(referred);
+        Some(plan)
+    }
+
+    /// Plans the changes that a promotion to config cluster would make. Returns `None` unless all kinds are listed.
+    pub(super) fn plan_promotion(
+        &mut self,
+        resources: &ResourceMap,
+        known: CompileContext<'_>,
+    ) -> Option<Plan> {
+        let was_standby = std::mem::take(&mut self.is_standby);
+        let plan = self.may_delete(resources).then(|| self.plan_with(resources, known, None).0);
+        self.is_standby = was_standby;
+        plan
+    }
+
+    /// The Service with this `namespace/name`.
+    pub(super) fn service(&self, name: &str) -> Option<&Arc<Object>> {
+        let (namespace, name) =
+            name.split_once('/').map(|(namespace, name)| (namespace.into(), name.into()))?;
+        let key = ResourceKey { group: String::new(), kind: "Service".to_owned(), namespace, name };
+        self.kinds.get("Service")?.objects.get(&key)
+    }
+
+    /// Whether this mirror may change objects of the kind (rule 6).
+    fn manages(&self, kind: &str) -> bool {
+        !self.is_standby || is_local_kind(kind)
+    }
+
+    fn compile(&self, resources: &ResourceMap, known: CompileContext<'_>) -> Revision {
+        if self.foreign.is_empty() {
+            return revise(resources, known);
+        }
+        let all = self.foreign.iter().chain(resources).map(|(key, stored)| (key.clone(), Arc::clone(stored)));
+        revise(&all.collect(), known)
+    }
+
+    /// Plans with the dependencies (rule 4) that `filter` includes, or with all of them if `filter` is `None`.
+    fn plan_with(
+        &self,
+        resources: &ResourceMap,
+        known: CompileContext<'_>,
+        filter: Option<&ReferenceSet>,
+    ) -> (Plan, ReferenceSet) {
+        let desired = self.desired_objects(resources, filter);
+        // Lazy, because it is needed only if a stored object has changed.
+        let bad = LazyCell::new(|| self.compile(resources, known).invalid);
+        let mut plan = Plan::default();
+        let mut after = resources.clone();
+        let is_synced = self.may_delete(resources);
+        if is_synced {
+            after.retain(|key, stored| {
+                !is_mirrored(stored)
+                    || !self.manages(&key.kind)
+                    || desired.contains_key(key)
+                    || !self.is_authoritative(&key.kind, resources)
+            });
+        }
+        for (key, object) in &desired {
+            let is_bad = || bad.contains(&name_of(key));
+            if let Some(next) = plan.next_entry(object, (resources.get(key), is_bad)) {
+                after.insert(key.clone(), next);
+            }
+        }
+        let compiled = self.compile(&after, known);
+        after.retain(|key, stored| {
+            let stays = !is_dependency_kind(&key.kind) || is_referred(&compiled.references, stored);
+            stays
+                || !is_mirrored(stored)
+                || !self.manages(&key.kind)
+                || (!is_synced && resources.contains_key(key))
+        });
+        plan.problems.retain(|problem| !compiled.problems.contains(problem));
+        let removed = resources.iter().filter(|(key, _)| !after.contains_key(key));
+        plan.changes.extend(changes(resources, &after, (&compiled.invalid, is_from_kubernetes)));
+        plan.changes.retain(|change| self.manages(&change.key.kind));
+        plan.changes.sort_by_key(|change| layer_of(&change.key.kind));
+        let mut deleted: Vec<Change> = removed
+            .map(|(key, stored)| Change {
+                key: key.clone(),
+                expects: precondition(Some(stored)),
+                entry: None,
+            })
+            .collect();
+        deleted.sort_by_key(|change| std::cmp::Reverse(layer_of(&change.key.kind)));
+        plan.changes.extend(deleted);
+        (plan, compiled.references)
+    }
+
+    /// Whether every kind is synced or forbidden, so that deleting is safe (rule 1).
+    fn may_delete(&self, resources: &ResourceMap) -> bool {
+        let is_synced = |(kind, watched): (&&'static str, &WatchedKind)| {
+            watched.state == SyncState::Forbidden || self.is_authoritative(kind, resources)
+        };
+        self.kinds.iter().all(is_synced)
+    }
+
+    /// The objects that this controller owns. Dependencies (rule 4) are restricted to `filter`, if given.
+    fn desired_objects(
+        &self,
+        resources: &ResourceMap,
+        filter: Option<&ReferenceSet>,
+    ) -> BTreeMap<ResourceKey, Arc<Object>> {
+        let ours = Ownership::compute(self, resources);
+        let is_included = |object: &Object| {
+            let refers = |all| object.resource.as_ref().is_some_and(|stored| is_referred(all, stored));
+            !is_dependency_kind(&object.key.kind) || filter.is_none_or(refers)
+        };
+        let managed = self.kinds.iter().filter(|(kind, _)| self.manages(kind));
+        let all = managed.flat_map(|(_, watched)| watched.objects.values());
+        let ours = all.filter(|object| is_included(object) && ours.contains(object));
+        ours.map(|object| (object.key.clone(), Arc::clone(object))).collect()
+    }
+}
+
+impl WatchedKind {
+    /// Stores the object. Returns whether its content changed in a way that affects the store.
+    fn apply(&mut self, object: Object) -> bool {
+        let existing =
+            self.objects.get(&object.key).filter(|existing| existing.origin.uid == object.origin.uid);
+        let versions =
+            existing.map(|existing| (existing.origin.resource_version, object.origin.resource_version));
+        // Ignore duplicate and out-of-date events.
+        if versions.is_some_and(|(existing, new)| new != 0 && new <= existing) {
+            return false;
+        }
+        let written = |object: &Object| object.resource.as_ref().map(|stored| stored.entry.written.clone());
+        let is_same = existing
+            .is_some_and(|existing| written(existing).is_some() && written(existing) == written(&object));
+        self.objects.insert(object.key.clone(), Arc::new(object));
+        !is_same
+    }
+
+    fn record_miss(&mut self) {
+        let misses = if let SyncState::Missing(misses) = self.state { misses } else { 0 };
+        self.state = SyncState::Missing(misses.saturating_add(1));
+        if misses + 1 >= MISSES_UNTIL_ABSENT {
+            self.objects.clear();
+        }
+    }
+}
+
+impl Plan {
+    /// Returns the new store entry for an object, or `None` to leave the store unchanged.
+    fn next_entry(
+        &mut self,
+        object: &Object,
+        (stored, is_bad): (Option<&Arc<StoredResource>>, impl FnOnce() -> bool),
+    ) -> Option<Arc<StoredResource>> {
+        let Some(incoming) = &object.resource else {
+            self.problems.extend(object.problems.iter().cloned());
+            return None;
+        };
+        let Some(stored) = stored else { return self.check_size(incoming) };
+        let Source::Kubernetes(origin) = &stored.entry.source else {
+            self.problems.extend(incoming.written.as_ref().map(|written| name_conflict(written, stored)));
+            return None;
+        };
+        let is_same_uid = origin.uid == object.origin.uid;
+        if is_same_uid && stored.entry.written == incoming.entry.written {
+            return None;
+        }
+        if is_same_uid && object.origin.resource_version < origin.resource_version {
+            self.rolled_back.push(object.key.clone());
+        }
+        let good = last_good(stored, is_bad());
+        self.check_size(&Arc::new(StoredResource::parse(0, Entry { good, ..incoming.entry.clone() })))
+    }
+
+    fn check_size(&mut self, next: &Arc<StoredResource>) -> Option<Arc<StoredResource>> {
+        if next.entry.encode().len() <= MAX_ENTRY_BYTES {
+            return Some(Arc::clone(next));
+        }
+        let limit = format!("at most {MAX_ENTRY_BYTES} bytes including the previous version");
+        self.problems.extend(next.written.as_ref().map(|written| written.problem("", "", limit)));
+        None
+    }
+}
+
+/// Splits changes into batches that each fit in one proposal.
+pub(crate) fn batches(changes: &[Change]) -> Vec<&[Change]> {
+    let mut batches = Vec::new();
+    let (mut start, mut bytes) = (0, 0);
+    for (index, change) in changes.iter().enumerate() {
+        let change_bytes = change.entry.as_ref().map_or(0, |entry| entry.encode().len());
+        if index > start && (index - start == MAX_BATCH_CHANGES || bytes + change_bytes > MAX_BATCH_BYTES) {
+            batches.push(&changes[start..index]);
+            (start, bytes) = (index, 0);
+        }
+        bytes += change_bytes;
+    }
+    if start < changes.len() {
+        batches.push(&changes[start..]);
+    }
+    batches
+}
+
+/// Whether a stored resource came from Kubernetes.
+pub(super) fn is_mirrored(stored: &StoredResource) -> bool {
+    is_from_kubernetes(&stored.entry.source)
+}
+
+fn is_from_kubernetes(source: &Source) -> bool {
+    matches!(source, Source::Kubernetes(_))
+}
+
+/// Whether objects of this kind matter only when another resource refers to them (rule 4).
+pub(super) fn is_dependency_kind(kind: &str) -> bool {
+    matches!(kind, "Secret" | "ConfigMap" | "Service" | "EndpointSlice" | "Pod" | "Namespace")
+}
+
+fn is_referred(referred: &ReferenceSet, stored: &StoredResource) -> bool {
+    stored.written.as_ref().is_some_and(|written| referred.contains(written))
+}
+
+#[cfg(test)]
+#[path = "mirror_test.rs"]
+mod tests;

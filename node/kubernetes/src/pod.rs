@@ -1,0 +1,86 @@
+//! The lifecycle of a node that runs in a StatefulSet pod (`--pod`).
+//!
+//! A pod that is scaled down leaves the cluster, so that the remaining pods keep their quorum. If it is scaled up again
+//! with its old volume, it joins as a new node.
+
+use std::fs;
+use std::io;
+use std::path::Path;
+use std::time::Duration;
+
+use k8s_openapi::api::apps::v1::StatefulSet;
+use kube::Api;
+use tollgate_cluster::identity::folder::Folder;
+use tollgate_cluster::run::Node;
+use tollgate_cluster::transport::{CallError, Refusal};
+use tollgate_member::REMOVED_MARKER;
+
+use super::client::{self, Activity};
+
+/// The subfolder that keeps the data of the node that was removed last.
+const PREVIOUS: &str = "previous";
+/// The entries of the data folder that do not belong to one node.
+const KEPT: [&str; 5] = [PREVIOUS, REMOVED_MARKER, "lock", "lost+found", super::admin_secret::TOKEN_FILE];
+const TIMEOUT: Duration = Duration::from_secs(5);
+const POLL_INTERVAL: Duration = Duration::from_secs(2);
+
+/// Whether the pod's StatefulSet has been scaled down below it. Scaling to zero only stops the nodes.
+pub async fn is_scaled_down(pod: &str) -> bool {
+    let check = async {
+        let (name, ordinal) = pod.rsplit_once('-').ok_or("the pod's name has no ordinal")?;
+        let ordinal: i32 = ordinal.parse().map_err(|_| "the pod's name has no ordinal")?;
+        let api = Api::<StatefulSet>::default_namespaced(client::connect(&Activity::default()).await?.client);
+        let spec = api.get(name).await.map_err(|error| error.to_string())?.spec.unwrap_or_default();
+        let first = spec.ordinals.and_then(|ordinals| ordinals.start).unwrap_or(0);
+        Ok::<_, String>(spec.replicas.is_some_and(|replicas| replicas > 0 && ordinal >= first + replicas))
+    };
+    let result = tokio::time::timeout(TIMEOUT, check).await.unwrap_or_else(|error| Err(error.to_string()));
+    result
+        .inspect_err(|error| tracing::warn!("cannot tell whether this pod was scaled down: {error}"))
+        .unwrap_or(false)
+}
+
+/// Moves the data of a node that was removed from the cluster to a subfolder, so that a new node starts.
+pub fn archive_removed_node(data: &Path) -> Result<(), String> {
+    if !data.join(REMOVED_MARKER).exists() {
+        return Ok(());
+    }
+    let _lock = Folder::open(data).map_err(|error| error.to_string())?;
+    let previous = data.join(PREVIOUS);
+    tracing::info!("this volume's node has left the cluster: moving its data to {}", previous.display());
+    let archive = || -> io::Result<()> {
+        if previous.exists() {
+            fs::remove_dir_all(&previous)?;
+        }
+        fs::create_dir(&previous)?;
+        for entry in fs::read_dir(data)?.collect::<io::Result<Vec<_>>>()? {
+            if !KEPT.iter().any(|kept| entry.file_name() == *kept) {
+                fs::rename(entry.path(), previous.join(entry.file_name()))?;
+            }
+        }
+        fs::File::open(data)?.sync_all()?;
+        fs::remove_file(data.join(REMOVED_MARKER))
+    };
+    archive()
+        .map_err(|error| format!("cannot move the data of a removed node to {}: {error}", previous.display()))
+}
+
+/// Waits until the cluster reports that this node was removed, then marks the data folder and returns the error.
+pub async fn wait_for_removal(node: &Node, data: &Path) -> String {
+    let is_removed = |error: &CallError| matches!(error, CallError::Refused(Refusal::Forgotten { .. }));
+    loop {
+        tokio::time::sleep(POLL_INTERVAL).await;
+        let responses = node.inquiry().clone().query_all(bytes::Bytes::new(), TIMEOUT).await;
+        if responses.iter().any(|one| one.response.as_ref().is_err_and(is_removed))
+            || node.replica().with_state(|state| state.nodes().is_forgotten(node.id()))
+        {
+            return match fs::write(data.join(REMOVED_MARKER), "") {
+                Ok(()) => "this node was removed from the cluster; it joins as a new node at its next start"
+                    .to_owned(),
+                Err(error) => {
+                    format!("this node was removed from the cluster, and its volume is not writable: {error}")
+                }
+            };
+        }
+    }
+}

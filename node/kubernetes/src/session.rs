@@ -1,0 +1,281 @@
+//! Runs the Kubernetes controller for one appointment as watcher. No state carries over between appointments.
+
+use std::sync::Arc;
+use std::time::{Duration, Instant};
+
+use tokio::sync::{mpsc, watch};
+use tokio::task::JoinSet;
+use tokio::time::{MissedTickBehavior, interval};
+use tollgate_config::clusters::is_local_kind;
+use tollgate_config::entry::ResourceMap;
+use tollgate_config::plan::Change;
+use tollgate_config::store::{StoreView, StoreWriteError};
+use tollgate_runtime::clock;
+
+use super::addresses::Addresses;
+use super::appointment::Appointment;
+use super::mirror::{Event, Mirror, Plan, batches};
+use super::report::{PendingUpdates, StatusWriter};
+use super::standby::{self, Difference};
+use super::status::{StatusInputs, status_updates};
+use super::watch::{KindEvent, Watchers};
+use super::{STORE_TIMEOUT, Shared};
+
+/// Capacity of the event queue. A full queue applies backpressure to the watchers.
+const MAX_QUEUED_EVENTS: usize = 1_024;
+const TICK_INTERVAL: Duration = Duration::from_millis(20);
+/// Events are batched until none has arrived for this long, so that objects applied together are stored together.
+const DEBOUNCE: Duration = Duration::from_millis(40);
+/// Max time to batch events. If `BACKOFF_FACTOR` times the duration of the last diff is longer, that time is used
+/// instead, so that a steady stream of events does not cause constant diffing.
+const MAX_BATCH_DELAY: Duration = Duration::from_millis(400);
+/// Minimum time between status computations. Raised in the same way as `MAX_BATCH_DELAY`.
+const STATUS_INTERVAL: Duration = Duration::from_millis(100);
+/// Ratio of the wait to the duration of the last diff or status computation.
+const BACKOFF_FACTOR: u32 = 3;
+/// After this time, a kind that has not been listed no longer blocks the others.
+const INITIAL_LIST_TIMEOUT: Duration = Duration::from_secs(10);
+/// Delay before a failed store write is retried.
+const RETRY_DELAY: Duration = Duration::from_secs(2);
+
+/// The controller's state during one appointment.
+struct Session<'s> {
+    shared: &'s Arc<Shared>,
+    appointment: Appointment,
+    mirror: Mirror,
+    started_at: Instant,
+    /// Arrival times of the first and last event since the last diff.
+    pending_events: Option<(Instant, Instant)>,
+    /// The earliest time to retry a failed write.
+    retry_at: Option<Instant>,
+    /// The store revision of the last diff.
+    diffed_revision: Option<u64>,
+    plan: Plan,
+    /// Objects have changed since statuses were last computed.
+    is_stale: bool,
+    /// The configuration revision for which statuses were last computed.
+    reported_revision: u64,
+    reported_at: Instant,
+    /// The addresses in the last computed statuses.
+    addresses: Addresses,
+    /// Durations of the last diff and the last status computation.
+    diff_duration: Duration,
+    status_duration: Duration,
+}
+
+/// Runs the controller until the appointment ends.
+pub(super) async fn run(shared: &Arc<Shared>, appointment: Appointment) {
+    // A new watcher may not have applied all writes of the previous one yet.
+    let store = Arc::clone(&shared.store);
+    if let Some(Err(error)) =
+        shared.on_cluster_runtime(async move { store.catch_up(STORE_TIMEOUT).await }).await
+    {
+        return tracing::info!("delaying the Kubernetes watch until the store catches up: {error}");
+    }
+    let (events, mut received) = mpsc::channel(MAX_QUEUED_EVENTS);
+    let watchers = Watchers { shared: Arc::clone(shared), events };
+    let (updates_tx, updates_rx) = watch::channel(Arc::default());
+    // Both tasks are aborted when the session ends.
+    let mut tasks = JoinSet::new();
+    tasks.spawn(watchers.run());
+    tasks.spawn(StatusWriter::new(Arc::clone(shared), appointment).run(updates_rx));
+    let mut session = Session {
+        shared,
+        appointment,
+        mirror: Mirror::new(&shared.controller, tollgate_crds::kinds().iter().map(|kind| kind.kind)),
+        started_at: Instant::now(),
+        pending_events: None,
+        retry_at: None,
+        diffed_revision: None,
+        plan: Plan::default(),
+        is_stale: true,
+        reported_revision: 0,
+        reported_at: Instant::now(),
+        addresses: Addresses::default(),
+        diff_duration: Duration::ZERO,
+        status_duration: Duration::ZERO,
+    };
+    session.mirror.is_standby = appointment.is_standby();
+    let term = shared.member.node.leader_term();
+    tracing::info!(term, "started watching Kubernetes");
+    if appointment.is_standby() {
+        let config_cluster = shared.store.view().registry.config_name().to_owned();
+        tracing::warn!(%config_cluster, "this Kubernetes cluster is a standby: it supplies only its endpoints; see `tollgate kubernetes --help`");
+    }
+    let mut ticker = interval(TICK_INTERVAL);
+    ticker.set_missed_tick_behavior(MissedTickBehavior::Delay);
+    loop {
+        tokio::select! {
+            Some(event) = received.recv() => session.handle_event(event),
+            // A task ends only on failure, which is already logged. The caller restarts the session.
+            _ = tasks.join_next() => return,
+            _ = ticker.tick() => {
+                if !appointment.is_current(shared) {
+                    break;
+                }
+                session.sync_store().await;
+                for reply in shared.differences.take() {
+                    let _request_timed_out = reply.send(session.difference().await);
+                }
+                if let Some(received) = session.pending_updates() {
+                    updates_tx.send_replace(received);
+                }
+            }
+        }
+    }
+    tracing::info!(term, "stopped watching Kubernetes: this node is no longer the watcher");
+}
+
+impl Session<'_> {
+    fn handle_event(&mut self, (kind, event): KindEvent) {
+        self.is_stale = true;
+        if self.mirror.handle_event(kind, event) {
+            let now = Instant::now();
+            let first = self.pending_events.map_or(now, |(first, _)| first);
+            self.pending_events = Some((first, now));
+        }
+    }
+
+    /// Writes the mirror's changes to the store once the current batch of events is complete.
+    async fn sync_store(&mut self) {
+        if self.started_at.elapsed() > INITIAL_LIST_TIMEOUT {
+            for kind in self.mirror.unknown_kinds() {
+                tracing::warn!(kind, "cannot list the kind in Kubernetes; keeping its stored objects");
+                self.handle_event((kind, Event::Stalled));
+            }
+        }
+        if self.retry_at.is_some_and(|retry_at| Instant::now() < retry_at) {
+            return;
+        }
+        let max_delay = MAX_BATCH_DELAY.max(self.diff_duration * BACKOFF_FACTOR);
+        let is_quiet =
+            |(first, last): (Instant, Instant)| last.elapsed() >= DEBOUNCE || first.elapsed() >= max_delay;
+        let stored = self.shared.store.view();
+        let is_due = self.pending_events.map_or(self.diffed_revision != Some(stored.revision), is_quiet);
+        if !is_due {
+            return;
+        }
+        let diff_started = Instant::now();
+        let own = self.own_resources(&stored);
+        let Some(plan) = self.shared.store.with_context(&stored, |known| self.mirror.plan(&own, known))
+        else {
+            return;
+        };
+        self.diff_duration = diff_started.elapsed();
+        (self.pending_events, self.retry_at, self.diffed_revision) = (None, None, Some(stored.revision));
+        for key in &plan.rolled_back {
+            tracing::warn!(%key, "the resource version decreased, as after an etcd restore; using the older version");
+        }
+        for problem in plan.problems.iter().filter(|problem| !self.plan.problems.contains(problem)) {
+            tracing::error!("{problem}");
+        }
+        if let Err(error) = self.write(&stored, &plan.changes).await {
+            self.retry_at = Some(Instant::now() + RETRY_DELAY);
+            self.diffed_revision = None;
+            if let StoreWriteError::Conflict(reason) = &error {
+                tracing::info!("store conflict, syncing Kubernetes resources again: {reason}");
+                self.retry_at = None;
+            } else {
+                tracing::error!("cannot store Kubernetes resources, retrying: {error}");
+            }
+        }
+        self.is_stale = true;
+        self.plan = plan;
+    }
+
+    /// Returns the global resources and this cluster's local objects, and gives the mirror those of other clusters.
+    fn own_resources(&mut self, stored: &StoreView) -> ResourceMap {
+        let own = stored.scoped.of_cluster(self.appointment.cluster());
+        let foreign =
+            stored.resources.iter().filter(|(key, _)| is_local_kind(&key.kind) && !own.contains_key(key));
+        self.mirror.foreign = foreign.map(|(key, stored)| (key.clone(), Arc::clone(stored))).collect();
+        own
+    }
+
+    async fn difference(&mut self) -> Result<Difference, String> {
+        let stored = self.shared.store.view();
+        self.check_cluster(&stored).await?;
+        let own = self.own_resources(&stored);
+        let plan = self.shared.store.with_context(&stored, |known| self.mirror.plan_promotion(&own, known));
+        let plan = plan.ok_or("the cluster's watcher has not listed all kinds yet")?;
+        Ok(Difference::new(
+            plan.changes,
+            &own,
+            self.shared.options.platform_namespaces.iter().cloned().collect(),
+        ))
+    }
+
+    /// Fails unless the API server is still that of the registered cluster. The lists of a rebuilt one are empty.
+    async fn check_cluster(&self, stored: &StoreView) -> Result<(), String> {
+        let Some(cluster) = stored.registry.clusters.get(&self.appointment.cluster()) else { return Ok(()) };
+        let is_same = self.shared.connection.cluster_id().await? == cluster.id;
+        is_same
+            .then_some(())
+            .ok_or_else(|| format!("the API server is no longer that of cluster {}", cluster.name))
+    }
+
+    /// Computes the status updates, or returns `None` if nothing has changed or it is too early.
+    fn pending_updates(&mut self) -> Option<PendingUpdates> {
+        let active = self.shared.config.latest();
+        let addresses = Addresses::find(self.shared, &self.mirror, &active.view.registry);
+        let is_new =
+            self.is_stale || self.reported_revision != active.revision || self.addresses != addresses;
+        if self.pending_events.is_some()
+            || !is_new
+            || self.reported_at.elapsed() < STATUS_INTERVAL.max(self.status_duration * BACKOFF_FACTOR)
+        {
+            return None;
+        }
+        (self.is_stale, self.reported_revision, self.reported_at) = (false, active.revision, Instant::now());
+        self.addresses = addresses;
+        let standby_of = self.appointment.is_standby().then(|| active.view.registry.config_name());
+        let mut store_problems = self.plan.problems.clone();
+        store_problems.extend(
+            standby_of
+                .iter()
+                .flat_map(|name| standby::mismatches(&self.mirror, &active.view.resources, name)),
+        );
+        let view = StatusInputs {
+            standby_of,
+            mirror: &self.mirror,
+            resources: &active.view.resources,
+            compile_problems: &active.problems,
+            store_problems: &store_problems,
+            now: &clock::rfc3339(),
+            addresses: &self.addresses,
+        };
+        let updates = status_updates(&view);
+        self.status_duration = self.reported_at.elapsed();
+        Some(Arc::new(updates))
+    }
+
+    /// Writes changes that were planned against `stored`.
+    async fn write(&self, stored: &Arc<StoreView>, changes: &[Change]) -> Result<(), StoreWriteError> {
+        if changes.is_empty() || Appointment::current(self.shared, stored) != Some(self.appointment) {
+            return Ok(());
+        }
+        self.check_cluster(stored).await.map_err(StoreWriteError::Unreachable)?;
+        for batch in batches(changes) {
+            let (store, view, batch) = (Arc::clone(&self.shared.store), Arc::clone(stored), batch.to_vec());
+            let (count, appointment) = (batch.len(), self.appointment);
+            let task = async move {
+                match appointment {
+                    Appointment::Leader { term } => store.write_as_leader(&batch, term, STORE_TIMEOUT).await,
+                    Appointment::Watcher { cluster, .. } => {
+                        store.write_as_watcher(&batch, (&view, cluster), STORE_TIMEOUT).await
+                    }
+                }
+            };
+            let shutting_down = || Err(StoreWriteError::Unreachable("this node is shutting down".to_owned()));
+            let written = self.shared.on_cluster_runtime(task).await.unwrap_or_else(shutting_down);
+            let outcome = match written {
+                Ok(_) => &self.shared.metrics.proposals_written,
+                Err(_) => &self.shared.metrics.proposals_failed,
+            };
+            outcome.increment(1);
+            let stored = written?;
+            tracing::info!(resources = count, stored, "stored changes from Kubernetes");
+        }
+        Ok(())
+    }
+}

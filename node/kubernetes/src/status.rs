@@ -1,0 +1,360 @@
+//! Builds resource statuses from the problems found during compilation. The result is deterministic, so two nodes that
+//! both write a status agree.
+//!
+//! | kinds | status |
+//! | --- | --- |
+//! | GatewayClass, Envoy Gateway's Backend | Accepted |
+//! | Gateway | see [`gateway`] |
+//! | HTTPRoute, InferencePool | see [`parents`] |
+//! | BackendTLSPolicy, BackendTrafficPolicy, ClientTrafficPolicy, SecurityPolicy | Accepted and ResolvedRefs per affected Gateway |
+//! | Envoy AI Gateway's and Tollgate's kinds | one condition, Accepted or NotAccepted, as in Envoy AI Gateway |
+
+use serde_json::{Value, json};
+use tollgate_cluster::state::resources::ResourceKey;
+use tollgate_config::clusters::is_local_kind;
+use tollgate_config::entry::{ResourceMap, name_of};
+use tollgate_crds::{Problem, Severity};
+
+use super::addresses::Addresses;
+use super::gateway;
+use super::mirror::{Mirror, is_dependency_kind, is_mirrored};
+use super::object::Object;
+use super::ownership::Ownership;
+use super::{parents, standby};
+
+/// Longer messages are truncated for readability. The API server's limit is 32 KiB.
+const MAX_MESSAGE_CHARS: usize = 2_000;
+/// Gateway API's limit for `status.ancestors`.
+const MAX_ANCESTORS: usize = 16;
+/// The condition message of an object without problems.
+pub(super) const NO_PROBLEMS: &str = "no problems found";
+pub(super) const GATEWAY_GROUP: &str = "gateway.networking.k8s.io";
+
+/// The inputs from which statuses are built.
+pub(crate) struct StatusInputs<'a> {
+    pub(crate) mirror: &'a Mirror,
+    /// The stored resources that were compiled.
+    pub resources: &'a ResourceMap,
+    /// The problems found by compiling them.
+    pub(crate) compile_problems: &'a [Problem],
+    /// Problems of objects that could not be stored.
+    pub(crate) store_problems: &'a [Problem],
+    /// The current time in RFC 3339 format.
+    pub now: &'a str,
+    pub(crate) addresses: &'a Addresses,
+    /// The name of the config cluster, if the mirror is of a standby cluster.
+    pub(crate) standby_of: Option<&'a str>,
+}
+
+/// A status to write, because it differs from the one on the API server.
+#[derive(Clone, Debug, PartialEq)]
+pub(crate) struct StatusUpdate {
+    pub key: ResourceKey,
+    pub(crate) api_version: String,
+    pub(crate) uid: String,
+    pub status: Value,
+    /// Set if the status is a list shared with other controllers, to make the write conditional. `None` uses
+    /// server-side apply.
+    pub(crate) resource_version: Option<u64>,
+}
+
+/// The `supportedFeatures` of a GatewayClass, sorted by name as Gateway API requires.
+const FEATURES: [&str; 17] = [
+    "Gateway",
+    "GatewayHTTPListenerIsolation",
+    "GatewayPort8080",
+    "HTTPRoute",
+    "HTTPRouteBackendRequestHeaderModification",
+    "HTTPRouteBackendTimeout",
+    "HTTPRouteHostRewrite",
+    "HTTPRouteMethodMatching",
+    "HTTPRouteParentRefPort",
+    "HTTPRoutePathRedirect",
+    "HTTPRoutePathRewrite",
+    "HTTPRoutePortRedirect",
+    "HTTPRouteQueryParamMatching",
+    "HTTPRouteRequestTimeout",
+    "HTTPRouteResponseHeaderModification",
+    "HTTPRouteSchemeRedirect",
+    "ReferenceGrant",
+];
+
+/// A Kubernetes status condition.
+#[derive(Clone, Debug)]
+pub(super) struct Condition {
+    pub(super) type_name: &'static str,
+    pub(super) is_true: bool,
+    pub(super) reason: &'static str,
+    pub(super) message: String,
+}
+
+/// The reason of a condition if it is true, and if it is false.
+pub(super) type Reasons = (&'static str, &'static str);
+
+/// The problems of one object.
+pub(super) struct Validation<'a> {
+    pub(super) rejected: Vec<&'a Problem>,
+    ignored: Vec<&'a Problem>,
+    /// The object was rejected, and an older version of it is still serving.
+    serves_older_version: bool,
+    /// The name of the config cluster, if the object is a standby copy that matches the one there.
+    copy_of: Option<&'a str>,
+}
+
+/// Returns the status updates for all owned objects.
+pub(crate) fn status_updates(view: &StatusInputs<'_>) -> Vec<StatusUpdate> {
+    let ownership = Ownership::compute(view.mirror, view.resources);
+    let mut updates = Vec::new();
+    for kind in tollgate_crds::kinds() {
+        let objects = view.mirror.objects(kind.kind).filter(|object| ownership.contains(object));
+        updates.extend(objects.filter_map(|object| status_update(view, &ownership, object)));
+    }
+    updates
+}
+
+fn status_update(view: &StatusInputs<'_>, ownership: &Ownership, object: &Object) -> Option<StatusUpdate> {
+    let validation = view.validation(object)?;
+    let version = Some(object.origin.resource_version);
+    let (status, resource_version) = match object.key.kind.as_str() {
+        "ReferenceGrant" | "EnvoyProxy" => return None,
+        kind if is_dependency_kind(kind) => return None,
+        // Leave these to the Envoy controllers. Otherwise both sides would keep overwriting each other.
+        _ if ownership.has_envoy_gateway && is_written_by_envoy(object) => return None,
+        "GatewayClass" | "Backend" => {
+            let accepted = validation.condition("Accepted", ("Accepted", "Invalid"));
+            let mut status = view.conditions_status(object, &[accepted]);
+            if object.key.kind == "GatewayClass" {
+                status["supportedFeatures"] = FEATURES.iter().map(|name| json!({"name": name})).collect();
+            }
+            (status, None)
+        }
+        "Gateway" => (gateway::status(view, (ownership, object), &validation), None),
+        "HTTPRoute" => (parents::route_status(view, (ownership, object), &validation), version),
+        "InferencePool" => (parents::pool_status(view, (ownership, object), &validation)?, version),
+        "BackendTLSPolicy"
+        | "BackendTrafficPolicy"
+        | "ClientTrafficPolicy"
+        | "EnvoyExtensionPolicy"
+        | "SecurityPolicy" => (policy_status(view, (ownership, object), &validation), version),
+        _ => (view.conditions_status(object, &[validation.accepted_or_not()]), None),
+    };
+    let is_exact =
+        !matches!(object.key.kind.as_str(), "GatewayClass" | "Backend" | "Gateway" | "GatewayConfig");
+    if contains_status(&without_pruned_fields(&status, object), &object.status, is_exact) {
+        return None;
+    }
+    let (key, api_version, uid) = (object.key.clone(), object.api_version.clone(), object.origin.uid.clone());
+    Some(StatusUpdate { key, api_version, uid, status, resource_version })
+}
+
+/// Removes the fields that older CRDs prune, so that the status compares equal after a write: `controllerName` of
+/// InferencePools and `supportedFeatures` of GatewayClasses.
+fn without_pruned_fields(status: &Value, object: &Object) -> Value {
+    let mut status = status.clone();
+    let has_conditions = || object.status["conditions"].as_array().is_some_and(|entries| !entries.is_empty());
+    if object.key.kind == "GatewayClass" && object.status["supportedFeatures"].is_null() && has_conditions() {
+        status.as_object_mut().map(|status| status.remove("supportedFeatures"));
+    }
+    if object.key.kind == "InferencePool" {
+        for parent in status["parents"].as_array_mut().into_iter().flatten() {
+            parent.as_object_mut().map(|parent| parent.remove("controllerName"));
+        }
+    }
+    status
+}
+
+/// Whether Envoy Gateway or Envoy AI Gateway writes the same status fields of this object.
+fn is_written_by_envoy(object: &Object) -> bool {
+    let ResourceKey { group, kind, .. } = &object.key;
+    kind == "Backend"
+        || (group == "aigateway.envoyproxy.io" && !matches!(kind.as_str(), "AIGatewayRoute" | "MCPRoute"))
+}
+
+impl<'a> StatusInputs<'a> {
+    /// Collects an object's problems. Returns `None` if its current version has not been compiled yet.
+    fn validation(&self, object: &Object) -> Option<Validation<'a>> {
+        let name = name_of(&object.key);
+        let stored = self.resources.get(&object.key);
+        let for_object = |problems: &'a [Problem]| {
+            problems.iter().filter(|item| item.resource == name).collect::<Vec<_>>()
+        };
+        let store_problems = for_object(self.store_problems);
+        let has_store_problems = !store_problems.is_empty();
+        let mut problems = store_problems;
+        if problems.iter().all(|problem| problem.severity != Severity::Rejected) {
+            problems.extend(for_object(self.compile_problems));
+        }
+        let standby_of = self.standby_of.filter(|_| !is_local_kind(&object.key.kind));
+        let is_stored = || {
+            let versions = stored.zip(object.resource.as_ref());
+            versions.is_some_and(|(stored, read)| match standby_of {
+                Some(_) => standby::is_same(stored, read),
+                None => is_mirrored(stored) && stored.entry.written == read.entry.written,
+            })
+        };
+        if !has_store_problems && !is_stored() {
+            return None;
+        }
+        let (rejected, ignored): (Vec<_>, Vec<_>) =
+            problems.into_iter().partition(|problem| problem.severity == Severity::Rejected);
+        let older = stored
+            .is_some_and(|stored| is_mirrored(stored) && (has_store_problems || stored.entry.good.is_some()));
+        let serves_older_version =
+            older && !rejected.is_empty() && !(has_store_problems && standby_of.is_some());
+        Some(Validation {
+            serves_older_version,
+            copy_of: standby_of.filter(|_| !has_store_problems),
+            rejected,
+            ignored,
+        })
+    }
+
+    /// Builds a status that has only `conditions`.
+    fn conditions_status(&self, object: &Object, conditions: &[Condition]) -> Value {
+        json!({"conditions": self.serialize_conditions(conditions, (object.generation, &object.status["conditions"]))})
+    }
+
+    /// Serializes conditions. A condition whose status is unchanged keeps its `lastTransitionTime`.
+    pub(super) fn serialize_conditions(
+        &self,
+        conditions: &[Condition],
+        (generation, current): (i64, &Value),
+    ) -> Vec<Value> {
+        let written = |Condition { type_name, is_true, reason, message }: &Condition| {
+            let status = if *is_true { "True" } else { "False" };
+            let existing = current.as_array().into_iter().flatten();
+            let mut same = existing.filter(|item| item["type"] == *type_name && item["status"] == status);
+            let transition_time =
+                same.next().and_then(|item| item["lastTransitionTime"].as_str()).unwrap_or(self.now);
+            json!({
+                "type": type_name, "status": status, "reason": reason, "message": message,
+                "observedGeneration": generation, "lastTransitionTime": transition_time,
+            })
+        };
+        conditions.iter().map(written).collect()
+    }
+}
+
+impl Condition {
+    pub(super) fn new(type_name: &'static str, is_true: bool, reasons: Reasons, message: String) -> Self {
+        let (true_reason, false_reason) = reasons;
+        Self { type_name, is_true, reason: if is_true { true_reason } else { false_reason }, message }
+    }
+}
+
+impl Validation<'_> {
+    /// A condition that is true unless the object was rejected.
+    fn condition(&self, type_name: &'static str, reasons: Reasons) -> Condition {
+        Condition::new(type_name, self.rejected.is_empty(), reasons, self.message())
+    }
+
+    /// The single condition that Envoy AI Gateway uses.
+    fn accepted_or_not(&self) -> Condition {
+        let type_name = if self.rejected.is_empty() { "Accepted" } else { "NotAccepted" };
+        let lacks_grant = |problem: &&Problem| {
+            problem.resource.starts_with("QuotaPolicy ") && problem.expected.contains("ReferenceGrant")
+        };
+        let failure =
+            if self.rejected.iter().any(lacks_grant) { "RefNotPermitted" } else { "ReconciliationFailed" };
+        self.condition(type_name, ("ReconciliationSucceeded", failure))
+    }
+
+    /// Joins the problems into a condition message.
+    pub(super) fn message(&self) -> String {
+        let mut messages: Vec<String> =
+            self.rejected.iter().map(|problem| problem_message(problem)).collect();
+        if self.serves_older_version {
+            messages.push("the last good version keeps serving".to_owned());
+        }
+        messages.extend(self.ignored.iter().map(|problem| problem_message(problem)));
+        if messages.is_empty() {
+            messages.push(NO_PROBLEMS.to_owned());
+        }
+        messages
+            .extend(self.copy_of.map(|name| format!("this standby copy matches the config cluster {name}")));
+        truncate_message(&messages.join("; "))
+    }
+}
+
+/// Formats a problem without its location and resource name, which are redundant in the object's own status.
+pub(super) fn problem_message(problem: &Problem) -> String {
+    let text = Problem { location: None, ..problem.clone() }.to_string();
+    text.strip_prefix(&format!("{}: ", problem.resource)).map_or(text.clone(), str::to_owned)
+}
+
+pub(super) fn truncate_message(message: &str) -> String {
+    let mut truncated: String = message.chars().take(MAX_MESSAGE_CHARS).collect();
+    if truncated.len() < message.len() {
+        truncated.push('…');
+    }
+    truncated
+}
+
+/// Builds a policy's status: one entry per affected Gateway, preserving the entries of other controllers.
+fn policy_status(
+    view: &StatusInputs<'_>,
+    (ownership, object): (&Ownership, &Object),
+    validation: &Validation<'_>,
+) -> Value {
+    let current = object.status["ancestors"].as_array().map_or(&[][..], Vec::as_slice);
+    let controller = view.mirror.controller();
+    let mut entries: Vec<Value> =
+        current.iter().filter(|item| item["controllerName"] != controller).cloned().collect();
+    let accepted = validation.condition("Accepted", ("Accepted", "Invalid"));
+    let is_reference = |problem: &&&Problem| problem.field.contains("Ref");
+    let unresolved = validation.rejected.iter().find(is_reference).map(|problem| problem_message(problem));
+    let message = truncate_message(unresolved.as_deref().unwrap_or("all references are resolved"));
+    let resolved =
+        Condition::new("ResolvedRefs", unresolved.is_none(), ("ResolvedRefs", "RefNotFound"), message);
+    for (namespace, name) in affected_gateways(ownership, object) {
+        let reference =
+            json!({"group": GATEWAY_GROUP, "kind": "Gateway", "namespace": namespace, "name": name});
+        let existing = current
+            .iter()
+            .find(|item| item["controllerName"] == controller && item["ancestorRef"] == reference);
+        let existing = existing.map_or(&Value::Null, |item| &item["conditions"]);
+        let conditions =
+            view.serialize_conditions(&[accepted.clone(), resolved.clone()], (object.generation, existing));
+        entries
+            .push(json!({"ancestorRef": reference, "controllerName": controller, "conditions": conditions}));
+    }
+    entries.truncate(MAX_ANCESTORS);
+    json!({"ancestors": entries})
+}
+
+/// The Gateways that a policy targets. A policy with any other kind of target affects all owned Gateways.
+fn affected_gateways<'a>(ownership: &'a Ownership, object: &'a Object) -> Vec<(&'a str, &'a str)> {
+    let spec = object.spec();
+    let several = spec.and_then(|spec| spec["targetRefs"].as_array()).into_iter().flatten();
+    let targets: Vec<&Value> =
+        several.chain(spec.map(|spec| &spec["targetRef"]).filter(|item| item.is_object())).collect();
+    let namespace = object.key.namespace.as_str();
+    if !targets.is_empty() && targets.iter().all(|target| target["kind"] == "Gateway") {
+        let named = targets.iter().filter_map(|target| target["name"].as_str());
+        return named
+            .filter(|name| ownership.has_gateway(namespace, name))
+            .map(|name| (namespace, name))
+            .collect();
+    }
+    ownership.gateways().map(|(namespace, name)| (namespace.as_str(), name.as_str())).collect()
+}
+
+/// Whether `current` already contains `desired`. Extra conditions are allowed unless `is_exact` is set.
+fn contains_status(desired: &Value, current: &Value, is_exact: bool) -> bool {
+    match (desired, current) {
+        (Value::Object(desired), Value::Object(current)) => desired.iter().all(|(name, desired)| {
+            let is_exact = is_exact || name != "conditions";
+            current.get(name).is_some_and(|current| contains_status(desired, current, is_exact))
+        }),
+        (Value::Array(desired), Value::Array(current)) => {
+            let is_present =
+                |item: &Value| current.iter().any(|current| contains_status(item, current, false));
+            (!is_exact || desired.len() == current.len()) && desired.iter().all(is_present)
+        }
+        (desired, current) => desired == current,
+    }
+}
+
+#[cfg(test)]
+#[path = "status_test.rs"]
+mod tests;

@@ -1,0 +1,200 @@
+//! This node's membership in the cluster: health checks, leaving and shutdown. Cluster tasks have their own runtime, so
+//! that client requests do not delay consensus.
+
+#![warn(warnings)]
+#![allow(missing_docs, reason = "the crate is internal, and a field whose name says enough has no comment")]
+#![allow(clippy::missing_panics_doc, reason = "each `expect` says why it cannot fail")]
+
+pub mod usage_stats;
+
+use std::path::{Path, PathBuf};
+use std::sync::Arc;
+use std::time::Duration;
+
+use tokio::runtime::{Handle, Runtime};
+use tokio::sync::watch;
+use tokio::time::{Instant, sleep};
+use tollgate_cluster::gossip::view::ServingState;
+use tollgate_cluster::run::{Node, Wallets};
+use tollgate_cluster::state::Proposal;
+use tollgate_cluster::state::nodes::NodeRemoval;
+use tollgate_cluster::wallet::clock;
+
+use crate::usage_stats::UsageStatsRegistry;
+
+/// The cluster node, its wallet and the runtime that runs them.
+pub struct Member {
+    pub node: Node,
+    pub wallet: Arc<Wallets>,
+    /// Usage statistics of past responses.
+    pub usage_stats: UsageStatsRegistry,
+    runtime: Runtime,
+    data: PathBuf,
+    /// Set when the node is asked to leave the cluster permanently.
+    leave_requested: watch::Sender<bool>,
+}
+
+impl AsRef<Node> for Member {
+    fn as_ref(&self) -> &Node {
+        &self.node
+    }
+}
+
+impl Member {
+    /// Wraps a started node. `runtime` runs its tasks, and `data` is its data folder.
+    pub fn new(node: Node, wallet: Arc<Wallets>, runtime: Runtime, data: PathBuf) -> Self {
+        Self {
+            node,
+            wallet,
+            usage_stats: UsageStatsRegistry::default(),
+            runtime,
+            data,
+            leave_requested: watch::Sender::new(false),
+        }
+    }
+
+    /// The runtime for cluster tasks.
+    pub fn runtime(&self) -> &Handle {
+        self.runtime.handle()
+    }
+
+    /// The number of live nodes known through gossip, including this one.
+    pub fn node_count(&self) -> u64 {
+        let others = self.node.gossip().peers().borrow().keys().filter(|id| **id != self.node.id()).count();
+        others as u64 + 1
+    }
+
+    /// The failure that prevents this node from admitting requests, if any.
+    pub fn failure(&self) -> Option<String> {
+        self.wallet.failure().or_else(|| self.node.failure())
+    }
+
+    /// The reason why this node cannot reach consensus with the others, if any.
+    pub fn partition_reason(&self) -> Option<String> {
+        self.partition_reason_before(Duration::ZERO)
+    }
+
+    /// Like `partition_reason`, but ignores the leader's silence during the last `elapsed`.
+    pub fn partition_reason_before(&self, elapsed: Duration) -> Option<String> {
+        self.node.quorum_problem().or_else(|| {
+            // Gossip does not see a partition that is one-way or blocks only TCP.
+            let silence = self.wallet.leader_silence().saturating_sub(elapsed);
+            let is_long = silence > LEADER_TIMEOUT.0 + LEADER_TIMEOUT.1 * self.node.round_trip();
+            is_long.then(|| format!("the leader has not responded for {} s", silence.as_secs()))
+        })
+    }
+
+    /// Whether all nodes can read the gateway's IDs for stored objects. Not so during an upgrade from a release that
+    /// cannot.
+    pub fn issues_object_ids(&self) -> bool {
+        const SINCE_FORMAT: u32 = 5;
+        self.node
+            .replica()
+            .with_state(|state| state.cluster().is_some_and(|cluster| cluster.format >= SINCE_FORMAT))
+    }
+
+    /// Asks the node to stop and leave the cluster permanently. Fails if it is the only voter.
+    pub fn request_leave(&self) -> Result<(), String> {
+        let metrics = self.node.metrics();
+        let voters: Vec<u64> = metrics.membership_config.membership().voter_ids().collect();
+        if voters == [self.node.id()] {
+            return Err("this node is the only voter: promote another node before it leaves".to_owned());
+        }
+        self.leave_requested.send_replace(true); // A node that is still starting reads this later.
+        Ok(())
+    }
+
+    /// Waits until the node is asked to leave.
+    pub async fn wait_for_leave(&self) {
+        let mut leaves = self.leave_requested.subscribe();
+        let _never_closed = leaves.wait_for(|leaves| *leaves).await;
+    }
+
+    /// Returns a failure that only a restart can repair. Returns `None` while the disk is full, because a restart would
+    /// fail and the node is more useful running.
+    pub fn restart_reason(&self) -> Option<String> {
+        self.node.failure().filter(|_| has_disk_space(&self.data))
+    }
+
+    /// Waits until `restart_reason` returns a failure.
+    pub async fn wait_for_restart(&self) -> String {
+        loop {
+            sleep(FAILURE_POLL_INTERVAL).await;
+            if let Some(failure) = self.restart_reason() {
+                return failure;
+            }
+        }
+    }
+
+    /// Announces through gossip that this node accepts no more requests.
+    pub fn announce_draining(&self) {
+        let duty =
+            if *self.leave_requested.borrow() { ServingState::Leaving } else { ServingState::Draining };
+        self.node.gossip().announce_serving_state(duty);
+    }
+
+    /// Reports outstanding usage, transfers leadership and stops the node. Other references to this `Member` remain
+    /// valid, but their cluster calls are no longer served.
+    pub fn stop(&self, timeout: Duration) {
+        self.runtime.block_on(async {
+            if self.node.failure().is_some() {
+                self.wallet.abandon().await; // A failed node reports its usage at the next start.
+            } else if !self.wallet.drain(timeout).await {
+                tracing::warn!(
+                    "some usage was not reported to the cluster; it will be reported when this node restarts"
+                );
+            }
+            if *self.leave_requested.borrow() {
+                self.leave().await;
+            }
+            self.node.stop().await;
+        });
+    }
+
+    /// Waits until this node is no longer a voter, then removes it from the cluster.
+    async fn leave(&self) {
+        self.node.gossip().announce_serving_state(ServingState::Leaving);
+        self.node.transfer_leadership().await;
+        let deadline = Instant::now() + LEAVE_TIMEOUT;
+        while self.node.is_voter() && Instant::now() < deadline {
+            sleep(VOTER_POLL_INTERVAL).await;
+        }
+        if self.node.is_voter() {
+            tracing::error!(
+                "this node is still a voter, so it has not left the cluster; run `tollgate node forget` when another node can replace it"
+            );
+            return;
+        }
+        let removal = NodeRemoval { node: self.node.id(), at: clock::stamp() };
+        match self.node.forward().write_idempotent(Proposal::Forget(removal), LEAVE_TIMEOUT).await {
+            Ok(_) => {
+                tracing::info!("left the cluster permanently; the data folder is no longer needed");
+                let _also_detected_at_start = std::fs::write(self.data.join(REMOVED_MARKER), "");
+            }
+            Err(error) => tracing::error!("cannot remove this node from the cluster: {error}"),
+        }
+    }
+}
+
+/// Tests whether `DISK_PROBE_BYTES` can be written in `folder`. A failing disk may report the error only on sync.
+fn has_disk_space(folder: &Path) -> bool {
+    let file = folder.join("room");
+    let is_written = std::fs::write(&file, vec![0xA5; DISK_PROBE_BYTES])
+        .and_then(|()| std::fs::File::open(&file)?.sync_all())
+        .is_ok();
+    std::fs::remove_file(&file).is_ok() && is_written
+}
+
+/// A file with this name marks the data folder of a node that is no longer a member.
+pub const REMOVED_MARKER: &str = "removed";
+/// The size of the test file. It is more disk space than a node needs to start.
+const DISK_PROBE_BYTES: usize = 8 * 1024 * 1024;
+/// How long the leader may be silent before this node reports a partition: a fixed time plus a number of round trips.
+/// The sum is longer than most leader elections.
+const LEADER_TIMEOUT: (Duration, u32) = (Duration::from_secs(3), 5);
+const FAILURE_POLL_INTERVAL: Duration = Duration::from_secs(2);
+
+/// Timeout for each step of leaving: losing the vote, and being removed.
+const LEAVE_TIMEOUT: Duration = Duration::from_secs(30);
+/// How often a leaving node checks whether it is still a voter.
+const VOTER_POLL_INTERVAL: Duration = Duration::from_millis(100);

@@ -1,0 +1,112 @@
+//! Response statistics per consumer and model, used to estimate the cost of requests. All workers share them.
+
+mod conversations;
+
+use std::hash::{BuildHasher as _, BuildHasherDefault, DefaultHasher};
+use std::sync::{Arc, Mutex, PoisonError};
+
+use hashbrown::HashMap;
+use tollgate_ratelimit::response::{LengthCache, ModelProfile};
+
+use conversations::Conversations;
+
+/// Max consumer and model pairs. The statistics are cleared when this is reached.
+const MAX_PAIRS: usize = 10_000;
+
+/// The statistics for one consumer and model.
+#[derive(Clone)]
+pub struct UsageStats {
+    /// The response lengths of this consumer with this model.
+    consumer: Arc<ModelProfile>,
+    /// Calls of provider-hosted tools, such as web search, per response. Only requests that offer such tools count.
+    tool_uses: Arc<ModelProfile>,
+    conversations: Arc<Conversations>,
+    by_request_size: Arc<LengthCache>,
+    /// Hash of the model name, which identifies the model in `by_request_size`.
+    model_hash: u64,
+    /// The model's statistics across all consumers, including its token rate and tokens per byte.
+    pub model: Arc<ModelProfile>,
+}
+
+/// Statistics keyed by consumer and model.
+type Profiles = HashMap<(String, String), Arc<ModelProfile>>;
+
+/// The statistics of all consumers and models.
+#[derive(Default)]
+pub struct UsageStatsRegistry {
+    lengths: Mutex<Profiles>,
+    tool_uses: Mutex<Profiles>,
+    conversations: Arc<Conversations>,
+    by_request_size: Arc<LengthCache>,
+}
+
+impl UsageStatsRegistry {
+    /// Returns the statistics for a consumer and model. The empty consumer name holds those of all consumers.
+    pub fn get(&self, consumer: &str, model: &str) -> UsageStats {
+        let find = |profiles: &Mutex<Profiles>, consumer: &str| {
+            let mut all = profiles.lock().unwrap_or_else(PoisonError::into_inner);
+            if all.len() >= MAX_PAIRS {
+                all.clear();
+            }
+            Arc::clone(all.entry((consumer.to_owned(), model.to_owned())).or_default())
+        };
+        UsageStats {
+            consumer: find(&self.lengths, consumer),
+            tool_uses: find(&self.tool_uses, consumer),
+            model: find(&self.lengths, ""),
+            conversations: Arc::clone(&self.conversations),
+            by_request_size: Arc::clone(&self.by_request_size),
+            model_hash: BuildHasherDefault::<DefaultHasher>::default().hash_one(model),
+        }
+    }
+}
+
+impl UsageStats {
+    /// Returns a quantile of the response length in tokens. For example, `thousandths` = 500 gives the median.
+    pub fn length(&self, thousandths: u64) -> Option<u64> {
+        self.consumer.length_quantile(thousandths).or_else(|| self.model.length_quantile(thousandths))
+    }
+
+    /// Whether the consumer's responses, or all of the model's, have had about the same length.
+    pub fn has_uniform_lengths(&self) -> bool {
+        self.consumer.has_uniform_lengths() || self.model.has_uniform_lengths()
+    }
+
+    /// Returns the longest response to requests of a similar size, if enough were seen.
+    pub fn length_by_request_size(&self, request_bytes: usize) -> Option<u64> {
+        self.by_request_size.max_tokens(self.model_hash, request_bytes as u64)
+    }
+
+    /// Returns a quantile of the number of hosted tool calls per response, among requests that offer hosted tools.
+    pub fn tool_uses(&self, thousandths: u64) -> Option<u64> {
+        self.tool_uses.length_quantile(thousandths)
+    }
+
+    /// Records the number of hosted tool calls in a response whose request offered hosted tools.
+    pub fn record_tool_uses(&self, uses: u64) {
+        self.tool_uses.record_length(uses, false);
+    }
+
+    /// Returns the length in tokens of the conversation that ends with response `id`.
+    pub fn conversation(&self, id: &str) -> Option<u64> {
+        self.conversations.tokens(id)
+    }
+
+    /// Records the length of the conversation that ends with response `id`, which a later request may continue.
+    pub fn record_conversation(&self, id: &str, tokens: u64) {
+        self.conversations.record(id, tokens);
+    }
+
+    /// Records the length of a finished response.
+    pub fn record_length(&self, request_bytes: usize, tokens: u64, was_truncated: bool) {
+        // A response that reached its limit counts as complete if similar requests got exactly this length.
+        let was_truncated = was_truncated && self.length_by_request_size(request_bytes) != Some(tokens);
+        self.by_request_size.record(
+            self.model_hash,
+            request_bytes as u64,
+            if was_truncated { 2 * tokens } else { tokens },
+        );
+        self.consumer.record_length(tokens, was_truncated);
+        self.model.record_length(tokens, was_truncated);
+    }
+}

@@ -1,0 +1,66 @@
+//! Predicts the admission of a request from the same estimate as a real one, but reserves nothing.
+
+use tollgate_ratelimit::budget::OnExhausted;
+use tollgate_ratelimit::overrides::BucketLimit;
+
+use super::bill;
+use super::estimate::Stage;
+use super::reserve::estimate;
+use crate::forward::{self, Tried};
+use crate::quota::{self, Share};
+use crate::refusal::Refusal;
+use crate::refusal::budget::BudgetRefusal;
+use crate::refusal::budget_state::BudgetState;
+use crate::route::Routed;
+
+/// Why the budgets would not pay for a request at one candidate, and what happens then.
+pub(crate) type Unpaid = (Refusal, OnExhausted);
+
+/// Checks that the budgets could pay for the request at `candidate`, once running requests have released their
+/// reservations.
+pub(crate) async fn check(routed: Routed<'_>, candidate: usize) -> Result<(), Unpaid> {
+    let (member, refuse) = (&routed.gateway.member, |refusal| (refusal, OnExhausted::Refuse));
+    let mut estimate = estimate(routed, candidate).await.map_err(refuse)?;
+    estimate.refine().await.map_err(refuse)?;
+    estimate.update_bound();
+    let smallest =
+        estimate.decide(Stage::Counted { max_length: u64::MAX }).last().map_or(0, |size| size.length);
+    let (amounts, shares) = (estimate.amounts(smallest).map_err(refuse)?, &estimate.account.shares);
+    let can_pay = |&(share, amount): &(&Share, u64)| {
+        let unspent = quota::unspent(member, share).min(shares.standing(member, share).left());
+        // A bounded budget also pays from this node's allowance. At least one unit is reserved.
+        !bill::is_enforced(&share.budget)
+            || amount.max(1) <= unspent.max(share.allotment.avail(member.wallet.now()))
+    };
+    let parts = || shares.iter().zip(amounts.iter().copied());
+    let has_alternative = |share: &Share| {
+        let group = share.budget.alternative_group;
+        group.is_some() && parts().any(|other| other.0.budget.alternative_group == group && can_pay(&other))
+    };
+    let Some((share, amount)) = parts().find(|part| !can_pay(part) && !has_alternative(part.0)) else {
+        return Ok(());
+    };
+    let standing = shares.standing(member, share);
+    let state = Box::new(BudgetState::new(&share.budget, amount, standing.remaining(), standing));
+    let is_too_large = amount.max(1) > standing.limit.max(BucketLimit::of(&share.budget.budget).capacity);
+    let refusal =
+        if is_too_large { BudgetRefusal::OverBudget(state) } else { BudgetRefusal::Exhausted(state) };
+    Err((refusal.into(), share.budget.budget.on_exhausted))
+}
+
+/// Returns the candidate that would get the request, or else the one whose budgets would refuse it. `verdicts` has the
+/// result of [`check`] for each candidate. `None` if the rule has no usable candidate.
+pub(crate) fn deciding_candidate(routed: Routed<'_>, verdicts: &[Result<(), Unpaid>]) -> Option<usize> {
+    let Routed { gateway, plan, accepted } = routed;
+    let mut skipped: Tried =
+        plan.rule.candidates.iter().map(|candidate| candidate.is_context_fallback).collect();
+    let mut first = None;
+    while let Some(candidate) = forward::choose(gateway, plan, &accepted.peek.model, &skipped) {
+        if !matches!(verdicts[candidate], Err((_, OnExhausted::NextPriority))) {
+            return Some(candidate);
+        }
+        skipped[candidate] = true;
+        first.get_or_insert(candidate);
+    }
+    first
+}

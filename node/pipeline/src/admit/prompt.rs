@@ -1,0 +1,136 @@
+//! Bounds the tokens of a request's prompt: cheaply by its bytes, then with a tokenizer, then by asking the provider.
+
+use std::sync::{Arc, LazyLock};
+
+use tollgate_api::bound::{self, Bound, CacheScope, CountCache};
+use tollgate_api::endpoint::Endpoint;
+use tollgate_runtime::compute;
+
+use crate::accept::{Accepted, Kind};
+use crate::quota::Account;
+use crate::refusal::Refusal;
+use crate::refusal::budget::BudgetRefusal;
+use crate::route::Routed;
+
+/// Larger bodies are tokenized on a blocking thread, so that other requests are not delayed.
+const MAX_INLINE_COUNT_BYTES: usize = 16 * 1024;
+static COUNTS: LazyLock<CountCache> = LazyLock::new(CountCache::default);
+/// The assumed number of provider tokens per 1,000 tokens counted here, until the provider has reported a count. The
+/// newest Claude models produce up to 50% more tokens than OpenAI's for the same text.
+const DEFAULT_TOKENS_PER_1000: u64 = 1_500;
+/// Anthropic calls its count an estimate, so a provider's count is increased by 1/N.
+const PROVIDER_MARGIN: u64 = 50;
+
+/// What is known about the size of a prompt.
+pub(super) struct Prompt {
+    /// The contents of the request, with its text measured in bytes.
+    pub(super) request: Bound,
+    body_bytes: usize,
+    /// The tokens of the stored conversation that the request continues: 0 if there is none, and `None` if this node
+    /// did not serve that conversation.
+    stored: Option<u64>,
+    /// The contents as measured by the local tokenizer.
+    counted: Option<Box<Bound>>,
+    /// The provider's count of the whole prompt.
+    pub(super) reported: Option<u64>,
+}
+
+impl Prompt {
+    pub(super) fn new(accepted: &Accepted, account: &Account) -> Self {
+        let Accepted { peek, body, .. } = accepted;
+        if let reported @ Some(tokens) = accepted.session_tokens {
+            // Audio output is not counted as it arrives, so it is capped instead.
+            let request = Bound { has_hidden_output: true, ..Bound::from_input(tokens) };
+            return Self { request, body_bytes: body.len(), stored: Some(0), counted: None, reported };
+        }
+        // Without budgets, only an estimate of the input is needed. The size of a file does not indicate its tokens.
+        let needs_inspection =
+            || !account.covering.is_empty() || peek.form.is_some() || bound::may_have_attachments(body);
+        let request = match accepted.kind {
+            Kind::Model(endpoint) if needs_inspection() => {
+                bound::bound_peeked(endpoint, peek, body, account.facts.images())
+            }
+            Kind::Model(_) => Bound::from_input(body.len() as u64),
+            Kind::Http | Kind::Mcp | Kind::Object(_) => Bound::from_input(0),
+        };
+        let conversation = || account.usage_stats.conversation(&bound::previous_response(body)?);
+        let stored = if request.is_continuation { conversation() } else { Some(0) };
+        Self { request, body_bytes: body.len(), stored, counted: None, reported: None }
+    }
+
+    /// Counts the tokens of the text, which are far fewer than its bytes, and the pages of documents.
+    pub(super) async fn count(
+        &mut self,
+        Routed { plan, accepted, .. }: Routed<'_>,
+        endpoint: Endpoint,
+        model: &str,
+        account: &Account,
+    ) -> Result<(), Refusal> {
+        let (body, model, images) = (accepted.body.clone(), model.to_owned(), account.facts.images());
+        let is_quick = body.len() <= MAX_INLINE_COUNT_BYTES && !self.request.attachments.has_documents;
+        let row = Arc::clone(&account.key);
+        let count = move || {
+            let cache = CacheScope { cache: &COUNTS, owner: &row.consumer };
+            bound::count_cached((endpoint, &body), &model, images, Some(cache))
+        };
+        let counted =
+            if is_quick { Ok(count()) } else { compute::run(plan.caller.consumer.name(), count).await };
+        let reason = "counting the input tokens failed";
+        self.counted = Some(Box::new(counted.map_err(|_| BudgetRefusal::NoQuorum { budget: None, reason })?));
+        Ok(())
+    }
+
+    /// The max tokens of the prompt. Content of unknown size may fill the context window.
+    pub(super) fn max_tokens(&self, model: &str, account: &Account) -> u64 {
+        if let Some(reported) = self.reported {
+            return reported.saturating_add(reported / PROVIDER_MARGIN);
+        }
+        let inline = self.text_tokens(model, account).saturating_add(self.best().attachments.tokens);
+        match self.stored.filter(|_| !self.best().has_references) {
+            Some(stored) => inline.saturating_add(stored),
+            None => inline.max(account.facts.context_window()),
+        }
+    }
+
+    /// The max tokens of the text alone. The local count is scaled by a ratio learned from the provider's reported
+    /// usage.
+    pub(super) fn text_tokens(&self, model: &str, account: &Account) -> u64 {
+        let Some(counted) = &self.counted else { return self.request.input };
+        let default_ratio = if bound::is_exact(model) { 1_000 } else { DEFAULT_TOKENS_PER_1000 };
+        account.usage_stats.model.calibrate_input(counted.input, default_ratio).min(self.request.input)
+    }
+
+    /// The likely tokens of the prompt, for when the provider reports no usage.
+    pub(super) fn typical_tokens(&self) -> u64 {
+        let inline = match &self.counted {
+            Some(counted) => counted.input.saturating_add(counted.attachments.typical_tokens),
+            None => self.request.typical_input(self.body_bytes),
+        };
+        self.reported.unwrap_or_else(|| inline.saturating_add(self.stored.unwrap_or(0)))
+    }
+
+    /// The local tokenizer's count, if it covers the whole prompt.
+    pub(super) fn counted_tokens(&self) -> Option<u64> {
+        let is_only_text = |counted: &&Bound| {
+            !counted.has_references && !counted.is_continuation && counted.attachments.tokens == 0
+        };
+        self.counted.as_deref().filter(is_only_text).map(|counted| counted.input)
+    }
+
+    /// Whether the provider's count may be far below `max_tokens`.
+    pub(super) fn is_uncertain(&self) -> bool {
+        self.is_unknown() || (self.reported.is_none() && self.best().attachments.has_documents)
+    }
+
+    /// Whether the prompt has content whose size cannot even be estimated.
+    pub(super) fn is_unknown(&self) -> bool {
+        let best = self.best();
+        // A document whose pages were not counted is still estimated by its size.
+        self.reported.is_none()
+            && (self.stored.is_none() || (best.has_references && !best.attachments.has_documents))
+    }
+
+    fn best(&self) -> &Bound {
+        self.counted.as_deref().unwrap_or(&self.request)
+    }
+}

@@ -1,0 +1,423 @@
+//! Acquires the reservation for one candidate, and waits if other requests have reserved the quota.
+//!
+//! ```text
+//! budgets are ample ─▶ reserve the max cost
+//!        │ no
+//!        ▼
+//! count the input ─▶ choose a length ─▶ reserve ─┬▶ grow with the response
+//!                           ▲                    │ exhausted for this window
+//!                           └─ a shorter length ─┘
+//! ```
+
+use std::sync::Arc;
+use std::time::{Duration, Instant};
+
+use http::StatusCode;
+use tollgate_ratelimit::budget::{Enforcement, OnExhausted};
+use tollgate_ratelimit::unit::Amount;
+use tollgate_ratelimit::wallet::{RefusalReason, Refused};
+use tollgate_ratelimit::window::Window;
+
+use super::account::account;
+use super::active::ActiveReservation;
+use super::decision::{ReservationSize, ReservationSizes};
+use super::estimate::{CostEstimate, QUANTILES, Stage};
+use crate::gateway::Gateway;
+use crate::quota::{self, Remaining, Share};
+use crate::refusal::Refusal;
+use crate::refusal::budget::BudgetRefusal;
+use crate::refusal::budget_state::BudgetState;
+use crate::route::Routed;
+
+/// While waiting for other requests to release quota, the backoff is 1/N of the time waited so far. Jitter scales it to
+/// 50-100%.
+const BACKOFF_DIVISOR: u32 = 8;
+const MIN_BACKOFF: Duration = Duration::from_millis(10);
+const MAX_BACKOFF: Duration = Duration::from_millis(200);
+/// The max number of times that a request reads the balance again after the cluster refused an amount that the balance
+/// seemed to cover.
+const MAX_OUTDATED_READS: u32 = 6;
+/// A request waits at least this long for the cluster to register a new budget.
+const MIN_NEW_BUDGET_WAIT: Duration = Duration::from_secs(1);
+
+/// A failed reservation: the refusal, and whether to try another candidate.
+pub(super) struct Denial {
+    pub(super) refusal: Refusal,
+    pub(super) on_exhausted: OnExhausted,
+    /// The budget that refused.
+    pub(super) share: Option<Share>,
+}
+
+impl From<BudgetRefusal> for Denial {
+    fn from(refusal: BudgetRefusal) -> Self {
+        Refusal::from(refusal).into()
+    }
+}
+
+impl From<Refusal> for Denial {
+    fn from(refusal: Refusal) -> Self {
+        Self { refusal, on_exhausted: OnExhausted::Refuse, share: None }
+    }
+}
+
+impl Denial {
+    /// Records the denial for the budget warnings and the readiness probe.
+    pub(super) fn record(&self, gateway: &Gateway) {
+        if let (Refusal::Budget(BudgetRefusal::Exhausted(state)), Some(share)) = (&self.refusal, &self.share)
+        {
+            gateway.history.exhausted.record_refusal(share.allotment.name(), state.requested_and_left());
+        } else if self.is_inconclusive() {
+            gateway.member.wallet.record_unreachable();
+        }
+    }
+
+    /// Whether other requests have reserved the missing quota, so that waiting may help.
+    pub(super) fn is_temporary(&self) -> bool {
+        matches!(self.refusal, Refusal::Budget(BudgetRefusal::Contended { .. }))
+    }
+
+    /// Turns an exhausted budget into a temporary refusal that suggests a retry after `wait`.
+    fn into_temporary(self, wait: Duration) -> Self {
+        if let Refusal::Budget(BudgetRefusal::Exhausted(state)) = self.refusal {
+            return Self { refusal: BudgetRefusal::Contended { state, wait }.into(), ..self };
+        }
+        self
+    }
+
+    /// Whether the budget cannot pay this amount in the current window.
+    fn is_final(&self) -> bool {
+        matches!(self.refusal, Refusal::Budget(BudgetRefusal::Exhausted(_) | BudgetRefusal::OverBudget(_)))
+    }
+
+    /// Whether the cluster gave no decision, for example because of a timeout.
+    fn is_inconclusive(&self) -> bool {
+        matches!(self.refusal, Refusal::Budget(BudgetRefusal::NoQuorum { .. }))
+    }
+}
+
+/// Whether another candidate could serve the request.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum OtherCandidates {
+    Available,
+    None,
+}
+
+/// Reserves the request's cost at one candidate.
+pub(super) async fn reserve_for(
+    routed: Routed<'_>,
+    candidate: usize,
+    others: OtherCandidates,
+) -> Result<Box<ActiveReservation>, Denial> {
+    let (gateway, estimate) = (routed.gateway, estimate(routed, candidate).await?);
+    let wait = gateway.admission_wait();
+    let started = Instant::now();
+    let mut deadline = started + wait;
+    let final_deadline = deadline + gateway.limits.contention_wait;
+    let mut pending = PendingReservation { routed, estimate, started, final_deadline };
+    let mut contention = None;
+    if let Some(&full) = pending.estimate.decide(Stage::UpperBound).first() {
+        let last_denial = match pending.reserve(full, deadline).await? {
+            Ok(active) => return Ok(active),
+            Err(denial) => denial,
+        };
+        if !pending.estimate.can_refine() {
+            return Box::pin(pending.wait(last_denial, others)).await;
+        }
+        contention = Some(last_denial).filter(Denial::is_temporary);
+    }
+    let count_started = Instant::now();
+    Box::pin(pending.estimate.refine()).await?;
+    let counting = count_started.elapsed(); // Not part of the wait.
+    deadline += counting;
+    pending.final_deadline += counting;
+    match Box::pin(pending.try_all(others, deadline)).await? {
+        Ok(active) => Ok(active),
+        // If the second attempt only timed out, the first refusal is more informative.
+        Err(denial) => {
+            let last_denial = contention.filter(|_| denial.is_inconclusive()).unwrap_or(denial);
+            Box::pin(pending.wait(last_denial, others)).await
+        }
+    }
+}
+
+/// Estimates the request's cost. If one of its budgets is new, waits for the cluster to register it.
+pub(super) async fn estimate(routed: Routed<'_>, candidate: usize) -> Result<CostEstimate<'_>, Refusal> {
+    let mut deadline = None;
+    let new_deadline = || Instant::now() + routed.gateway.admission_wait().max(MIN_NEW_BUDGET_WAIT);
+    loop {
+        match CostEstimate::new(routed, candidate) {
+            Err(Refusal::Budget(BudgetRefusal::NoQuorum { budget: Some(_), .. }))
+                if Instant::now() < *deadline.get_or_insert_with(new_deadline) => {}
+            estimate => return estimate,
+        }
+        tokio::time::sleep(MIN_BACKOFF).await;
+    }
+}
+
+/// Whether `share` also covers the request at `candidate`.
+pub(super) fn covers(share: &Share, routed: Routed<'_>, candidate: usize) -> bool {
+    let account = account(routed, candidate);
+    account.is_ok_and(|account| {
+        account.shares.iter().any(|other| other.allotment.name() == share.allotment.name())
+    })
+}
+
+/// A reservation in progress for one candidate.
+struct PendingReservation<'a> {
+    routed: Routed<'a>,
+    estimate: CostEstimate<'a>,
+    started: Instant,
+    /// Each further attempt gets its own timeout, which is seconds in a multi-region cluster. This bounds their sum.
+    final_deadline: Instant,
+}
+
+impl PendingReservation<'_> {
+    /// Tries each reservation size in turn. The inner error means that none is available now, and the outer error is
+    /// final.
+    async fn try_all(
+        &mut self,
+        others: OtherCandidates,
+        mut deadline: Instant,
+    ) -> Result<Result<Box<ActiveReservation>, Denial>, Denial> {
+        self.estimate.update_bound();
+        let mut may_start_small = !self.estimate.has_large_reservations();
+        let mut sizes = self.estimate.decide(Stage::Counted { max_length: u64::MAX });
+        let (mut last_denial, mut outdated_reads): (Option<Denial>, _) = (None, 0..MAX_OUTDATED_READS);
+        while !sizes.is_empty() {
+            let (size, now) = (sizes.remove(0), Instant::now());
+            // Keep half of the time for the next size.
+            let until =
+                if size.is_generous { now + deadline.saturating_duration_since(now) / 2 } else { deadline };
+            let denial = match self.reserve(size, until).await? {
+                // Other requests made large reservations while this request waited. They could take the quota that it
+                // needs to grow, so choose the size again.
+                Ok(active)
+                    if may_start_small && active.is_growing() && self.estimate.has_large_reservations() =>
+                {
+                    drop(active);
+                    (may_start_small, sizes) =
+                        (false, self.estimate.decide(Stage::Counted { max_length: u64::MAX }));
+                    deadline = Instant::now() + self.routed.gateway.admission_wait();
+                    continue;
+                }
+                Ok(active) => return Ok(Ok(active)),
+                Err(denial) => denial,
+            };
+            let should_fail_over =
+                denial.on_exhausted == OnExhausted::NextPriority && others == OtherCandidates::Available;
+            if sizes.is_empty() && denial.is_final() {
+                sizes = self.shorter_sizes(size, outdated_reads.next()).await;
+                deadline = deadline.max(Instant::now() + self.routed.gateway.admission_wait());
+            }
+            // A timeout is less informative than an earlier refusal.
+            if last_denial.is_none() || !denial.is_inconclusive() {
+                last_denial = Some(denial);
+            }
+            if !size.is_generous
+                && (should_fail_over || last_denial.as_ref().is_some_and(Denial::is_temporary))
+            {
+                break;
+            }
+        }
+        let no_backend =
+            || Denial::from(Refusal::NoBackend { route: self.routed.plan.rule.route.to_string() });
+        let last_denial = last_denial.unwrap_or_else(no_backend);
+        Ok(Err(if self.is_provisional(&last_denial) {
+            last_denial.into_temporary(self.typical_duration())
+        } else {
+            last_denial
+        }))
+    }
+
+    /// Decides again after the cluster refused `size`, which means that this node's balance was outdated. The balance
+    /// is read again a few times. After that, each refusal halves the length.
+    async fn shorter_sizes(&self, size: ReservationSize, outdated_reads: Option<u32>) -> ReservationSizes {
+        let max_length =
+            if outdated_reads.is_some() { size.length.saturating_sub(1) } else { size.length / 2 };
+        let decide = || {
+            let mut sizes = self.estimate.decide(Stage::Counted { max_length });
+            sizes.retain(|next| next.length < size.length);
+            sizes
+        };
+        if let Some(reads) = outdated_reads.filter(|_| !decide().is_empty()) {
+            tokio::time::sleep(MIN_BACKOFF * reads).await;
+        }
+        decide()
+    }
+
+    /// Whether a refusal is based on default response lengths, while in-flight requests will soon provide real ones.
+    fn is_provisional(&self, denial: &Denial) -> bool {
+        let is_final = matches!(denial.refusal, Refusal::Budget(BudgetRefusal::Exhausted(_)));
+        let is_unknown =
+            self.estimate.limits_output() && self.estimate.account.usage_stats.length(QUANTILES[1]).is_none();
+        is_final && is_unknown && denial.share.as_ref().is_some_and(|share| share.allotment.is_held())
+    }
+
+    /// Retries until other requests release enough quota, a leader is elected, or the wait times out.
+    async fn wait(
+        &mut self,
+        mut last_denial: Denial,
+        others: OtherCandidates,
+    ) -> Result<Box<ActiveReservation>, Denial> {
+        let limits = &self.routed.gateway.limits;
+        let permit = limits.long_waiters.try_acquire();
+        let max_wait =
+            if permit.is_ok() { limits.contention_wait } else { self.routed.gateway.admission_wait() };
+        let started = Instant::now();
+        // The last attempt needs its whole timeout. Otherwise it would settle for a smaller reservation.
+        let time_left = self.final_deadline.saturating_duration_since(started);
+        let contention_wait = max_wait.min(time_left.saturating_sub(self.routed.gateway.admission_wait()));
+        loop {
+            let waited = started.elapsed();
+            let max_wait = if last_denial.is_temporary() {
+                contention_wait
+            } else if last_denial.is_inconclusive()
+                && self.routed.gateway.waits_for_election(self.started.elapsed())
+            {
+                max_wait.min(time_left)
+            } else {
+                return Err(last_denial);
+            };
+            let should_fail_over =
+                last_denial.on_exhausted == OnExhausted::NextPriority && others == OtherCandidates::Available;
+            if waited >= max_wait || should_fail_over {
+                return Err(last_denial);
+            }
+            // The ledger has just reported contention, so waiting requests do not each query it again. They retry
+            // against this node's leases, which regain the quota that other requests release.
+            let backoff = (waited / BACKOFF_DIVISOR).clamp(MIN_BACKOFF, MAX_BACKOFF);
+            tokio::time::sleep(
+                backoff.mul_f64(0.5 + rand::random::<f64>() / 2.0).min(max_wait.saturating_sub(waited)),
+            )
+            .await;
+            match self.try_all(others, Instant::now() + self.routed.gateway.admission_wait()).await? {
+                Ok(active) => return Ok(active),
+                // A timeout is less informative than the earlier refusal, except in a partition.
+                Err(denial)
+                    if denial.is_inconclusive()
+                        && self.routed.gateway.member.partition_reason().is_none() => {}
+                Err(denial) => last_denial = denial,
+            }
+        }
+    }
+
+    /// Reserves the cost of a response of `size`, and waits for it until `until`. After the inner error, a smaller size
+    /// may still succeed.
+    async fn reserve(
+        &mut self,
+        size: ReservationSize,
+        mut until: Instant,
+    ) -> Result<Result<Box<ActiveReservation>, Denial>, Denial> {
+        let mut refreshed = false;
+        loop {
+            let (amounts, intent) = (self.estimate.amounts(size.length)?, self.estimate.intent(size.length));
+            let shares = &self.estimate.account.shares;
+            let timeout = until.min(self.final_deadline).saturating_duration_since(Instant::now());
+            let requested = (shares.allotments(), &amounts[..]);
+            let Refused { part: index, reason } =
+                match shares.wallet().reserve(requested, &intent, timeout).await {
+                    Ok(reservation) => return Ok(Ok(Box::new(self.estimate.activate(reservation, size)))),
+                    Err(refused) => refused,
+                };
+            if matches!(reason, RefusalReason::NoBucket { .. }) && !refreshed {
+                // The budget was recreated with a new ID.
+                quota::invalidate(&shares[index].budget);
+                self.estimate.reload_account()?;
+                refreshed = true;
+            } else if !refreshed && quota::has_switched(&self.routed.gateway.member, &self.estimate.account) {
+                // The node has switched to another ledger.
+                self.estimate.reload_account()?;
+                (refreshed, until) = (true, Instant::now() + self.routed.gateway.admission_wait());
+            } else if self.has_alternative(index) {
+                self.estimate.account = Arc::new(self.estimate.account.without(index));
+            } else {
+                let refused = self.most_final(Refused { part: index, reason }, &amounts);
+                let amount = amounts.get(refused.part).copied().unwrap_or_default();
+                return self.denial(refused, amount);
+            }
+        }
+    }
+
+    /// The wallet names the first budget that cannot pay. If a budget that refuses with 402 is spent too, the client
+    /// must learn of that one, or it would retry in vain.
+    fn most_final(&self, refused: Refused, amounts: &[Amount]) -> Refused {
+        let (member, shares) = (&self.routed.gateway.member, &self.estimate.account.shares);
+        let is_final = |Share { budget, .. }: &Share| {
+            budget.refusal_status == StatusCode::PAYMENT_REQUIRED
+                && budget.alternative_group.is_none()
+                && budget.budget.enforcement == Enforcement::Strict
+                && budget.budget.on_exhausted == OnExhausted::Refuse
+                && !matches!(budget.budget.window, Window::Rolling(_))
+        };
+        if !matches!(refused.reason, RefusalReason::Exhausted { .. })
+            || shares.get(refused.part).is_none_or(is_final)
+        {
+            return refused;
+        }
+        let is_spent = |(share, amount): (&Share, &Amount)| {
+            is_final(share) && shares.standing(member, share).left() < *amount
+        };
+        let Some(part) = shares.iter().zip(amounts).position(is_spent) else { return refused };
+        let until_ms = quota::remaining_uncached(member, &shares[part]).until_ms.unwrap_or(u64::MAX);
+        Refused {
+            part,
+            reason: RefusalReason::Exhausted { budget: shares[part].allotment.name().budget, until_ms },
+        }
+    }
+
+    /// Whether another budget in the same group of alternatives can pay instead of the one that refused.
+    fn has_alternative(&self, index: usize) -> bool {
+        let group = |share: &Share| share.budget.alternative_group;
+        let Some(refused_group) = self.estimate.account.shares.get(index).and_then(group) else {
+            return false;
+        };
+        self.estimate.account.shares.iter().filter(|share| group(share) == Some(refused_group)).count() > 1
+    }
+
+    fn denial(
+        &self,
+        Refused { part: index, reason: refusal_reason }: Refused,
+        amount: Amount,
+    ) -> Result<Result<Box<ActiveReservation>, Denial>, Denial> {
+        let Some(share @ Share { budget, .. }) = self.estimate.account.shares.get(index) else {
+            return Err(BudgetRefusal::NoQuorum {
+                budget: None,
+                reason: "this node cannot write to its journal",
+            }
+            .into());
+        };
+        let on_exhausted = budget.budget.on_exhausted;
+        let remaining = quota::remaining_uncached(&self.routed.gateway.member, share);
+        let state = |until_ms: Option<u64>| {
+            let until_ms = until_ms.or(remaining.until_ms);
+            let standing = self.estimate.account.shares.standing(&self.routed.gateway.member, share);
+            Box::new(BudgetState::new(budget, amount, Remaining { until_ms, ..remaining }, standing))
+        };
+        let budget_name = || Some(budget.resource.clone());
+        let inconclusive = |reason| Denial::from(BudgetRefusal::NoQuorum { budget: budget_name(), reason });
+        let deny = |refusal: BudgetRefusal| {
+            Ok(Err(Denial { refusal: refusal.into(), on_exhausted, share: Some(share.clone()) }))
+        };
+        match refusal_reason {
+            RefusalReason::Exhausted { until_ms, .. } => {
+                deny(BudgetRefusal::Exhausted(state(Some(until_ms))))
+            }
+            RefusalReason::NeedsLease => Ok(Err(inconclusive("this node did not get a lease in time"))),
+            RefusalReason::Contended { .. } => {
+                deny(BudgetRefusal::Contended { state: state(None), wait: self.typical_duration() })
+            }
+            RefusalReason::TooLarge { .. } => deny(BudgetRefusal::OverBudget(state(None))),
+            RefusalReason::Unreachable => Ok(Err(inconclusive("the cluster did not respond in time"))),
+            RefusalReason::NoBucket { .. } => Err(inconclusive("the cluster has no bucket for this budget")),
+            RefusalReason::Draining => Err(inconclusive("this node is draining")),
+            RefusalReason::QueueFull { .. } => {
+                Err(inconclusive("too many requests are waiting for this budget"))
+            }
+        }
+    }
+
+    /// The typical duration of a response from this model.
+    fn typical_duration(&self) -> Duration {
+        self.estimate.account.usage_stats.model.average_duration()
+    }
+}

@@ -1,0 +1,106 @@
+//! Starts the background tasks of [`tollgate_ledger`] and handles ledger queries from other nodes.
+
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
+
+use serde_json::json;
+use tollgate_cluster::state::State;
+use tollgate_config::Config;
+use tollgate_ledger::archiver::{Archiver, ArchiverSetup};
+use tollgate_ledger::cluster::{Cluster, LedgerRequest};
+use tollgate_ledger::exhausted::ExhaustedBuckets;
+use tollgate_ledger::export::Export;
+use tollgate_ledger::folder::Folder;
+use tollgate_ledger::incidents::Incidents;
+use tollgate_ledger::pseudonym::{Person, Pseudonymizer};
+use tollgate_ledger::volume::Consumers;
+use tollgate_ledger::warn;
+use tollgate_ledger::webhook::Webhook;
+use tollgate_member::Member;
+
+/// This node's ledger archive and incident records.
+pub struct History {
+    pub cluster: Cluster,
+    pub archiver: Arc<Archiver>,
+    pub incidents: Arc<Incidents>,
+    pub(crate) exhausted: Arc<ExhaustedBuckets>,
+    /// The number of exported volumes, if this node exports them.
+    pub exported: Option<Arc<AtomicUsize>>,
+    /// Caches whether the cluster's data format allows all ledger columns, so that requests need not read the
+    /// replicated state.
+    is_detailed: Arc<AtomicBool>,
+}
+
+/// Where the ledger is stored and exported, and where budget alerts go.
+pub struct HistorySetup {
+    pub data: std::path::PathBuf,
+    pub export: Option<Export>,
+    pub webhook: Option<Webhook>,
+    pub is_learner: bool,
+}
+
+impl History {
+    pub fn start(setup: HistorySetup, member: &Arc<Member>, config: Config) -> Result<Self, String> {
+        let HistorySetup { data, export, webhook, is_learner } = setup;
+        let cluster = Cluster { member: member.clone(), runtime: member.runtime().clone() };
+        let archiver = Archiver::start(ArchiverSetup {
+            cluster: cluster.clone(),
+            folder: Folder::within(&data),
+            is_lazy: is_learner && export.is_none(),
+            consumers: Box::new(move || {
+                let config = config.latest();
+                (config.revision > 0).then(|| Consumers::new(config.snapshot.quota.consumers.all()))
+            }),
+        })?;
+        Ok(Self {
+            exported: export.map(|export| export.start(Arc::clone(&archiver))).transpose()?,
+            incidents: Incidents::start(&data)?,
+            exhausted: warn::start(cluster.clone(), webhook)?,
+            is_detailed: follow_format(member),
+            archiver,
+            cluster,
+        })
+    }
+
+    /// Whether ledger rows may use all columns. Older versions would misread the extra columns as parts of names.
+    pub fn is_detailed(&self) -> bool {
+        self.is_detailed.load(Ordering::Relaxed)
+    }
+
+    /// The pseudonyms of a person in this cluster.
+    pub fn pseudonymizer(&self, person: Person) -> Pseudonymizer {
+        Pseudonymizer::new(&self.cluster.node().object_key(), person)
+    }
+
+    /// Removes a person from this node's files, after the volumes were replaced. Returns the number of their incidents.
+    pub fn pseudonymize_files(&self, names: &Pseudonymizer) -> Result<u64, String> {
+        let changed = self.incidents.pseudonymize(names)?;
+        self.archiver.wait_for_deletion().map(|()| changed)
+    }
+
+    /// Responds to another node's ledger query.
+    pub fn respond(&self, query: LedgerRequest) -> Vec<u8> {
+        let response = match query {
+            LedgerRequest::Piece(digest, offset) => return self.archiver.read_chunk(digest, offset),
+            LedgerRequest::Has(digest) => json!(self.archiver.has_intact(digest)),
+            LedgerRequest::Holds => json!(self.archiver.local_volume_count()),
+            LedgerRequest::Incidents(search) => json!(self.incidents.search(&search)),
+            LedgerRequest::Pseudonymize(person) => {
+                json!(self.pseudonymize_files(&self.pseudonymizer(person)))
+            }
+        };
+        response.to_string().into_bytes()
+    }
+}
+
+fn follow_format(member: &Member) -> Arc<AtomicBool> {
+    let (mut changes, replica) = (member.node.events().changes(), member.node.replica().clone());
+    let is_detailed = Arc::new(AtomicBool::new(replica.with_state(State::keeps_history)));
+    let own = Arc::clone(&is_detailed);
+    member.runtime().spawn(async move {
+        while !own.load(Ordering::Relaxed) && changes.changed().await.is_ok() {
+            own.store(replica.with_state(State::keeps_history), Ordering::Relaxed);
+        }
+    });
+    is_detailed
+}

@@ -1,0 +1,104 @@
+//! JSON-RPC batches (MCP 2025-03-26, "Batching"). Each message is authorized, admitted, settled and logged like a
+//! request of its own, one after the other, and the responses form one stream.
+
+use std::sync::Arc;
+
+use futures_util::StreamExt as _;
+use http::{Response, StatusCode};
+use http_body_util::BodyExt as _;
+use tollgate_api::mcp::{BATCHING, JsonRpcError, Kind, Message};
+use tollgate_telemetry::context::RequestContext;
+
+use super::context::McpContext;
+use super::request::{McpRequest, describe};
+use super::response::{ErrorFormat, empty_response, sse_event};
+use super::response_stream::{Chunk, McpStream, Sink, generate};
+use super::transport::is_event_stream;
+use crate::accept::Accepted;
+use crate::accept::body_memory::MemoryPermit;
+use crate::refusal::Refusal;
+use crate::route::{Plan, Routed};
+use crate::stream::ResponseBody;
+use crate::stream::relay::Unmetered;
+use crate::{admit, settle};
+
+/// The messages of one POST request.
+pub struct Batch {
+    mcp: Arc<McpContext>,
+    messages: Vec<Message>,
+    _memory: Option<MemoryPermit>,
+}
+
+impl Batch {
+    pub(super) fn new(
+        mcp: Arc<McpContext>,
+        messages: Vec<Message>,
+        memory: Option<MemoryPermit>,
+    ) -> Result<Self, JsonRpcError> {
+        if mcp.client.version != BATCHING {
+            return Err(JsonRpcError::invalid(format!(
+                "only MCP {BATCHING} has batches; send one message per request"
+            )));
+        } else if messages.iter().any(|message| message.method() == "initialize") {
+            return Err(JsonRpcError::invalid("`initialize` must not be part of a batch"));
+        }
+        Ok(Self { mcp, messages, _memory: memory })
+    }
+
+    pub async fn forward(
+        self,
+        plan: Plan,
+        accepted: Accepted,
+        context: &mut RequestContext,
+    ) -> Response<Unmetered> {
+        context.streamed = self.messages.iter().any(|message| matches!(message.kind(), Kind::Request { .. }));
+        let contexts: Vec<RequestContext> = self.messages.iter().map(|_| context.for_part()).collect();
+        let run = |out| self.run((plan, accepted), contexts, out);
+        if context.streamed {
+            return McpStream::new(run).into_sse_response();
+        }
+        generate(run).count().await;
+        empty_response(StatusCode::ACCEPTED)
+    }
+
+    async fn run(
+        self,
+        (mut plan, mut accepted): (Plan, Accepted),
+        contexts: Vec<RequestContext>,
+        out: Sink<Chunk>,
+    ) {
+        for (message, mut context) in self.messages.into_iter().zip(contexts) {
+            let is_request = matches!(message.kind(), Kind::Request { .. });
+            (context.mcp, context.started) = (Some(Box::new(describe(&message))), std::time::Instant::now());
+            let response = serve(&self.mcp, message, (&mut plan, &mut accepted), &mut context).await;
+            let refuse =
+                |refusal| ErrorFormat::default().render(refusal, &mut context).map(ResponseBody::from_bytes);
+            let response = response.unwrap_or_else(refuse);
+            let (head, mut body) = context.finish(response).into_parts();
+            let mut json = Vec::new();
+            while let Some(Ok(frame)) = body.frame().await {
+                let bytes = frame.into_data().unwrap_or_default();
+                if is_event_stream(&head.headers) {
+                    out.send(Chunk { bytes, ..Chunk::default() }).await;
+                } else {
+                    json.extend(bytes);
+                }
+            }
+            if is_request && !json.is_empty() {
+                out.send(sse_event(json).into()).await;
+            }
+        }
+    }
+}
+
+async fn serve(
+    mcp: &Arc<McpContext>,
+    message: Message,
+    (plan, accepted): (&mut Plan, &mut Accepted),
+    context: &mut RequestContext,
+) -> Result<Response<ResponseBody>, Refusal> {
+    let request = McpRequest::new(Arc::clone(mcp), message, (plan, accepted), context).await?;
+    let mut admission = admit::reserve(Routed { gateway: &mcp.gateway, plan, accepted }, context).await?;
+    let forwarded = request.forward(&mut admission, context).await;
+    settle::unmetered(forwarded, admission, context)
+}

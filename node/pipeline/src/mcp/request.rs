@@ -1,0 +1,210 @@
+//! The route step for MCP: reads the message and the session, finds the target server and authorizes the request.
+
+use std::sync::Arc;
+
+use http::{Method, StatusCode};
+use tollgate_api::mcp::{
+    CAPABILITIES_META, JsonRpcError, Kind, Message, STATELESS, Subject, VERSION_META, is_stateless,
+};
+use tollgate_crds::McpRoute;
+use tollgate_telemetry::context::RequestContext;
+use tollgate_telemetry::mcp::McpMessageInfo;
+
+use super::batch::Batch;
+use super::call::Call;
+use super::connection::QuestionId;
+use super::context::{McpClient, McpContext, check_audience};
+use super::session::random_id;
+use super::transport::{METHOD_HEADER, NAME_HEADER, VERSION_HEADER, decode_header_value, header_str};
+use crate::accept::Accepted;
+use crate::accept::body_memory::MemoryPermit;
+use crate::gateway::Gateway;
+use crate::refusal::Refusal;
+use crate::route::{Destination, Plan};
+
+/// A request to an MCP endpoint, ready to be admitted and forwarded.
+pub struct McpRequest {
+    pub(super) mcp: Arc<McpContext>,
+    pub(super) content: Content,
+    _memory: Option<MemoryPermit>,
+}
+
+pub(super) enum Content {
+    /// A GET or DELETE request.
+    None,
+    /// A request that names a tool, prompt, resource or task.
+    Call(Call),
+    Other(Message),
+}
+
+/// Reads and validates a request. Only tool calls are not free.
+pub async fn read(
+    (gateway, route): (&Arc<Gateway>, &Arc<McpRoute>),
+    plan: &mut Plan,
+    accepted: &mut Accepted,
+    context: &mut RequestContext,
+) -> Result<Destination, Refusal> {
+    plan.is_free = true;
+    check_audience(route, &plan.caller, accepted)?;
+    let (mut message, mut batch, mut memory) = (None, None, None);
+    if let Some(unread) = accepted.unread_body.take().filter(|_| accepted.method == Method::POST) {
+        let (body, permit) = unread.read(gateway, &plan.config, accepted.listener).await?;
+        (context.request_bytes, memory) = (body.len(), Some(permit));
+        batch = Message::read_batch(&body).transpose()?;
+        message = batch.is_none().then(|| Message::read(&body)).transpose()?;
+        context.mcp = message.as_ref().map(describe).map(Box::new);
+    }
+    let mcp = Arc::new(McpContext {
+        client: McpClient::new((gateway, route), (&plan.caller, accepted), message.as_ref())?,
+        gateway: Arc::clone(gateway),
+        revision: plan.config.revision,
+        route: Arc::clone(route),
+        namings: route.namings().collect(),
+        caller: plan.caller.split_off(),
+        head: accepted.without_body(gateway),
+    });
+    let request = match (batch, message) {
+        (Some(messages), _) => {
+            return Ok(Destination::McpBatch(Box::new(Batch::new(mcp, messages, memory)?)));
+        }
+        (None, Some(message)) => McpRequest::new(mcp, message, (plan, accepted), context).await?,
+        (None, None) => McpRequest { mcp, content: Content::None, _memory: None },
+    };
+    Ok(Destination::Mcp(Box::new(McpRequest { _memory: memory, ..request })))
+}
+
+/// The details of a message for logs and metrics.
+pub(super) fn describe(message: &Message) -> McpMessageInfo {
+    let method = if *message.kind() == Kind::Response { "response" } else { message.method() };
+    let id = message.id().map(ToOwned::to_owned);
+    McpMessageInfo { method: method.to_owned(), id, ..McpMessageInfo::default() }
+}
+
+impl McpRequest {
+    /// For a tool call, points `plan` at the tool's server and uses the tool name as the request's model, so that
+    /// budgets and prices apply.
+    pub(super) async fn new(
+        mcp: Arc<McpContext>,
+        message: Message,
+        (plan, accepted): (&mut Plan, &mut Accepted),
+        context: &mut RequestContext,
+    ) -> Result<Self, Refusal> {
+        if mcp.client.is_stateless && !mcp.server_checks_headers(&message).await? {
+            mcp.check_headers(&message)?;
+        }
+        let resolved = mcp.resolve(message).await?;
+        plan.is_free = true;
+        if let Content::Call(Call { link, subject: Some(Subject::Tool(tool)), resumes, .. }) = &resolved {
+            // The request that started a suspended call has paid for it.
+            (plan.rule, plan.is_free) = (Arc::clone(&mcp.route.rules[link.index]), resumes.is_some());
+            accepted.peek.model.clone_from(tool);
+            context.original_model.clone_from(tool);
+            context.set_rule(&plan.rule);
+        }
+        Ok(Self { mcp, content: resolved, _memory: None })
+    }
+}
+
+impl McpContext {
+    /// Validates a message. If it names a tool, prompt, resource or task, finds the owner and authorizes the call.
+    async fn resolve(self: &Arc<Self>, message: Message) -> Result<Content, Refusal> {
+        let method = message.method();
+        // The stateless protocol has `subscriptions/listen` instead.
+        let is_removed =
+            self.client.is_stateless && matches!(method, "resources/subscribe" | "resources/unsubscribe");
+        let subject = match (message.kind(), Subject::of(&message)) {
+            // A JSON-RPC server would execute such a notification, bypassing authorization and billing.
+            (Kind::Notification { .. }, _) if !method.starts_with("notifications/") => {
+                let reason = "a request needs an `id`; only `notifications/` methods have none";
+                return Err(JsonRpcError::invalid(reason).into());
+            }
+            (Kind::Request { .. }, _)
+                if is_removed || method == "tasks/list" || method.starts_with("notifications/") =>
+            {
+                return Err(JsonRpcError::unknown_method(method, self.client.is_stateless).into());
+            }
+            (Kind::Request { .. }, Some(subject)) => subject,
+            (Kind::Request { .. }, None) if Subject::is_required(method) => {
+                return Err(JsonRpcError::invalid_params(format!(
+                    "the params of {method} do not name a target"
+                ))
+                .into());
+            }
+            (Kind::Request { .. } | Kind::Notification { .. } | Kind::Response, _) => {
+                return Ok(Content::Other(message));
+            }
+        };
+        let (index, mut server_subject) =
+            self.find_owner(&subject).await.ok_or_else(|| unknown_subject(&subject))?;
+        self.authorize(index, &message, Some(&server_subject))?;
+        let (link, mut node) = (self.link(index), None);
+        if let Subject::Task(client_id) = &subject {
+            // The only server reports an unknown task itself, after the checks that precede that.
+            let unknown = self.is_passthrough().then(|| (random_id(), None));
+            let id;
+            (id, node) = link.own_task(client_id).or(unknown).ok_or_else(|| unknown_subject(&subject))?;
+            server_subject = Subject::Task(id);
+        }
+        let state = self.client.is_stateless.then(|| message.params().text("requestState")).flatten();
+        let resumes = state.and_then(|state| QuestionId::of_request_state(&self.gateway, &state)?.node);
+        Ok(Content::Call(Call { link, message, subject: Some(server_subject), node, resumes }))
+    }
+
+    /// A stateless server validates the headers itself, if it receives the message unchanged.
+    async fn server_checks_headers(self: &Arc<Self>, message: &Message) -> Result<bool, Refusal> {
+        let is_list = tollgate_api::mcp::list_member(message.method()).is_some();
+        if !self.is_passthrough()
+            || is_list && !self.is_unfiltered(0)
+            || self.selected_servers().next().is_none()
+        {
+            return Ok(false);
+        }
+        let link = self.link(0);
+        Ok(link.direct_session().await.map_err(|failure| link.refusal(failure))?.is_some())
+    }
+
+    /// Checks that the MCP headers match the body, because intermediaries may rely on the headers alone.
+    fn check_headers(&self, message: &Message) -> Result<(), JsonRpcError> {
+        let headers = &self.head.headers;
+        let missing = |key: &str| JsonRpcError {
+            status: StatusCode::BAD_REQUEST,
+            ..JsonRpcError::invalid_params(format!("`_meta` is missing {key}"))
+        };
+        let meta = message.meta();
+        let version = meta.text(VERSION_META).ok_or_else(|| missing(VERSION_META))?;
+        if *message.kind() != Kind::Response && meta.get(CAPABILITIES_META).is_none() {
+            return Err(missing(CAPABILITIES_META));
+        }
+        if header_str(headers, VERSION_HEADER) != Some(&version) {
+            return Err(JsonRpcError::header_mismatch(format!(
+                "the {VERSION_HEADER} header does not match `_meta`"
+            )));
+        }
+        if version != STATELESS && is_stateless(&version) {
+            return Err(JsonRpcError::unsupported_version(&version, &[STATELESS.to_owned()]));
+        }
+        if header_str(headers, METHOD_HEADER) != Some(message.method()) {
+            return Err(JsonRpcError::header_mismatch(
+                "the mcp-method header does not match the message's method",
+            ));
+        }
+        let subject = Subject::of(message).filter(|subject| !matches!(subject, Subject::Task(_)));
+        let header_name = header_str(headers, NAME_HEADER).and_then(decode_header_value);
+        match subject.filter(|_| message.method() != "completion/complete") {
+            Some(subject) if header_name.as_deref() != Some(subject.text()) => Err(
+                JsonRpcError::header_mismatch("the mcp-name header does not match the name or URI in params"),
+            ),
+            Some(_) | None => Ok(()),
+        }
+    }
+}
+
+fn unknown_subject(subject: &Subject) -> Refusal {
+    let (kind, name) = match subject {
+        Subject::Tool(name) => ("tool", name),
+        Subject::Prompt(name) => ("prompt", name),
+        Subject::Resource(name) => ("resource", name),
+        Subject::Task(name) => ("task", name),
+    };
+    JsonRpcError::invalid_params(format!("Unknown {kind}: {name}")).into()
+}

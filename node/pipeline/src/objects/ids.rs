@@ -1,0 +1,252 @@
+//! The gateway's IDs for stored objects. Clients keep them for years, so their format must not change.
+//!
+//! ```text
+//! ID         resp_ tg0x base32(nonce, encrypt(flags, owner, account, provider's ID))
+//! name       tg0n base32(tag, key) _ the client's name         marks an owner's objects in a provider's list
+//! reasoning  tg0r base32(account) _ the provider's text
+//! ```
+//!
+//! The nonce is a MAC of the plaintext (SIV, RFC 5297), so one object always gets the same ID.
+
+use data_encoding::BASE32_DNSSEC as BASE32;
+use ring::aead::{Aad, CHACHA20_POLY1305, LessSafeKey, NONCE_LEN, Nonce, UnboundKey};
+use ring::hmac;
+use tollgate_crds::ResourceName;
+use tollgate_identity::consumer::Consumer;
+
+/// All markers start with this.
+pub(super) const MARKER: &str = "tg0";
+const ID_MARKER: &str = "tg0x";
+const NAME_MARKER: &str = "tg0n";
+const REASONING_MARKER: &str = "tg0r";
+/// The length of ten bytes in base32.
+const TAG_CHARS: usize = 16;
+/// The prefixes that stay readable, because clients and people tell objects apart by them.
+const PREFIXES: [&str; 12] = [
+    "resp_",
+    "conv_",
+    "file-",
+    "file_",
+    "assistant-",
+    "vs_",
+    "vsfb_",
+    "cntr_",
+    "container_",
+    "msg_",
+    "batch_",
+    "msgbatch_",
+];
+
+/// A consumer or a team.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub(super) struct Owner(pub(super) [u8; 8]);
+
+/// A backend's name.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) struct BackendId([u8; 6]);
+
+/// Where an object is stored. A key's number survives the rotation of its secret.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) struct Account {
+    pub(super) backend: BackendId,
+    /// 0 if the backend has no API keys.
+    pub(super) key: u32,
+}
+
+/// What the gateway knows about an object.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) struct Origin {
+    pub(super) owner: Owner,
+    pub(super) account: Account,
+    /// The object refers to objects that a client named by the provider's ID. They may belong to anybody, so the IDs
+    /// within this object must not be encrypted for its owner.
+    pub(super) has_unowned: bool,
+}
+
+/// Encrypts and decrypts IDs.
+pub struct ObjectCipher {
+    mac: hmac::Key,
+    cipher: LessSafeKey,
+}
+
+impl ObjectCipher {
+    pub(crate) fn new(key: [u8; 32]) -> Self {
+        let mac = hmac::Key::new(hmac::HMAC_SHA256, &key);
+        let cipher = UnboundKey::new(&CHACHA20_POLY1305, hmac::sign(&mac, b"cipher").as_ref());
+        Self { mac, cipher: LessSafeKey::new(cipher.expect("the cipher takes a 32-byte key")) }
+    }
+
+    pub(super) fn consumer(&self, consumer: &Consumer) -> Owner {
+        Owner(self.tag(&[b"consumer", consumer.name().as_bytes()]))
+    }
+
+    pub(super) fn team(&self, consumer: &Consumer) -> Option<Owner> {
+        let consumer = consumer.authenticated()?;
+        let organization = consumer.organization.as_deref().unwrap_or_default();
+        Some(Owner(self.tag(&[b"team", organization.as_bytes(), consumer.team.as_ref()?.as_bytes()])))
+    }
+
+    pub(super) fn backend(&self, name: &ResourceName) -> BackendId {
+        BackendId(self.tag(&[b"backend", name.namespace.as_bytes(), name.name.as_bytes()]))
+    }
+
+    /// Returns the ID that clients see. Of a path or URL, only the last segment is replaced.
+    pub(super) fn encrypt(&self, origin: Origin, provider_id: &str) -> String {
+        let (folder, segment) = split_last_segment(provider_id);
+        let prefix = PREFIXES.into_iter().find(|prefix| segment.starts_with(prefix)).unwrap_or_default();
+        let rest = &segment.as_bytes()[prefix.len()..];
+        let mut data =
+            [&[u8::from(origin.has_unowned)], &origin.owner.0[..], &origin.account.to_bytes(), rest].concat();
+        let nonce: [u8; NONCE_LEN] = self.tag(&[b"nonce", prefix.as_bytes(), &data]);
+        let result = self.cipher.seal_in_place_append_tag(
+            Nonce::assume_unique_for_key(nonce),
+            Aad::from(prefix),
+            &mut data,
+        );
+        result.expect("an ID is far below the cipher's max length");
+        [folder, prefix, ID_MARKER, &BASE32.encode(&[&nonce, &data[..]].concat())].concat()
+    }
+
+    /// Returns an object's origin and the provider's ID. `None` unless this cluster issued `id`.
+    pub(super) fn decrypt(&self, id: &str) -> Option<(Origin, String)> {
+        let (folder, segment) = split_last_segment(id);
+        let (prefix, encoded) = segment.split_once(ID_MARKER)?;
+        let mut bytes = BASE32.decode(encoded.as_bytes()).ok()?;
+        let (nonce, data) = bytes.split_first_chunk_mut()?;
+        let data =
+            self.cipher.open_in_place(Nonce::assume_unique_for_key(*nonce), Aad::from(prefix), data).ok()?;
+        let (flags, data) = data.split_first()?;
+        let (owner, data) = data.split_first_chunk()?;
+        let (account, rest) = data.split_first_chunk()?;
+        let origin =
+            Origin { owner: Owner(*owner), account: Account::from_bytes(*account), has_unowned: *flags != 0 };
+        Some((origin, [folder, prefix, std::str::from_utf8(rest).ok()?].concat()))
+    }
+
+    /// The prefix for the name of an object that is listed. Providers know nothing else that could mark its owner.
+    pub(super) fn name_prefix(&self, Origin { owner, account, .. }: Origin) -> String {
+        let tag: [u8; 6] = self.tag(&[b"name", &owner.0, &account.backend.0]);
+        format!("{NAME_MARKER}{}_", BASE32.encode(&[&tag[..], &account.key.to_le_bytes()].concat()))
+    }
+
+    /// The origin of a listed object, if its name has the prefix of `owner`.
+    pub(super) fn origin_of_name(&self, name: &str, owner: Owner, backend: BackendId) -> Option<Origin> {
+        let key = Account::from_bytes(split_tag(name, NAME_MARKER)?.0).key;
+        let origin = Origin { owner, account: Account { backend, key }, has_unowned: false };
+        name.starts_with(&self.name_prefix(origin)).then_some(origin)
+    }
+
+    fn tag<const N: usize>(&self, parts: &[&[u8]]) -> [u8; N] {
+        let mut context = hmac::Context::with_key(&self.mac);
+        for part in parts {
+            context.update(&(part.len() as u64).to_le_bytes());
+            context.update(part);
+        }
+        *context.sign().as_ref().first_chunk().expect("no tag is longer than the MAC")
+    }
+}
+
+impl Owner {
+    pub(super) fn to_hex(self) -> String {
+        hex::encode(self.0)
+    }
+
+    /// Stands in for a session, so that all of an owner's new objects are in one account and can be used together.
+    pub(super) const fn session(self) -> u32 {
+        let [a, b, c, d, ..] = self.0;
+        u32::from_le_bytes([a, b, c, d])
+    }
+}
+
+impl Account {
+    /// Marks encrypted reasoning as this account's. It has no owner, because the client holds the content itself.
+    pub(super) fn mark_reasoning(self, content: &str) -> String {
+        format!("{REASONING_MARKER}{}_{content}", BASE32.encode(&self.to_bytes()))
+    }
+
+    /// Reverses `mark_reasoning`.
+    pub(super) fn of_reasoning(marked: &str) -> Option<(Self, &str)> {
+        split_tag(marked, REASONING_MARKER).map(|(bytes, content)| (Self::from_bytes(bytes), content))
+    }
+
+    fn to_bytes(self) -> [u8; 10] {
+        let mut bytes = [0; 10];
+        bytes[..6].copy_from_slice(&self.backend.0);
+        bytes[6..].copy_from_slice(&self.key.to_le_bytes());
+        bytes
+    }
+
+    const fn from_bytes([backend @ .., a, b, c, d]: [u8; 10]) -> Self {
+        Self { backend: BackendId(backend), key: u32::from_le_bytes([a, b, c, d]) }
+    }
+}
+
+/// Whether `id` has the form of the gateway's IDs.
+pub(super) fn is_gateway_id(id: &str) -> bool {
+    let prefix = split_last_segment(id).1.split_once(ID_MARKER).map(|(prefix, _)| prefix);
+    prefix.is_some_and(|prefix| prefix.is_empty() || PREFIXES.contains(&prefix))
+}
+
+/// Returns a name without the prefix that marks its owner, if it has one.
+pub(super) fn without_name_prefix(name: &str) -> Option<&str> {
+    split_tag(name, NAME_MARKER).map(|(_, name)| name)
+}
+
+fn split_tag<'a>(text: &'a str, marker: &str) -> Option<([u8; 10], &'a str)> {
+    let (tag, rest) = text.strip_prefix(marker)?.split_at_checked(TAG_CHARS)?;
+    Some((BASE32.decode(tag.as_bytes()).ok()?.try_into().ok()?, rest.strip_prefix('_')?))
+}
+
+fn split_last_segment(id: &str) -> (&str, &str) {
+    let is_path = ["files/", "cachedContents/", "batches/"].iter().any(|folder| id.contains(folder));
+    id.split_at(id.rfind('/').filter(|_| is_path).map_or(0, |slash| slash + 1))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn origin(cipher: &ObjectCipher) -> Origin {
+        let account = Account { backend: cipher.backend(&ResourceName::new("a", "b")), key: 2 };
+        Origin { owner: cipher.consumer(&Consumer::Anonymous), account, has_unowned: false }
+    }
+
+    #[test]
+    fn an_id_round_trips_and_any_change_invalidates_it() {
+        let (cipher, other) = (ObjectCipher::new([1; 32]), ObjectCipher::new([2; 32]));
+        for provider_id in ["resp_secret", "gen-secret/ä", "https://g/v1beta/files/secret"] {
+            let id = cipher.encrypt(origin(&cipher), provider_id);
+            assert!(is_gateway_id(&id) && !id.contains("secret"), "{id}");
+            assert_eq!(cipher.decrypt(&id), Some((origin(&cipher), provider_id.to_owned())));
+            assert_eq!(other.decrypt(&id), None);
+            for at in split_last_segment(&id).0.len()..id.len() {
+                let mut changed = id.clone();
+                changed.replace_range(at..=at, if id[at..].starts_with('a') { "b" } else { "a" });
+                assert_eq!((cipher.decrypt(&changed), cipher.decrypt(&id[..at])), (None, None), "{at}");
+            }
+        }
+    }
+
+    #[test]
+    fn the_formats_do_not_change() {
+        let cipher = ObjectCipher::new([1; 32]);
+        let origin = origin(&cipher);
+        let got = [
+            cipher.encrypt(origin, "file-1"),
+            cipher.name_prefix(origin),
+            origin.account.mark_reasoning("x"),
+        ];
+        let id = "file-tg0xc8q1n8i2ds4pkdubsr4i6bsadpqc1obf9djgr610li0g9tb4icuv75uc21cgv8cfcmu3kst3a7ms4";
+        assert_eq!(got, [id, "tg0n6lo7g3c31c100000_", "tg0r7ojt0ept2k100000_x"]);
+    }
+
+    #[test]
+    fn a_name_belongs_only_to_the_owner_of_its_first_prefix() {
+        let cipher = ObjectCipher::new([1; 32]);
+        let (ann, bob) = (origin(&cipher), Origin { owner: Owner([7; 8]), ..origin(&cipher) });
+        let name = cipher.name_prefix(ann) + &cipher.name_prefix(bob) + "a.pdf";
+        assert_eq!(cipher.origin_of_name(&name, ann.owner, ann.account.backend), Some(ann));
+        assert_eq!(cipher.origin_of_name(&name, bob.owner, bob.account.backend), None);
+        assert_eq!(without_name_prefix(&name), Some(&*(cipher.name_prefix(bob) + "a.pdf")));
+    }
+}

@@ -1,0 +1,269 @@
+//! Translates the IDs of one request: the client's to the provider's on the way in, and back on the way out.
+
+use std::sync::{Arc, LazyLock};
+
+use bytes::Bytes;
+use http::StatusCode;
+use memchr::memmem::Finder;
+use serde_json::Value;
+use tollgate_api::endpoint::Endpoint;
+use tollgate_api::error::Malformed;
+use tollgate_api::objects::fields::{self, Field, Role};
+use tollgate_crds::{Candidate, ObjectIds, ObjectPolicy, ObjectSharing};
+use tollgate_identity::consumer::Consumer;
+
+use super::ids::{self, Account, ObjectCipher, Origin, Owner};
+use crate::refusal::Refusal;
+
+/// The max number of distinct objects that one request may name.
+const MAX_OBJECTS: usize = 4_096;
+const SCATTERED_HINT: &str = " (Tollgate: this request uses objects that are stored at another backend or key. Create \
+    them with `?model=` for this model, and ask the operator about `tollgate.dev/session-affinity: owner`.)";
+
+/// The caller's rights, and the objects that its request names.
+#[derive(Clone)]
+pub struct Scope {
+    cipher: Arc<ObjectCipher>,
+    policy: ObjectPolicy,
+    consumer: Owner,
+    team: Option<Owner>,
+    /// The provider's ID and the client's ID of each object in the request.
+    known: Vec<(String, String)>,
+    /// The account that can serve the request.
+    pub(super) pin: Option<Pin>,
+    has_unowned: bool,
+    has_conversation: bool,
+    /// Some of the objects are not in the account that gets the request.
+    pub(super) is_scattered: bool,
+}
+
+/// An account that has something that the request needs.
+#[derive(Clone, Copy, Debug)]
+pub(super) struct Pin {
+    pub(super) account: Account,
+    pub(super) need: Need,
+}
+
+/// What a request needs from an account, in rising order of importance.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub(super) enum Need {
+    /// A backend of another provider can serve the request without it.
+    Reasoning,
+    Object,
+    History,
+}
+
+/// Whether the `id` fields of a response are those of stored objects.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum OwnIds {
+    Stored,
+    Unchanged,
+}
+
+/// Replaces the provider's IDs in a response.
+pub(crate) struct Rewriter {
+    scope: Scope,
+    origin: Origin,
+    own_ids: OwnIds,
+}
+
+/// What a model request has to do with stored objects.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Involvement {
+    /// Only the request can name them.
+    Request,
+    /// The response can name them too.
+    Response(OwnIds),
+}
+
+impl Involvement {
+    /// Returns `None` if the request can be forwarded unread. Searches substrings, so false positives are possible.
+    pub(crate) fn of(endpoint: Endpoint, body: &[u8], policy: ObjectPolicy) -> Option<Self> {
+        static WORDS: LazyLock<[Finder<'_>; 3]> =
+            LazyLock::new(|| [ids::MARKER, "\"thread\"", "\"code_execution_"].map(Finder::new));
+        let [marker, thread, code] = &*WORDS;
+        let has = |word: &Finder<'_>| word.find(body).is_some();
+        if matches!(endpoint, Endpoint::Responses | Endpoint::Compact | Endpoint::CreateCache) {
+            return Some(Self::Response(OwnIds::Stored));
+        } else if !endpoint.has_output() && !endpoint.only_counts() {
+            return None;
+        }
+        let has_ids = policy.ids == ObjectIds::GatewayOnly || has(marker);
+        if endpoint != Endpoint::Messages {
+            has_ids.then_some(Self::Request)
+        } else if has(thread) && fields::has_member(body, "thread") {
+            Some(Self::Response(OwnIds::Stored))
+        } else {
+            (has_ids || has(code)).then_some(Self::Response(OwnIds::Unchanged))
+        }
+    }
+}
+
+impl Scope {
+    pub fn new(cipher: &Arc<ObjectCipher>, consumer: &Consumer, policy: ObjectPolicy) -> Self {
+        Self {
+            cipher: Arc::clone(cipher),
+            policy,
+            consumer: cipher.consumer(consumer),
+            team: cipher.team(consumer),
+            known: Vec::new(),
+            pin: None,
+            has_unowned: false,
+            has_conversation: false,
+            is_scattered: false,
+        }
+    }
+
+    /// Everybody whose objects the caller may use. An object stays with its team if the route stops sharing.
+    pub(super) fn owners(&self) -> impl Iterator<Item = Owner> {
+        [Some(self.consumer), self.team].into_iter().flatten()
+    }
+
+    /// The owner of the objects that the request creates.
+    pub(super) fn owner_with(&self, sharing: ObjectSharing) -> Owner {
+        self.team.filter(|_| sharing == ObjectSharing::Team).unwrap_or(self.consumer)
+    }
+
+    /// Returns the origin and the provider's ID of an object of the caller. `param` is where the request names it.
+    pub(super) fn open(&mut self, id: &str, param: Option<&str>) -> Result<(Origin, String), Refusal> {
+        let opened = self.cipher.decrypt(id);
+        let owned = opened.filter(|(origin, _)| self.owners().any(|owner| owner == origin.owner));
+        let (origin, provider_id) = owned.ok_or_else(|| Refusal::unknown_object(id, param))?;
+        self.has_unowned |= origin.has_unowned;
+        self.remember(&provider_id, id)?;
+        Ok((origin, provider_id))
+    }
+
+    /// Returns a JSON body with the provider's IDs.
+    pub fn resolve(&mut self, body: &Bytes) -> Result<Bytes, Refusal> {
+        let found = fields::find(body);
+        let mut changes = Vec::new();
+        for field in &found {
+            changes.extend(self.resolve_field(field)?.map(|value| (field, value)));
+        }
+        if self.has_unowned && self.has_conversation {
+            let message = "a conversation that this gateway created cannot take the provider's IDs; \
+                           upload the file or create the object through this gateway";
+            return Err(Refusal::Malformed(Malformed::at("conversation", message)));
+        }
+        Ok(fields::replace(body, changes.into_iter()).map_or_else(|| body.clone(), Bytes::from))
+    }
+
+    fn resolve_field(
+        &mut self,
+        Field { key, role, value, .. }: &Field<'_>,
+    ) -> Result<Option<String>, Refusal> {
+        let need = match role {
+            Role::Own | Role::Name => return Ok(None),
+            // Diagnostics are no reason to give up failover.
+            Role::Comparison if ids::is_gateway_id(value) => return Ok(Some(self.open(value, Some(key))?.1)),
+            // Anthropic's messages keep the provider's IDs, unless they are part of a thread.
+            Role::Comparison if key == "previous_message_id" => return Ok(None),
+            Role::Reasoning => Need::Reasoning,
+            Role::Reference | Role::Comparison => Need::Object,
+            Role::History | Role::Compaction => Need::History,
+        };
+        let (account, resolved) = if matches!(role, Role::Reasoning | Role::Compaction) {
+            let Some((account, content)) = Account::of_reasoning(value) else { return Ok(None) };
+            (account, content.to_owned())
+        } else if ids::is_gateway_id(value) {
+            let (origin, provider_id) = self.open(value, Some(key))?;
+            self.has_conversation |= *role == Role::History && !key.starts_with("previous_");
+            (origin.account, provider_id)
+        } else if self.policy.ids == ObjectIds::GatewayOnly {
+            return Err(Refusal::unknown_object(value, Some(key)));
+        } else {
+            self.has_unowned = true;
+            return Ok(None);
+        };
+        self.is_scattered |= self.pin.is_some_and(|pin| pin.account != account);
+        if self.pin.is_none_or(|pin| pin.need <= need) {
+            self.pin = Some(Pin { account, need });
+        }
+        Ok(Some(resolved))
+    }
+
+    fn remember(&mut self, provider_id: &str, id: &str) -> Result<(), Refusal> {
+        if let Err(at) = self.known.binary_search_by(|(known, _)| known.as_str().cmp(provider_id)) {
+            if self.known.len() == MAX_OBJECTS {
+                let message = format!("a request can name at most {MAX_OBJECTS} stored objects");
+                return Err(Refusal::Malformed(Malformed::new(message)));
+            }
+            self.known.insert(at, (provider_id.to_owned(), id.to_owned()));
+        }
+        Ok(())
+    }
+
+    /// Replaces the provider's IDs in the text of an error, and adds the likely cause of a missing object.
+    pub fn explain(&self, mut refusal: Refusal) -> Refusal {
+        let hide = |text: &str| {
+            let known = self.known.iter().filter(|(provider_id, _)| text.contains(provider_id));
+            known.fold(text.to_owned(), |text, (provider_id, id)| text.replace(provider_id, id))
+        };
+        if let Refusal::Upstream { body, .. } = &mut refusal
+            && let Ok(text) = std::str::from_utf8(body)
+        {
+            *body = hide(text).into();
+        } else if let Refusal::EarlyStreamError(error) = &mut refusal {
+            error.message = hide(&error.message);
+        }
+        if let Refusal::Upstream { status: StatusCode::BAD_REQUEST | StatusCode::NOT_FOUND, body, .. } =
+            &mut refusal
+            && self.is_scattered
+            && let Ok(mut error) = serde_json::from_slice::<Value>(body)
+            && let Some(Value::String(message)) = error.pointer_mut("/error/message")
+        {
+            message.push_str(SCATTERED_HINT);
+            *body = error.to_string().into();
+        }
+        refusal
+    }
+
+    /// The origin of the objects that the request creates with one of a candidate's keys.
+    pub(super) fn new_origin(&self, candidate: &Candidate, key: u32) -> Origin {
+        let backend = self.cipher.backend(&candidate.backend.name);
+        Origin {
+            owner: self.owner_with(self.policy.sharing),
+            account: Account { backend, key },
+            has_unowned: self.has_unowned,
+        }
+    }
+
+    /// The rewriter for a model response. `None` if the route passes the provider's IDs on.
+    pub(crate) fn for_model_response(
+        self,
+        served_by: (&Candidate, u32),
+        own_ids: OwnIds,
+    ) -> Option<Rewriter> {
+        let origin = self.new_origin(served_by.0, served_by.1);
+        (self.policy.ids != ObjectIds::Provider).then(|| self.into_rewriter(origin, own_ids))
+    }
+
+    /// The objects that are new to this request are taken to have `origin`.
+    pub(super) const fn into_rewriter(self, origin: Origin, own_ids: OwnIds) -> Rewriter {
+        Rewriter { scope: self, origin, own_ids }
+    }
+}
+
+impl Rewriter {
+    /// Rewrites one JSON value or one event.
+    pub(crate) fn rewrite(&self, text: &Bytes) -> Bytes {
+        let found = fields::find(text);
+        let changes = found.iter().filter_map(|field| Some((field, self.new_value(field)?)));
+        fields::replace(text, changes).map_or_else(|| text.clone(), Bytes::from)
+    }
+
+    fn new_value(&self, Field { role, value, .. }: &Field<'_>) -> Option<String> {
+        let Scope { known, cipher, .. } = &self.scope;
+        let as_sent = known.binary_search_by(|(known, _)| known.as_str().cmp(value));
+        match (role, as_sent) {
+            (Role::Name, _) => ids::without_name_prefix(value).map(str::to_owned),
+            (Role::Reasoning | Role::Compaction, _) => Some(self.origin.account.mark_reasoning(value)),
+            (_, Ok(at)) => Some(known[at].1.clone()),
+            (Role::Own, _) => (self.own_ids == OwnIds::Stored).then(|| cipher.encrypt(self.origin, value)),
+            (Role::History | Role::Reference | Role::Comparison, _) => {
+                (!self.origin.has_unowned).then(|| cipher.encrypt(self.origin, value))
+            }
+        }
+    }
+}

@@ -1,0 +1,321 @@
+//! Finds the budgets that cover a request and the allotments that pay for it. Each worker caches the buckets that it
+//! has seen, so that a known bucket needs no store lookup, lock or allocation.
+
+use std::cell::RefCell;
+use std::sync::{Arc, PoisonError};
+
+use hashbrown::HashMap;
+use tollgate_cluster::wallet::NodeWallet;
+use tollgate_config::ActiveConfig;
+use tollgate_crds::{BudgetRequest, BudgetTable, CompiledBudget};
+use tollgate_member::Member;
+use tollgate_ratelimit::budget::{BucketName, Budget, BudgetId, Key};
+use tollgate_ratelimit::overrides::BucketLimit;
+use tollgate_ratelimit::time::NodeTime;
+use tollgate_ratelimit::unit::Amount;
+use tollgate_ratelimit::wallet::{Terms, WalletFull};
+use tollgate_ratelimit::window::Window;
+
+use super::account::{Account, RowContext};
+use super::account_cache::AccountCache;
+use super::bucket_balance::BucketBalance;
+use super::shares::{CachedBalance, Share, Shares};
+
+/// How long a bucket's balance is cached. The value is advisory: limits are not enforced with it. The longer TTLs apply
+/// when more than half, or more than seven eighths, of the limit remains.
+const BALANCE_TTL_MS: u64 = 100;
+const HIGH_BALANCE_TTL_MS: u64 = 2_000;
+const NEARLY_FULL_BALANCE_TTL_MS: u64 = 30_000;
+/// Max buckets that one worker caches. The cache is cleared when it is full.
+const MAX_CACHED_BUCKETS: usize = 100_000;
+
+/// The remaining balance of a bucket, as known to this node.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) struct Remaining {
+    pub amount: Amount,
+    /// Milliseconds until the bucket is fully replenished, or `None` if it never is.
+    pub until_ms: Option<u64>,
+}
+
+impl Remaining {
+    /// Returns the same balance as seen `ms` later.
+    fn after(self, ms: u64) -> Self {
+        Self { until_ms: self.until_ms.map(|until_ms| until_ms.saturating_sub(ms)), ..self }
+    }
+
+    /// How long this balance may be cached. Never beyond the end of the window.
+    pub(super) fn ttl_ms(self, budget: &Budget) -> u64 {
+        let spent = budget.limit.saturating_sub(self.amount);
+        let ttl_ms = if spent < budget.limit / 8 {
+            NEARLY_FULL_BALANCE_TTL_MS
+        } else if spent < budget.limit / 2 {
+            HIGH_BALANCE_TTL_MS
+        } else {
+            BALANCE_TTL_MS
+        };
+        self.until_ms.map_or(ttl_ms, |until_ms| ttl_ms.min(until_ms))
+    }
+}
+
+/// Why no allotment is available for a budget that covers a request.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(crate) enum AllotmentError {
+    /// The request's `per` values are too long for a bucket key.
+    KeyTooLong { budget: String },
+    /// The ledger does not have the budget, or not yet.
+    NotInLedger { budget: String },
+    /// The Budget is invalid, so its limit is unknown.
+    InvalidBudget { budget: String },
+    /// This node has reached its limit of buckets.
+    TooManyBuckets { max: usize },
+}
+
+thread_local! {
+    /// For the node's current wallet.
+    static CACHE: RefCell<WorkerCache> = RefCell::default();
+    /// For the global wallet, when it pays for requests that bypass the regional group.
+    static BYPASS_CACHE: RefCell<WorkerCache> = RefCell::default();
+}
+
+#[derive(Default)]
+struct WorkerCache {
+    revision: u64,
+    /// The wallet that owns the cached allotments.
+    wallet: Option<NodeWallet>,
+    /// How often the node had switched wallets when this cache was created.
+    changes: u64,
+    budgets: HashMap<String, CachedBudget>,
+    allotments: usize,
+    accounts: AccountCache,
+    /// Whether the cached accounts use all ledger columns.
+    is_detailed: bool,
+    buffer: String,
+}
+
+struct CachedBudget {
+    compiled: Arc<CompiledBudget>,
+    id: BudgetId,
+    allotments: HashMap<Key, Share>,
+}
+
+/// Returns the account for a request in the given hour, with its shares in all budgets that cover the request.
+pub(crate) fn account(
+    member: &Member,
+    config: &ActiveConfig,
+    request: &BudgetRequest<'_>,
+    row: RowContext<'_>,
+) -> Result<Arc<Account>, AllotmentError> {
+    let account = CACHE.with_borrow_mut(|cache| cache.account(member, config, request, row, None))?;
+    if member.wallet.is_global(account.covering.wallet()) {
+        return Ok(account);
+    }
+    match bypass_wallet(member, &account) {
+        Some(global) => {
+            BYPASS_CACHE.with_borrow_mut(|cache| cache.account(member, config, request, row, Some(global)))
+        }
+        None => Ok(account),
+    }
+}
+
+/// Whether another wallet should now pay for the account's requests.
+pub(crate) fn has_switched(member: &Member, account: &Account) -> bool {
+    let wallet = bypass_wallet(member, account).unwrap_or_else(|| member.wallet.current());
+    !wallet.ptr_eq(account.covering.wallet())
+}
+
+/// Returns the global wallet if it responds and one of the account's buckets is too small for regional groups.
+fn bypass_wallet(member: &Member, account: &Account) -> Option<NodeWallet> {
+    let bypasses = |share: &Share| {
+        matches!(share.budget.budget.window, Window::Rolling(_))
+            && member.node.replica().with_state(|state| state.quota().bypasses_groups(share.allotment.name()))
+    };
+    account.covering.iter().any(bypasses).then(|| member.wallet.responsive_global())?
+}
+
+/// Returns a bucket's balance: this node's available lease plus the unleased amount, which may be cached.
+pub(super) fn remaining(member: &Member, share: &Share, now: NodeTime) -> Remaining {
+    let mut cached = share.cache.balance.lock().unwrap_or_else(PoisonError::into_inner);
+    with_own_lease(share, now, |leased| {
+        let is_fresh = |entry: &&CachedBalance| {
+            entry.leased == leased && now.since(entry.at) < entry.unleased.ttl_ms(&share.budget.budget)
+        };
+        if let Some(entry) = cached.as_ref().filter(is_fresh) {
+            entry.unleased.after(now.since(entry.at))
+        } else {
+            let free = unleased(member, share);
+            *cached = Some(CachedBalance { at: now, leased, unleased: free });
+            free
+        }
+    })
+}
+
+/// Returns the balance minus what other requests are waiting for. The caller itself is waiting for `requested`.
+pub fn available(member: &Member, share: &Share, requested: Amount) -> Amount {
+    let wanted = share.allotment.wanted().saturating_sub(requested);
+    remaining(member, share, member.wallet.now()).amount.saturating_sub(wanted)
+}
+
+/// Returns the amount of a bucket that the whole cluster has not spent, including leased and reserved amounts. The
+/// result is too high by any usage that nodes have not reported yet.
+pub(crate) fn unspent(member: &Member, share: &Share) -> Amount {
+    if member.node_count() == 1 && !share.allotment.is_held() {
+        return remaining_uncached(member, share).amount;
+    }
+    BucketBalance::read(member, share).unspent(share.allotment.spent_at(member.wallet.now()))
+}
+
+/// Like `remaining`, but bypasses the cache. Use it for final decisions.
+pub(crate) fn remaining_uncached(member: &Member, share: &Share) -> Remaining {
+    with_own_lease(share, member.wallet.now(), |_| unleased(member, share))
+}
+
+/// Adds this node's available lease to the result of `read_unleased`, which gets the size of the lease.
+fn with_own_lease(
+    share: &Share,
+    now: NodeTime,
+    mut read_unleased: impl FnMut(Amount) -> Remaining,
+) -> Remaining {
+    loop {
+        let leased = share.allotment.leased();
+        let free = read_unleased(leased);
+        let amount = free.amount.saturating_add(share.allotment.avail(now));
+        // A grant that arrived between the two reads would be counted twice. Grants are a round trip apart.
+        if share.allotment.leased() <= leased {
+            return Remaining { amount, ..free };
+        }
+    }
+}
+
+/// Returns the part of a bucket that is not in this node's wallet, but that the wallet can get.
+fn unleased(member: &Member, share: &Share) -> Remaining {
+    let balance = BucketBalance::read(member, share);
+    Remaining {
+        amount: balance.unleased(share.allotment.leased_at(member.wallet.now())),
+        until_ms: balance.until_ms,
+    }
+}
+
+/// Drops a budget from this worker's cache, after the ledger reported that the cached one is outdated.
+pub(crate) fn invalidate(budget: &CompiledBudget) {
+    for cache in [&CACHE, &BYPASS_CACHE] {
+        cache.with_borrow_mut(|cache| {
+            cache.accounts.clear();
+            if let Some(removed) = cache.budgets.remove(&budget.budget.name) {
+                cache.allotments -= removed.allotments.len();
+            }
+        });
+    }
+}
+
+impl WorkerCache {
+    /// `wallet` overrides the node's current wallet, and must be the same in every call.
+    fn account(
+        &mut self,
+        member: &Member,
+        config: &ActiveConfig,
+        request: &BudgetRequest<'_>,
+        row: RowContext<'_>,
+        wallet: Option<NodeWallet>,
+    ) -> Result<Arc<Account>, AllotmentError> {
+        let (revision, quota) = (config.revision, &config.snapshot.quota);
+        let changes = member.wallet.changes();
+        if revision > self.revision || changes != self.changes || self.allotments >= MAX_CACHED_BUCKETS {
+            *self = Self { revision, changes, ..Self::default() };
+        }
+        if wallet.is_some() {
+            self.wallet = wallet;
+        }
+        if self.is_detailed != row.region.is_some() {
+            self.is_detailed = row.region.is_some();
+            self.accounts.clear();
+        }
+        // The cache is valid only for the newest revision. Other budgets may cover a request of an older one.
+        let is_cacheable = !quota.budgets.uses_request_attributes()
+            && !request.rule.tags.uses_headers()
+            && revision == self.revision;
+        if is_cacheable
+            && let Some(account) = self.accounts.find((&quota.prices, &member.usage_stats), request, row)
+        {
+            return Ok(account);
+        }
+        let shares = Arc::new(self.shares(member, &quota.budgets, request)?);
+        let account = Arc::new(Account::new(shares, (&quota.prices, &member.usage_stats), request, row));
+        if is_cacheable {
+            self.accounts.insert(request, &account);
+        }
+        Ok(account)
+    }
+
+    fn shares(
+        &mut self,
+        member: &Member,
+        table: &BudgetTable,
+        request: &BudgetRequest<'_>,
+    ) -> Result<Shares, AllotmentError> {
+        if let Some(budget) = table.find_invalid(request) {
+            return Err(AllotmentError::InvalidBudget { budget: budget.to_owned() });
+        }
+        let Self { budgets, allotments, buffer, wallet, .. } = self;
+        let wallet = &*wallet.get_or_insert_with(|| member.wallet.current());
+        let mut shares = Vec::new();
+        let mut failed = None;
+        table.for_request(request, buffer, |compiled, key| {
+            if failed.is_some() {
+                return;
+            }
+            let share = match key {
+                Ok(key) => share((member, wallet), (budgets, allotments), compiled, key),
+                Err(_too_long) => Err(AllotmentError::KeyTooLong { budget: compiled.resource.clone() }),
+            };
+            match share {
+                Ok(share) => shares.push(share),
+                Err(error) => failed = Some(error),
+            }
+        });
+        failed.map_or_else(|| Ok(Shares::new(shares, Some(wallet.clone()))), Err)
+    }
+}
+
+fn share(
+    (member, wallet): (&Member, &NodeWallet),
+    (budgets, count): (&mut HashMap<String, CachedBudget>, &mut usize),
+    compiled: &CompiledBudget,
+    key: &str,
+) -> Result<Share, AllotmentError> {
+    let name = compiled.budget.name.as_str();
+    if !budgets.contains_key(name) {
+        let id = member.node.replica().with_state(|state| state.quota().budget(name).map(|(id, _)| id));
+        let id = id.ok_or_else(|| AllotmentError::NotInLedger { budget: compiled.resource.clone() })?;
+        let cached_budget =
+            CachedBudget { compiled: Arc::new(compiled.clone()), id, allotments: HashMap::new() };
+        budgets.insert(name.to_owned(), cached_budget);
+    }
+    let cached_budget = budgets.get_mut(name).expect("the budget was inserted above if missing");
+    if let Some(existing) = cached_budget.allotments.get(key) {
+        return Ok(existing.clone());
+    }
+    let key = Key(key.into());
+    let bucket = BucketName { budget: cached_budget.id, key: key.clone() };
+    let mut budget = Arc::clone(&cached_budget.compiled);
+    if let Some(own) = compiled.overrides.get(&key) {
+        // Until the ledger has a lower override, it would grant the budget's limit.
+        if own.is_below(BucketLimit::of(&compiled.budget)) && !has_override(member, &bucket, compiled) {
+            return Err(AllotmentError::NotInLedger { budget: compiled.resource.clone() });
+        }
+        own.apply_to(&mut Arc::make_mut(&mut budget).budget);
+    }
+    let terms = Terms::of(&budget.budget);
+    let allotment = wallet
+        .allotment(&bucket, &terms)
+        .map_err(|WalletFull { max }| AllotmentError::TooManyBuckets { max })?;
+    let share = Share { budget, allotment, cache: Arc::default() };
+    cached_budget.allotments.insert(key, share.clone());
+    *count += 1;
+    Ok(share)
+}
+
+/// Whether the ledger limits a bucket to its configured override, or to less.
+fn has_override(member: &Member, bucket: &BucketName, compiled: &CompiledBudget) -> bool {
+    let enforced = member.node.replica().with_state(|state| state.quota().bucket_limit(bucket));
+    enforced.zip(compiled.overrides.get(&bucket.key)).is_some_and(|(enforced, own)| !own.is_below(enforced))
+}

@@ -1,0 +1,111 @@
+//! Reads a bucket's balance from this node's replica of the quota state.
+//!
+//! Quota moves between the bucket, leases and reservations at any time. A sum of separate reads can miss an amount
+//! that moved in between, and a response would then get too low an output cap. So the bucket is read once.
+
+use tollgate_cluster::wallet::clock::stamp;
+use tollgate_member::Member;
+use tollgate_ratelimit::budget::{BucketName, Budget};
+use tollgate_ratelimit::time::Timestamp;
+use tollgate_ratelimit::unit::Amount;
+use tollgate_ratelimit::window::Window;
+
+use super::shares::Share;
+
+/// A bucket's state at one point in the Raft log.
+pub(super) struct BucketBalance {
+    /// The limit plus adjustments.
+    allowed: Amount,
+    /// Neither spent nor leased.
+    free: Amount,
+    /// Leased to nodes and not yet reported as spent.
+    outstanding: Amount,
+    /// The part of `outstanding` that was granted to this node, but has not reached its wallet yet.
+    in_transit: Amount,
+    /// The part of `free` that only other regions may spend.
+    reserved_elsewhere: Amount,
+    /// Milliseconds until the bucket is fully replenished, or `None` if it never is.
+    pub(super) until_ms: Option<u64>,
+}
+
+impl BucketBalance {
+    pub(super) fn read(member: &Member, share: &Share) -> Self {
+        // The replica does not have the leases of a regional group.
+        let is_global = member.wallet.is_global(&member.wallet.current());
+        let own_lease = share.allotment.lease_granted(member.wallet.now()).filter(|_| is_global);
+        member.node.replica().with_state(|state| {
+            let (ledger, name) = (state.quota(), share.allotment.name());
+            let now = stamp().max(ledger.now());
+            let budget = ledger.budget(&share.budget.budget.name);
+            let limit =
+                budget.and_then(|(budget, _)| ledger.bucket_limit(&BucketName { budget, ..name.clone() }));
+            let (capacity, budget) =
+                (limit.map_or(0, |limit| limit.capacity), budget.map(|(_, budget)| budget));
+            let span = budget.and_then(|budget| budget.window.span_at(now));
+            let bucket = span.and_then(|span| ledger.bucket_at(name, span.start, now));
+            let (free, full_at) = match (&bucket, budget) {
+                (Some(bucket), _) => (Amount::try_from(bucket.free).unwrap_or(0), Some(bucket.full_at)),
+                (None, Some(Budget { window: Window::Rolling(_), .. })) => (capacity, Some(now)),
+                (None, _) => (capacity, span.map(|span| span.end)),
+            };
+            let in_transit = own_lease.zip(span).and_then(|((id, received), span)| {
+                let lease = ledger.leases(name, span.start).into_iter().find(|one| one.record.lease == id)?;
+                lease.record.granted.checked_sub(received)
+            });
+            let region = &member.node.member().region;
+            Self {
+                allowed: bucket.as_ref().map_or(free, |bucket| Amount::try_from(bucket.allowed).unwrap_or(0)),
+                free,
+                outstanding: bucket.map_or(0, |bucket| bucket.outstanding),
+                in_transit: in_transit.unwrap_or(0),
+                reserved_elsewhere: span
+                    .map_or(0, |span| ledger.reserved_elsewhere(name, span.start, region)),
+                until_ms: full_at
+                    .filter(|full_at| *full_at != Timestamp::NEVER)
+                    .map(|full_at| full_at.since(now)),
+            }
+        })
+    }
+
+    /// What this node's wallet can still get. A regional group reports its leases to the leader after granting them, so
+    /// the replica may not include `own_lease` yet.
+    pub(super) fn unleased(&self, own_lease: Amount) -> Amount {
+        let free = self.free.min(self.allowed.saturating_sub(own_lease));
+        free.saturating_sub(self.reserved_elsewhere).saturating_add(self.in_transit)
+    }
+
+    /// What is free, leased or reserved by requests. The replica may not include `own_spend` yet.
+    pub(super) fn unspent(&self, own_spend: Amount) -> Amount {
+        let unspent = self.free.saturating_sub(self.reserved_elsewhere).saturating_add(self.outstanding);
+        unspent.min(self.allowed.saturating_sub(own_spend))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_spending_lowers_the_unspent_amount() {
+        #[rustfmt::skip]
+        let cases = [
+            // free  outstanding  elsewhere  own spend  unspent
+            (  400,    0,           0,         0,       400), // nothing is leased
+            (    0,  400,           0,         0,       400), // the rest is leased
+            (  100,  300,           0,       600,       400), // this node's spend is reported
+            ( 1000,    0,           0,       250,       750), // the replica lacks this node's lease
+            (  300,  100,         200,         0,       200), // another region has a reserve
+        ];
+        for (free, outstanding, reserved_elsewhere, own_spend, unspent) in cases {
+            let balance = BucketBalance {
+                allowed: 1_000,
+                free,
+                outstanding,
+                in_transit: 0,
+                reserved_elsewhere,
+                until_ms: None,
+            };
+            assert_eq!(balance.unspent(own_spend), unspent, "{free} free, {outstanding} outstanding");
+        }
+    }
+}

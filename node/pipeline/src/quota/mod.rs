@@ -1,0 +1,21 @@
+//! Connects requests to the rate limiter (`tollgate_ratelimit`): finds the budgets, allotments and price that apply to
+//! each request. An allotment is this node's leases for one bucket of a budget.
+
+mod account;
+mod account_cache;
+mod allotments;
+mod bucket_balance;
+mod reporting;
+mod shares;
+mod standing;
+
+pub use account::is_free;
+pub(crate) use account::{Account, RowContext};
+pub use allotments::available;
+pub(crate) use allotments::{
+    AllotmentError, Remaining, account, has_switched, invalidate, remaining_uncached, unspent,
+};
+pub(crate) use reporting::reported_budgets;
+pub(crate) use shares::{Share, Shares};
+pub(crate) use standing::Standing;
+pub use standing::standing_of_key;

@@ -1,0 +1,94 @@
+//! The budgets that cover a request. A `Share` pairs one budget with the allotment (this node's leases for one bucket)
+//! that pays for the request.
+
+use std::ops::Deref;
+use std::sync::{Arc, Mutex};
+
+use tollgate_cluster::wallet::NodeWallet;
+use tollgate_crds::CompiledBudget;
+use tollgate_member::Member;
+use tollgate_ratelimit::time::NodeTime;
+use tollgate_ratelimit::unit::{Amount, Unit};
+use tollgate_ratelimit::wallet::Allotment;
+
+use super::allotments::Remaining;
+use super::reporting::Scarcest;
+use super::standing::{CachedStanding, Standing, standing};
+
+/// A budget that covers a request, and the allotment of the request's bucket.
+#[derive(Clone)]
+pub struct Share {
+    /// If the bucket has an override, this is a copy with its limit.
+    pub budget: Arc<CompiledBudget>,
+    pub(crate) allotment: Arc<Allotment>,
+    pub(super) cache: Arc<BucketCache>,
+}
+
+/// The latest reads of a bucket.
+#[derive(Default)]
+pub(super) struct BucketCache {
+    pub(super) balance: Mutex<Option<CachedBalance>>,
+    pub(super) standing: Mutex<Option<CachedStanding>>,
+}
+
+/// A cached read of a bucket's unleased amount. It is stale once this node's lease differs from `leased`.
+pub(super) struct CachedBalance {
+    pub(super) at: NodeTime,
+    pub(super) leased: Amount,
+    pub(super) unleased: Remaining,
+}
+
+/// The shares of all budgets that cover a request. Requests with the same account share one instance.
+#[derive(Default)]
+pub(crate) struct Shares {
+    all: Box<[Share]>,
+    /// The allotments of `all`, in the form that reservations hold.
+    allotments: Arc<[Arc<Allotment>]>,
+    /// The wallet that owns the allotments and records the request. `None` only in tests.
+    wallet: Option<NodeWallet>,
+    pub(super) scarcest: Mutex<Option<Scarcest>>,
+}
+
+impl Shares {
+    pub(crate) const fn wallet(&self) -> &NodeWallet {
+        self.wallet.as_ref().expect("shares have a wallet outside tests")
+    }
+
+    pub(crate) fn allotments(&self) -> &Arc<[Arc<Allotment>]> {
+        &self.allotments
+    }
+
+    /// The limit and spend of one of these shares' buckets.
+    pub(crate) fn standing(&self, member: &Member, share: &Share) -> Standing {
+        standing(member, share, || member.wallet.is_global(self.wallet()))
+    }
+
+    /// Returns the shares without those of cost budgets.
+    pub(super) fn without_cost(self: Arc<Self>) -> Arc<Self> {
+        let counts_cost = |share: &Share| share.budget.budget.unit == Unit::Cost;
+        if !self.all.iter().any(counts_cost) {
+            return self;
+        }
+        Arc::new(Self::new(self.all.iter().filter(|share| !counts_cost(share)).cloned(), self.wallet.clone()))
+    }
+
+    /// Returns the shares without the one at `index`.
+    pub(crate) fn without(&self, index: usize) -> Self {
+        let others = self.all.iter().enumerate().filter(|(position, _)| *position != index);
+        Self::new(others.map(|(_, share)| share.clone()), self.wallet.clone())
+    }
+
+    pub(super) fn new(shares: impl IntoIterator<Item = Share>, wallet: Option<NodeWallet>) -> Self {
+        let all: Box<[Share]> = shares.into_iter().collect();
+        let allotments = all.iter().map(|share| Arc::clone(&share.allotment)).collect();
+        Self { all, allotments, wallet, scarcest: Mutex::default() }
+    }
+}
+
+impl Deref for Shares {
+    type Target = [Share];
+
+    fn deref(&self) -> &[Share] {
+        &self.all
+    }
+}

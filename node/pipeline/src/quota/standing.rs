@@ -1,0 +1,147 @@
+//! Reads what a bucket has spent and has left, to tell its callers. Unlike the balance that admission uses, only
+//! spending lowers it: leases and reservations do not.
+//!
+//! The replica has what all nodes have reported. This node's unreported spend is added, so that callers see their own
+//! requests at once.
+
+use std::sync::PoisonError;
+
+use tollgate_cluster::wallet::clock::stamp;
+use tollgate_crds::CompiledBudget;
+use tollgate_member::Member;
+use tollgate_ratelimit::Ledger;
+use tollgate_ratelimit::budget::{BucketName, Key};
+use tollgate_ratelimit::ledger::command::LeaseId;
+use tollgate_ratelimit::overrides::BucketLimit;
+use tollgate_ratelimit::time::{NodeTime, Timestamp};
+use tollgate_ratelimit::unit::Amount;
+use tollgate_ratelimit::wallet::Terms;
+use tollgate_ratelimit::window::{Refill, Window};
+
+use super::allotments::{Remaining, remaining};
+use super::shares::Share;
+
+/// How long the spend of other nodes is cached at most. They take about as long to report it.
+const MAX_TTL_MS: u64 = 1_000;
+
+/// A bucket's limit and spend in its current window.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub struct Standing {
+    /// The limit plus adjustments. For a rolling window, the burst.
+    pub limit: Amount,
+    /// For a rolling window, the spend that is not refilled yet.
+    pub spent: Amount,
+    /// Milliseconds until the whole limit is available again, or `None` if it never is.
+    pub until_ms: Option<u64>,
+}
+
+/// A read of the replica, which is valid while this node spends from the same lease.
+pub(super) struct CachedStanding {
+    at: NodeTime,
+    lease: Option<LeaseId>,
+    standing: Standing,
+    /// The spend from that lease that `standing` includes.
+    reported: Amount,
+}
+
+impl Standing {
+    pub(crate) const fn left(self) -> Amount {
+        self.limit.saturating_sub(self.spent)
+    }
+
+    /// What is left, in thousandths of the limit.
+    pub(super) fn thousandths_left(self) -> u128 {
+        u128::from(self.left()) * 1_000 / u128::from(self.limit.max(1))
+    }
+
+    pub(crate) const fn remaining(self) -> Remaining {
+        Remaining { amount: self.left(), until_ms: self.until_ms }
+    }
+
+    /// How long the standing of a share may be cached.
+    pub(super) fn ttl_ms(self, share: &Share) -> u64 {
+        self.remaining().ttl_ms(&share.budget.budget).min(MAX_TTL_MS)
+    }
+}
+
+/// The standing of a request's bucket. `is_global` tells whether the share's wallet leases from the global ledger.
+pub(super) fn standing(member: &Member, share: &Share, is_global: impl FnOnce() -> bool) -> Standing {
+    let (now, budget) = (member.wallet.now(), &share.budget.budget);
+    if Refill::of(budget).fast_fill_ms().is_some() {
+        // The holders of such a bucket refill it themselves, faster than they report.
+        let (limit, Remaining { amount, until_ms }) =
+            (BucketLimit::of(budget).capacity, remaining(member, share, now));
+        return Standing { limit, spent: limit.saturating_sub(amount), until_ms };
+    }
+    let own = share.allotment.lease_spend(now);
+    let mut cached = share.cache.standing.lock().unwrap_or_else(PoisonError::into_inner);
+    cached.take_if(|one| {
+        one.lease != own.map(|(lease, _)| lease) || now.since(one.at) >= one.standing.ttl_ms(share)
+    });
+    let CachedStanding { at, standing, reported, .. } = cached.get_or_insert_with(|| {
+        let is_global = is_global();
+        let read = member
+            .node
+            .replica()
+            .with_state(|state| read(state.quota(), share.allotment.name(), own, is_global));
+        let (standing, reported) = read.unwrap_or_default();
+        CachedStanding { at: now, lease: own.map(|(lease, _)| lease), standing, reported }
+    });
+    let unreported = own.map_or(0, |(_, spent)| spent.saturating_sub(*reported));
+    let until_ms = standing.until_ms.map(|until_ms| until_ms.saturating_sub(now.since(*at)));
+    Standing { limit: standing.limit, spent: standing.spent.saturating_add(unreported), until_ms }
+}
+
+/// The standing of any bucket of a budget. `None` if the ledger does not have the budget yet.
+pub fn standing_of_key(member: &Member, compiled: &CompiledBudget, key: &str) -> Option<Standing> {
+    let (name, limit, is_open) = member.node.replica().with_state(|state| {
+        let ledger = state.quota();
+        let (id, budget) = ledger.budget(&compiled.budget.name)?;
+        let name = BucketName { budget: id, key: Key(key.into()) };
+        let is_open = ledger.bucket(&name, budget.window.span_at(stamp().max(ledger.now()))?.start).is_some();
+        Some((name.clone(), ledger.bucket_limit(&name)?, is_open))
+    })?;
+    let (mut budget, wallet) = (compiled.budget.clone(), member.wallet.current());
+    limit.apply_to(&mut budget);
+    // An unused bucket gets no allotment, because callers choose some keys freely.
+    let is_leased = is_open && Refill::of(&budget).fast_fill_ms().is_none();
+    let allotment = is_leased.then(|| wallet.allotment(&name, &Terms::of(&budget)).ok()).flatten();
+    let own = allotment.and_then(|allotment| allotment.lease_spend(member.wallet.now()));
+    let is_global = member.wallet.is_global(&wallet);
+    let (standing, reported) =
+        member.node.replica().with_state(|state| read(state.quota(), &name, own, is_global))?;
+    let unreported = own.map_or(0, |(_, spent)| spent.saturating_sub(reported));
+    Some(Standing { spent: standing.spent.saturating_add(unreported), ..standing })
+}
+
+/// Returns the standing according to the replica, and how much of the spend from this node's lease it includes.
+fn read(
+    ledger: &Ledger,
+    name: &BucketName,
+    own: Option<(LeaseId, Amount)>,
+    is_global: bool,
+) -> Option<(Standing, Amount)> {
+    let (now, window) = (stamp().max(ledger.now()), &ledger.budget_by_id(name.budget)?.window);
+    let (span, is_rolling) = (window.span_at(now)?, matches!(window, Window::Rolling(_)));
+    let until_ms = |at: Timestamp| (at < Timestamp::NEVER).then(|| at.since(now));
+    let Some(view) = ledger.bucket_at(name, span.start, now) else {
+        let until_ms = until_ms(if is_rolling { now } else { span.end });
+        return Some((Standing { limit: ledger.bucket_limit(name)?.capacity, spent: 0, until_ms }, 0));
+    };
+    let amount = |value: i128| Amount::try_from(value.max(0)).unwrap_or(Amount::MAX);
+    let (limit, spent) = if is_rolling {
+        (view.limit.capacity.max(amount(view.allowed - i128::from(view.spent))), view.missing)
+    } else {
+        (amount(view.allowed), view.spent)
+    };
+    let reported = match own {
+        Some((lease, _)) if is_global => {
+            let known = ledger.leases(name, span.start).into_iter().find(|one| one.record.lease == lease);
+            known.map_or(0, |one| one.record.settled.saturating_add(one.record.overrun))
+        }
+        // The replica does not have the leases of a regional group.
+        Some((_, own_spend)) => own_spend.min(view.spent),
+        None => 0,
+    };
+    Some((Standing { limit, spent, until_ms: until_ms(view.full_at) }, reported))
+}

@@ -1,0 +1,178 @@
+//! Refusals that budgets cause, and whether and when the client should retry after each.
+
+use std::fmt;
+use std::time::Duration;
+
+use http::StatusCode;
+use tollgate_api::error::ErrorKind;
+use tollgate_runtime::clock::format_duration;
+
+use super::budget_state::BudgetState;
+
+/// The max `Retry-After`. Some SDKs sleep for any duration that they are given, so for a longer wait the client is told
+/// not to retry, and the message states when quota is available.
+const MAX_RETRY_AFTER: Duration = Duration::from_mins(1);
+/// The min `Retry-After` for temporary conditions, such as quota that in-flight requests will release.
+const MIN_RETRY_AFTER: Duration = Duration::from_secs(1);
+
+/// The reason why a budget refused a request.
+#[derive(Debug)]
+pub enum BudgetRefusal {
+    /// The budget has no quota left.
+    Exhausted(Box<BudgetState>),
+    /// In-flight requests have reserved the remaining quota. `wait` is their average duration.
+    Contended { state: Box<BudgetState>, wait: Duration },
+    /// The request alone exceeds the budget's limit.
+    OverBudget(Box<BudgetState>),
+    /// The balance cannot be checked right now. `reason` gives the cause, which is not always a lost quorum.
+    NoQuorum { budget: Option<String>, reason: &'static str },
+    /// The budget limits cost, but the model has no price.
+    NoPrice { budget: String, model: String, backend: String },
+    /// The budget reserves the worst case, but the request has a hosted tool with no limit on its uses.
+    UnboundedTool { budget: String },
+    /// The budget's cost expression failed for this request.
+    ExpressionFailed { budget: String },
+    /// The request's values for the budget's `per` keys are too long to name a bucket.
+    KeyTooLong { budget: String },
+    /// The budget's configuration is invalid, so its limit is unknown.
+    InvalidBudget { budget: String },
+}
+
+impl BudgetRefusal {
+    /// A fixed label for logs and metrics.
+    pub const fn name(&self) -> &'static str {
+        match self {
+            Self::Exhausted(_) => "budget_exhausted",
+            Self::Contended { .. } => "budget_held",
+            Self::OverBudget(_) => "over_budget",
+            Self::NoQuorum { .. } => "no_quorum",
+            Self::NoPrice { .. } => "no_price",
+            Self::UnboundedTool { .. } => "unbounded_tool",
+            Self::ExpressionFailed { .. } => "uncountable",
+            Self::KeyTooLong { .. } => "key_too_long",
+            Self::InvalidBudget { .. } => "budget_unread",
+        }
+    }
+
+    /// How long the client should wait before a retry. None if it should not retry.
+    pub(crate) fn retry_after(&self) -> Option<Duration> {
+        match self {
+            Self::Exhausted(state) => state.reset_after().filter(|until| *until <= MAX_RETRY_AFTER),
+            Self::Contended { wait, .. } => Some((*wait).clamp(MIN_RETRY_AFTER, MAX_RETRY_AFTER)),
+            Self::NoQuorum { .. } => Some(MIN_RETRY_AFTER),
+            Self::OverBudget(_)
+            | Self::NoPrice { .. }
+            | Self::UnboundedTool { .. }
+            | Self::ExpressionFailed { .. }
+            | Self::KeyTooLong { .. }
+            | Self::InvalidBudget { .. } => None,
+        }
+    }
+
+    /// Like `retry_after`, but however long the wait is.
+    pub fn wait(&self) -> Option<Duration> {
+        if let Self::Exhausted(state) = self { state.reset_after() } else { self.retry_after() }
+    }
+
+    /// The HTTP status and error type.
+    pub(crate) fn status_and_kind(&self) -> (StatusCode, ErrorKind) {
+        match self {
+            Self::Exhausted(_) if self.retry_after().is_some() => {
+                (StatusCode::TOO_MANY_REQUESTS, ErrorKind::RateLimited)
+            }
+            Self::Exhausted(state) | Self::OverBudget(state) => {
+                (state.refusal_status(), ErrorKind::QuotaExhausted)
+            }
+            Self::Contended { .. } => (StatusCode::TOO_MANY_REQUESTS, ErrorKind::RateLimited),
+            Self::NoQuorum { .. } => (StatusCode::SERVICE_UNAVAILABLE, ErrorKind::Overloaded),
+            Self::NoPrice { .. } => (StatusCode::FORBIDDEN, ErrorKind::Permission),
+            Self::ExpressionFailed { .. } | Self::InvalidBudget { .. } => {
+                (StatusCode::INTERNAL_SERVER_ERROR, ErrorKind::Internal)
+            }
+            Self::KeyTooLong { .. } | Self::UnboundedTool { .. } => {
+                (StatusCode::BAD_REQUEST, ErrorKind::InvalidRequest)
+            }
+        }
+    }
+
+    /// The name of the budget that refused.
+    pub fn budget(&self) -> Option<&str> {
+        match self {
+            Self::Exhausted(state) | Self::Contended { state, .. } | Self::OverBudget(state) => {
+                Some(state.budget())
+            }
+            Self::NoQuorum { budget, .. } => budget.as_deref(),
+            Self::NoPrice { budget, .. }
+            | Self::UnboundedTool { budget }
+            | Self::ExpressionFailed { budget }
+            | Self::KeyTooLong { budget }
+            | Self::InvalidBudget { budget } => Some(budget),
+        }
+    }
+
+    /// The state of the budget that refused.
+    pub fn state(&self) -> Option<&BudgetState> {
+        match self {
+            Self::Exhausted(state) | Self::Contended { state, .. } | Self::OverBudget(state) => Some(state),
+            Self::NoQuorum { .. }
+            | Self::NoPrice { .. }
+            | Self::UnboundedTool { .. }
+            | Self::ExpressionFailed { .. }
+            | Self::KeyTooLong { .. }
+            | Self::InvalidBudget { .. } => None,
+        }
+    }
+}
+
+impl fmt::Display for BudgetRefusal {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        // opencode retries any error whose text contains 429, 500 or the like, so a 402 has amounts only in its headers.
+        let has_amounts = self.status_and_kind().0 != StatusCode::PAYMENT_REQUIRED;
+        match self {
+            Self::Exhausted(state) => {
+                let budget: &dyn fmt::Display = if has_amounts { state } else { &state.budget() };
+                write!(f, "{budget} is exhausted")?;
+                let until = state.reset_after().map(format_duration);
+                until.map_or(Ok(()), |until| write!(f, "; more is available in {until}"))
+            }
+            Self::OverBudget(state) if !has_amounts => {
+                write!(f, "this request may use more than the whole limit of {}", state.budget())
+            }
+            Self::Contended { state, .. } => {
+                write!(f, "in-flight requests have reserved the rest of {state}; try again")
+            }
+            Self::OverBudget(state) => {
+                write!(f, "this request may use up to {}, which exceeds {state}", state.format_requested())
+            }
+            Self::NoQuorum { budget: Some(budget), reason } => {
+                write!(f, "cannot check the balance of {budget}: {reason}; try again")
+            }
+            Self::NoQuorum { budget: None, reason } => {
+                write!(f, "cannot check budgets: {reason}; try again")
+            }
+            Self::NoPrice { budget, model, backend } => write!(
+                f,
+                "{budget} limits cost, but no price is known for the model `{model}` at backend {backend}; \
+                 an operator can add one with `tollgate prices import` or `tollgate prices fallback`"
+            ),
+            Self::UnboundedTool { budget } => write!(
+                f,
+                "{budget} reserves the worst case, so each hosted tool needs a limit; set `max_uses` or `max_tool_calls`, or remove the tool"
+            ),
+            Self::ExpressionFailed { budget } => {
+                write!(f, "the cost expression of {budget} failed for this request; see the gateway's log")
+            }
+            Self::KeyTooLong { budget } => {
+                write!(f, "this request's values for the `per` keys of {budget} are too long")
+            }
+            Self::InvalidBudget { budget } => {
+                write!(f, "{budget} is invalid, so the requests it covers are refused; see its status")
+            }
+        }
+    }
+}
+
+/// Rounds up to whole seconds, with a minimum of 1.
+pub(crate) fn ceil_seconds(time: Duration) -> u64 {
+    u64::try_from(time.as_millis().div_ceil(1_000)).unwrap_or(u64::MAX).max(1)
+}

@@ -1,0 +1,315 @@
+//! The request context, in which each pipeline step records what it learns about a request.
+//!
+//! Dropping the context writes the access log line and the metrics. Every request is therefore recorded exactly once,
+//! whether it was served, refused or abandoned by its client.
+
+use std::fmt::Write as _;
+use std::net::SocketAddr;
+use std::sync::Arc;
+use std::time::{Duration, Instant};
+
+use http::{HeaderMap, HeaderName, HeaderValue, Request, Response, StatusCode};
+use hyper::body::Body;
+use tollgate_api::endpoint::Dialect;
+use tollgate_crds::{Backend, Rule};
+use tollgate_identity::consumer::Consumer;
+use tollgate_ratelimit::unit::Amount;
+use tollgate_ratelimit::{Certainty, Usage};
+use tollgate_runtime::clock::format_duration;
+
+use super::mcp::McpMessageInfo;
+use super::timing::OutputTiming;
+use super::{SpanIds, Telemetry};
+
+/// Set on every response, in all dialects.
+const TOLLGATE_REQUEST_ID: HeaderName = HeaderName::from_static("x-tollgate-request-id");
+/// The request ID headers that the OpenAI and Anthropic SDKs read.
+const OPENAI_REQUEST_ID: HeaderName = HeaderName::from_static("x-request-id");
+const ANTHROPIC_REQUEST_ID: HeaderName = HeaderName::from_static("request-id");
+static RETRY_COUNT: HeaderName = HeaderName::from_static("x-stainless-retry-count");
+
+/// How a request ended.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum EndReason {
+    /// The client disconnected before the response was complete.
+    ClientGone,
+    /// The complete response was sent.
+    Complete,
+    /// The upstream closed the stream early, or ended it with an error.
+    UpstreamClosed,
+    /// The upstream sent malformed data.
+    UpstreamMalformed,
+    /// A timeout of the route rule expired.
+    TimedOut,
+    /// A budget ran out, and the client was told that the response reached its length limit.
+    Truncated,
+    /// The gateway or the upstream refused the request, for the given reason.
+    Refused(&'static str),
+}
+
+impl EndReason {
+    /// The value used in logs, metrics and traces.
+    pub const fn name(self) -> &'static str {
+        match self {
+            Self::ClientGone => "client_gone",
+            Self::Complete => "whole",
+            Self::UpstreamClosed => "upstream_cut",
+            Self::UpstreamMalformed => "upstream_broken",
+            Self::TimedOut => "timed_out",
+            Self::Truncated => "landed",
+            Self::Refused(name) => name,
+        }
+    }
+}
+
+/// The budget that could not pay for a complete response.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct ExhaustedBudget {
+    /// The budget's name. `None` if several budgets were low and none of them refused.
+    pub budget: Option<String>,
+    /// The time until the budget refills. `None` if it does not refill automatically.
+    pub refills_in: Option<Duration>,
+}
+
+/// A candidate backend that failed, or that a budget could not pay for.
+pub struct FailedAttempt {
+    pub at: Instant,
+    pub candidate: usize,
+    pub reason: &'static str,
+    pub message: String,
+    pub budget: Option<String>,
+}
+
+/// The telemetry data of one request. Each pipeline step sets the fields that it knows.
+pub struct RequestContext {
+    telemetry: Option<Arc<Telemetry>>,
+    dialect: Dialect,
+    request_id: Arc<str>,
+    pub started: Instant,
+    pub peer: SocketAddr,
+    pub method: http::Method,
+    pub path: String,
+    pub operation: &'static str,
+    pub consumer: Option<Consumer>,
+    pub api_key: Option<Arc<str>>,
+    pub original_model: String,
+    request_model: Option<String>,
+    pub response_model: Option<String>,
+    pub rule: Option<Arc<Rule>>,
+    /// Index of the candidate that was tried last.
+    pub candidate: usize,
+    pub attempts: u32,
+    pub failed_attempts: Vec<FailedAttempt>,
+    /// The span IDs, if the request is traced.
+    pub span: Option<Box<SpanIds>>,
+    /// How long the reservation took, if the request was admitted.
+    pub admission_duration: Option<Duration>,
+    pub upstream_request_id: Option<Box<str>>,
+    /// The retry count that the client's SDK reports in `x-stainless-retry-count`.
+    pub(crate) client_retry: Option<Box<str>>,
+    pub streamed: bool,
+    pub status: StatusCode,
+    pub end: EndReason,
+    /// The message that the client received, if this node refused the request or truncated the response.
+    pub client_message: String,
+    pub request_bytes: usize,
+    /// The client has disconnected, and the response is read only for its usage.
+    pub is_abandoned: bool,
+    pub reply_bytes: u64,
+    pub usage: Option<(Usage, Certainty)>,
+    pub timing: OutputTiming,
+    /// The cost of all attempts as the ledger records it, if the model has a price.
+    pub cost_nano_usd: Option<Amount>,
+    /// The budget that refused the request or truncated its response.
+    pub budget: Option<String>,
+    /// The key and the result of each of the rule's `llmRequestCosts`.
+    pub costs: Vec<(String, Result<u64, String>)>,
+    /// Set if the request is an MCP message.
+    pub mcp: Option<Box<McpMessageInfo>>,
+}
+
+impl RequestContext {
+    /// Creates the context when the request headers have arrived.
+    pub fn new<B>(
+        telemetry: &Arc<Telemetry>,
+        request: &Request<B>,
+        peer: SocketAddr,
+        dialect: Dialect,
+    ) -> Self {
+        let mut context = Self::empty((new_request_id(), Instant::now()), dialect, peer);
+        context.telemetry = Some(Arc::clone(telemetry));
+        context.method = request.method().clone();
+        request.uri().path().clone_into(&mut context.path);
+        context.client_retry = copy_header(request.headers().get(&RETRY_COUNT));
+        context
+    }
+
+    /// Moves the context out, so that the response body can own it. The placeholder that remains records nothing.
+    #[must_use]
+    pub fn take(&mut self) -> Self {
+        let placeholder = Self::empty((Arc::clone(&self.request_id), self.started), self.dialect, self.peer);
+        std::mem::replace(self, placeholder)
+    }
+
+    /// Creates the context of one message in a batch, which is recorded like a request of its own.
+    #[must_use]
+    pub fn for_part(&self) -> Self {
+        let mut part = Self::empty((new_request_id(), Instant::now()), self.dialect, self.peer);
+        part.telemetry.clone_from(&self.telemetry);
+        (part.path, part.rule) = (self.path.clone(), self.rule.clone());
+        (part.consumer, part.api_key) = (self.consumer.clone(), self.api_key.clone());
+        part
+    }
+
+    /// Drops the context without recording it.
+    pub fn discard(mut self) {
+        self.telemetry = None;
+    }
+
+    /// The ID that identifies this request in logs.
+    pub fn request_id(&self) -> &str {
+        &self.request_id
+    }
+
+    /// The client's API dialect.
+    pub const fn dialect(&self) -> Dialect {
+        self.dialect
+    }
+
+    /// The model name that was sent to the backend.
+    pub fn request_model(&self) -> &str {
+        self.request_model.as_deref().unwrap_or(&self.original_model)
+    }
+
+    /// Records the rule that matched the request.
+    pub fn set_rule(&mut self, rule: &Arc<Rule>) {
+        self.rule = Some(Arc::clone(rule));
+    }
+
+    /// Records the start of an attempt at `candidate`.
+    pub fn begin_attempt(&mut self, rule: &Rule, candidate: usize, requested: &str) {
+        self.candidate = candidate;
+        self.attempts += 1;
+        let model = rule.candidates[candidate].model(requested);
+        self.request_model = (model != requested).then(|| model.into_owned());
+    }
+
+    /// The backend that was called last.
+    pub fn backend(&self) -> Option<&Backend> {
+        self.backend_of(self.candidate).filter(|_| self.attempts > 0)
+    }
+
+    /// The backend of one of the rule's candidates.
+    pub(crate) fn backend_of(&self, candidate: usize) -> Option<&Backend> {
+        Some(&self.rule.as_ref()?.candidates.get(candidate)?.backend)
+    }
+
+    /// Records that the response was truncated because a budget could not pay for more output.
+    pub fn record_truncation(&mut self, ExhaustedBudget { budget, refills_in }: ExhaustedBudget) {
+        self.end = EndReason::Truncated;
+        let name = budget.as_deref().unwrap_or("a budget");
+        self.client_message = format!("response truncated: {name} cannot pay for more output");
+        if let Some(refills_in) = refills_in {
+            let _infallible =
+                write!(self.client_message, "; more is available in {}", format_duration(refills_in));
+        }
+        self.budget = budget;
+    }
+
+    /// Records the token usage and the output timing.
+    pub fn record_usage(&mut self, usage: Usage, certainty: Certainty, timing: OutputTiming) {
+        self.usage = Some((usage, certainty));
+        self.timing = timing;
+    }
+
+    /// Records the response's status and size, and sets the request ID in Tollgate's header and in the dialect's.
+    pub fn finish<B: Body>(mut self, mut response: Response<B>) -> Response<B> {
+        self.status = response.status();
+        self.reply_bytes = response.body().size_hint().exact().unwrap_or(0);
+        if self.end == EndReason::ClientGone {
+            self.end = EndReason::Complete; // The gateway generated this response itself.
+        }
+        let id = HeaderValue::from_str(&self.request_id).expect("a request ID is a valid header value");
+        let headers = response.headers_mut();
+        headers.insert(TOLLGATE_REQUEST_ID, id.clone());
+        let dialect_header = match self.dialect {
+            Dialect::OpenAi => Some(OPENAI_REQUEST_ID),
+            Dialect::Anthropic => Some(ANTHROPIC_REQUEST_ID),
+            // The Gemini and Cohere SDKs read no request ID header.
+            Dialect::Gemini | Dialect::Cohere => None,
+        };
+        if let Some(name) = dialect_header {
+            headers.insert(name, id);
+        }
+        response
+    }
+
+    fn empty((request_id, started): (Arc<str>, Instant), dialect: Dialect, peer: SocketAddr) -> Self {
+        Self {
+            telemetry: None,
+            dialect,
+            request_id,
+            started,
+            peer,
+            method: http::Method::POST,
+            path: String::new(),
+            operation: "",
+            consumer: None,
+            api_key: None,
+            original_model: String::new(),
+            request_model: None,
+            response_model: None,
+            rule: None,
+            candidate: 0,
+            attempts: 0,
+            failed_attempts: Vec::new(),
+            span: None,
+            admission_duration: None,
+            upstream_request_id: None,
+            client_retry: None,
+            streamed: false,
+            status: CLIENT_GONE,
+            end: EndReason::ClientGone,
+            client_message: String::new(),
+            request_bytes: 0,
+            is_abandoned: false,
+            reply_bytes: 0,
+            usage: None,
+            timing: OutputTiming::default(),
+            cost_nano_usd: None,
+            budget: None,
+            costs: Vec::new(),
+            mcp: None,
+        }
+    }
+}
+
+/// Returns the upstream's request ID from its response headers.
+pub fn upstream_request_id(headers: &HeaderMap) -> Option<Box<str>> {
+    copy_header(headers.get(OPENAI_REQUEST_ID).or_else(|| headers.get(ANTHROPIC_REQUEST_ID)))
+}
+
+/// The status that is logged if the client disconnects before the response. HTTP defines none, so nginx's is used.
+const CLIENT_GONE: StatusCode = match StatusCode::from_u16(499) {
+    Ok(status) => status,
+    Err(_) => StatusCode::BAD_REQUEST,
+};
+
+impl Drop for RequestContext {
+    fn drop(&mut self) {
+        if let Some(telemetry) = self.telemetry.take() {
+            telemetry.record(self);
+        }
+    }
+}
+
+/// Copies a header value, because a `HeaderValue` would keep its entire read buffer alive.
+fn copy_header(value: Option<&HeaderValue>) -> Option<Box<str>> {
+    value?.to_str().ok().map(Box::from)
+}
+
+fn new_request_id() -> Arc<str> {
+    let mut id = *b"req_00000000000000000000000000000000";
+    hex::encode_to_slice(rand::random::<[u8; 16]>(), &mut id[4..]).expect("16 bytes have 32 digits");
+    std::str::from_utf8(&id).expect("hex digits are UTF-8").into()
+}

@@ -1,0 +1,74 @@
+//! Request telemetry: access log, metrics, incidents and traces, recorded when a request ends.
+
+#![warn(warnings)]
+#![allow(missing_docs, reason = "the crate is internal, and a field whose name says enough has no comment")]
+#![allow(clippy::missing_panics_doc, reason = "each `expect` says why it cannot fail")]
+
+mod access_log;
+pub mod billing;
+pub mod context;
+pub mod dropped_fields;
+mod incidents;
+pub mod kubernetes;
+mod log_line;
+pub mod mcp;
+pub mod metrics;
+mod seen_names;
+pub mod timing;
+mod traces;
+
+use std::sync::Arc;
+
+use http::HeaderMap;
+use tollgate_ledger::incidents::Incidents;
+
+use crate::context::RequestContext;
+
+pub use access_log::{AccessLog, Sink};
+pub(crate) use traces::SpanIds;
+
+/// The telemetry sinks for finished requests.
+pub struct Telemetry {
+    metrics: metrics::Metrics,
+    access_log: AccessLog,
+    incidents: Arc<Incidents>,
+    traces: Option<Arc<traces::TraceExporter>>,
+}
+
+impl Telemetry {
+    pub fn new(
+        metrics: metrics::Metrics,
+        access_log: AccessLog,
+        incidents: Arc<Incidents>,
+    ) -> Result<Arc<Self>, String> {
+        let traces =
+            traces::TraceExporter::start(&|name| std::env::var(name).ok().filter(|value| !value.is_empty()))?;
+        Ok(Arc::new(Self { metrics, access_log, incidents, traces }))
+    }
+
+    /// Starts a span if the request is traced, and propagates it in the upstream request headers.
+    pub fn begin_span(&self, headers: &mut HeaderMap) -> Option<Box<SpanIds>> {
+        self.traces.as_ref()?.begin_span(headers).map(Box::new)
+    }
+
+    /// Records a finished request.
+    pub fn record(&self, context: &RequestContext) {
+        self.metrics.record(context);
+        self.access_log.record(context);
+        if let Some(incident) = incidents::from_request(context) {
+            self.incidents.record(incident);
+        }
+        if let (Some(traces), Some(ids)) = (&self.traces, &context.span) {
+            traces.record(ids, context);
+        }
+    }
+
+    /// Flushes all buffered records.
+    pub fn flush(&self) {
+        self.access_log.flush();
+        self.incidents.flush();
+        if let Some(traces) = &self.traces {
+            traces.flush();
+        }
+    }
+}

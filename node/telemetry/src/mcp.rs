@@ -1,0 +1,112 @@
+//! MCP metrics, with the names and labels of Envoy AI Gateway. Clients can send any method name, so only the protocol's
+//! own methods are used as label values.
+
+use std::time::Duration;
+
+use metrics::{Key, KeyName, Label, Recorder};
+use metrics_exporter_prometheus::PrometheusRecorder;
+use serde_json::value::RawValue;
+
+use super::context::{EndReason, RequestContext};
+use super::metrics::METADATA;
+
+pub(super) const DURATION: &str = "mcp.request.duration";
+const METHOD_COUNT: &str = "mcp.method.count";
+pub(super) const INITIALIZATION: &str = "mcp.initialization.duration";
+const CAPABILITIES: &str = "mcp.capabilities.negotiated";
+const PROGRESS: &str = "mcp.progress.notifications";
+
+const DESCRIPTIONS: [(&str, &str); 3] = [
+    (METHOD_COUNT, "MCP messages from clients, by method and outcome."),
+    (CAPABILITIES, "Capabilities that MCP clients and servers declared at initialization."),
+    (PROGRESS, "Progress notifications from MCP servers."),
+];
+
+const KNOWN_METHODS: [&str; 25] = [
+    "completion/complete",
+    "initialize",
+    "logging/setLevel",
+    "notifications/cancelled",
+    "notifications/initialized",
+    "notifications/progress",
+    "notifications/roots/list_changed",
+    "ping",
+    "prompts/get",
+    "prompts/list",
+    "resources/list",
+    "resources/read",
+    "resources/subscribe",
+    "resources/templates/list",
+    "resources/unsubscribe",
+    "server/discover",
+    "subscriptions/listen",
+    "tasks/cancel",
+    "tasks/get",
+    "tasks/list",
+    "tasks/result",
+    "tasks/update",
+    "tools/call",
+    "tools/list",
+    "response",
+];
+
+/// The details of an MCP message that are used in metrics and logs.
+#[derive(Debug, Default)]
+pub struct McpMessageInfo {
+    /// The method, such as `tools/call`, or `response` for a response to a server's request.
+    pub method: String,
+    /// The JSON-RPC ID, which an error response repeats.
+    pub id: Option<Box<RawValue>>,
+    /// The number of progress notifications that were relayed to the client.
+    pub progress: u64,
+    /// The capabilities declared in `initialize`, each with its side: `client` or `server`.
+    pub capabilities: Vec<(&'static str, String)>,
+}
+
+pub(super) fn describe(recorder: &PrometheusRecorder) {
+    for (name, help) in DESCRIPTIONS {
+        recorder.describe_counter(KeyName::from_const_str(name), None, help.into());
+    }
+    let help = "Seconds from an MCP request's headers to the end of its response.";
+    recorder.describe_histogram(KeyName::from_const_str(DURATION), None, help.into());
+    let help = "Seconds taken to initialize a session with all MCP servers of a route.";
+    recorder.describe_histogram(KeyName::from_const_str(INITIALIZATION), None, help.into());
+}
+
+/// Records a finished MCP request.
+pub(super) fn record(recorder: &PrometheusRecorder, info: &McpMessageInfo, context: &RequestContext) {
+    let method = KNOWN_METHODS.into_iter().find(|known| *known == info.method).unwrap_or("_other");
+    let error = match context.end {
+        EndReason::Complete | EndReason::ClientGone | EndReason::Truncated => None,
+        EndReason::Refused(reason) => Some(reason),
+        EndReason::UpstreamClosed | EndReason::UpstreamMalformed | EndReason::TimedOut => {
+            Some(context.end.name())
+        }
+    };
+    let backend = context.rule.as_ref().and_then(|rule| rule.name.clone()).filter(|_| context.attempts > 0);
+    let mut labels = vec![
+        Label::from_static_parts("mcp.method.name", method),
+        Label::from_static_parts("status", if error.is_none() { "success" } else { "error" }),
+        Label::new("mcp.backend", backend.unwrap_or_default()),
+    ];
+    labels.extend(error.map(|reason| Label::from_static_parts("error.type", reason)));
+    let count = |name, labels, amount| {
+        recorder.register_counter(&Key::from_parts(name, labels), &METADATA).increment(amount);
+    };
+    count(METHOD_COUNT, labels.clone(), 1);
+    if info.progress > 0 {
+        count(PROGRESS, Vec::new(), info.progress);
+    }
+    for (side, capability) in &info.capabilities {
+        let labels = vec![
+            Label::from_static_parts("capability.side", side),
+            Label::new("capability.type", capability.clone()),
+        ];
+        count(CAPABILITIES, labels, 1);
+    }
+    let duration: Duration = context.started.elapsed();
+    recorder.register_histogram(&Key::from_parts(DURATION, labels), &METADATA).record(duration);
+    if method == "initialize" && error.is_none() {
+        recorder.register_histogram(&Key::from_static_name(INITIALIZATION), &METADATA).record(duration);
+    }
+}

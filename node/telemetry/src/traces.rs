@@ -1,0 +1,179 @@
+//! Tracing: one span per request, exported with OTLP. It is configured by the standard OpenTelemetry
+//! environment variables. W3C Trace Context links the span to those of the client and the provider.
+
+mod collector;
+mod span;
+
+use std::sync::{Arc, Mutex, PoisonError, mpsc};
+use std::time::Duration;
+
+use http::{HeaderMap, HeaderName, HeaderValue};
+use tollgate_ledger::threads;
+
+use self::collector::{Collector, Settings};
+use self::span::Span;
+use super::context::RequestContext;
+use super::metrics::SPANS_DROPPED;
+
+const TRACEPARENT: HeaderName = HeaderName::from_static("traceparent");
+const EXPORT_INTERVAL: Duration = Duration::from_millis(500);
+/// The max wait for the last export at shutdown, in case the collector is down.
+const FLUSH_TIMEOUT: Duration = Duration::from_secs(3);
+const MAX_QUEUED_SPANS: usize = 16_384;
+const BATCH_SIZE: usize = 1_024;
+
+type EnvLookup<'a> = &'a dyn Fn(&str) -> Option<String>;
+
+/// The IDs of a request's trace, span and parent span.
+#[derive(Clone, Copy, Debug)]
+pub struct SpanIds {
+    trace: u128,
+    span: u64,
+    parent: Option<u64>,
+}
+
+pub(super) struct TraceExporter {
+    collector: Collector,
+    /// The fraction of traces to sample.
+    ratio: f64,
+    /// Whether the parent span's sampling decision overrides `ratio`.
+    is_parent_based: bool,
+    queue: Mutex<Vec<Span>>,
+    export_lock: Mutex<()>,
+}
+
+impl TraceExporter {
+    /// Starts the exporter, or returns `None` if no collector is configured. An unsupported setting disables tracing
+    /// but does not stop the node, because platforms often set these variables for all their workloads.
+    pub(super) fn start(env: EnvLookup<'_>) -> Result<Option<Arc<Self>>, String> {
+        let result = Self::from_env(env).inspect_err(|error| tracing::warn!("tracing is disabled: {error}"));
+        let Some(traces) = result.ok().flatten().map(Arc::new) else { return Ok(None) };
+        let exporter = Arc::clone(&traces);
+        threads::spawn_periodic("traces", EXPORT_INTERVAL, move || exporter.export())?;
+        Ok(Some(traces))
+    }
+
+    fn from_env(env: EnvLookup<'_>) -> Result<Option<Self>, String> {
+        let Some(settings) = Settings::from_env(env)? else { return Ok(None) };
+        let sampler = env("OTEL_TRACES_SAMPLER").unwrap_or_else(|| "parentbased_always_on".to_owned());
+        let ratio = match sampler.trim_start_matches("parentbased_") {
+            "always_on" => Some(1.0),
+            "always_off" => Some(0.0),
+            "traceidratio" => env("OTEL_TRACES_SAMPLER_ARG").map_or(Some(1.0), |ratio| ratio.parse().ok()),
+            _ => {
+                return Err(format!(
+                    "OTEL_TRACES_SAMPLER: expected always_on, always_off or traceidratio, got `{sampler}`"
+                ));
+            }
+        };
+        let ratio = ratio.filter(|ratio| (0.0..=1.0).contains(ratio));
+        let ratio = ratio.ok_or("OTEL_TRACES_SAMPLER_ARG: expected a number from 0 to 1")?;
+        // The calling thread runs an async runtime.
+        let collector = std::thread::scope(|scope| scope.spawn(|| Collector::new(settings)).join());
+        Ok(Some(Self {
+            collector: collector.map_err(|_panic| "cannot create the exporter")??,
+            ratio,
+            is_parent_based: sampler.starts_with("parentbased_"),
+            queue: Mutex::default(),
+            export_lock: Mutex::default(),
+        }))
+    }
+
+    /// Makes the sampling decision. If the request is sampled, sets `traceparent` for the upstream; otherwise leaves
+    /// the headers unchanged.
+    pub(super) fn begin_span(&self, headers: &mut HeaderMap) -> Option<SpanIds> {
+        let parent = headers.get(TRACEPARENT).and_then(|value| parse_traceparent(value.to_str().ok()?));
+        let trace = parent.map_or_else(|| rand::random::<u128>().max(1), |(trace, ..)| trace);
+        let sample = f64::from(u32::try_from(trace % u128::from(u32::MAX)).ok()?) / f64::from(u32::MAX);
+        if !parent.filter(|_| self.is_parent_based).map_or(sample < self.ratio, |(.., is_sampled)| is_sampled)
+        {
+            return None;
+        }
+        if parent.is_none() {
+            headers.remove("tracestate");
+        }
+        let span = rand::random::<u64>().max(1);
+        headers.insert(TRACEPARENT, HeaderValue::try_from(format!("00-{trace:032x}-{span:016x}-01")).ok()?);
+        Some(SpanIds { trace, span, parent: parent.map(|(_, span, _)| span) })
+    }
+
+    pub(super) fn record(&self, ids: &SpanIds, context: &RequestContext) {
+        let span = Span::new(*ids, context);
+        let mut queue = self.queue.lock().unwrap_or_else(PoisonError::into_inner);
+        if queue.len() < MAX_QUEUED_SPANS {
+            queue.push(span);
+        } else {
+            metrics::counter!(SPANS_DROPPED).increment(1);
+        }
+    }
+
+    /// Exports the queued spans on a separate thread, because the calling thread runs an async runtime.
+    pub(super) fn flush(self: &Arc<Self>) {
+        let (exporter, (done_tx, done_rx)) = (Arc::clone(self), mpsc::sync_channel(1));
+        let thread = std::thread::Builder::new().spawn(move || done_tx.send(exporter.export()));
+        if thread.is_err() || done_rx.recv_timeout(FLUSH_TIMEOUT) != Ok(Ok(())) {
+            tracing::warn!("cannot export the last spans");
+        }
+    }
+
+    fn export(&self) -> Result<(), String> {
+        let _guard = self.export_lock.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut spans =
+            std::mem::take(&mut *self.queue.lock().unwrap_or_else(PoisonError::into_inner)).into_iter();
+        while let unsent @ 1.. = spans.len() {
+            let batch = spans.by_ref().take(BATCH_SIZE).map(Span::into_data).collect();
+            self.collector
+                .export(batch)
+                .inspect_err(|_| metrics::counter!(SPANS_DROPPED).increment(unsent as u64))?;
+        }
+        Ok(())
+    }
+}
+
+/// Parses a W3C `traceparent` header into the trace ID, the span ID and the sampled flag.
+fn parse_traceparent(header: &str) -> Option<(u128, u64, bool)> {
+    let mut parts = header.split('-');
+    let mut next = |digits| {
+        let part = parts.next().filter(|part| {
+            part.len() == digits && part.bytes().all(|byte| matches!(byte, b'0'..=b'9' | b'a'..=b'f'))
+        });
+        u128::from_str_radix(part?, 16).ok()
+    };
+    let (version, trace, span, flags) = (next(2)?, next(32)?, next(16)?, next(2)?);
+    let is_valid = version != 0xff && trace != 0 && span != 0 && (version > 0 || parts.next().is_none());
+    is_valid.then_some((trace, u64::try_from(span).ok()?, flags & 1 == 1))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn samplers_and_parents_decide_what_is_traced() {
+        let header = |version, trace: u8, rest| format!("{version}-{trace:032x}-{:016x}-{rest}", 7);
+        #[rustfmt::skip]
+        let rows = [
+            ("parentbased_always_on",  header("00", 1, "01"),   Some(Some(7)), "goes on"),
+            ("parentbased_always_on",  header("00", 1, "00"),   None,          "the client does not sample"),
+            ("always_on",              header("00", 1, "00"),   Some(Some(7)), "whatever it says"),
+            ("parentbased_always_off", header("01", 1, "03-x"), Some(Some(7)), "a later version"),
+            ("parentbased_always_off", String::new(),           None,          "no parent"),
+            ("always_on",              header("00", 0, "01"),   Some(None),    "no trace has the id 0"),
+            ("always_on",              header("00", 1, "01-x"), Some(None),    "too long"),
+        ];
+        for (sampler, sent, want, why) in rows {
+            let set =
+                [("OTEL_EXPORTER_OTLP_ENDPOINT", "http://127.0.0.1:1"), ("OTEL_TRACES_SAMPLER", sampler)];
+            let traces = TraceExporter::from_env(&|name| {
+                set.iter().find(|one| one.0 == name).map(|one| one.1.to_owned())
+            });
+            let mut headers = HeaderMap::from_iter([(TRACEPARENT, sent.parse().unwrap())]);
+            assert_eq!(
+                traces.unwrap().unwrap().begin_span(&mut headers).map(|ids| ids.parent),
+                want,
+                "{why}"
+            );
+            assert_eq!(headers[TRACEPARENT] == sent, want.is_none(), "{why}");
+        }
+    }
+}

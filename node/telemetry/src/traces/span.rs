@@ -1,0 +1,124 @@
+//! Converts a request into a span with OpenTelemetry's GenAI attributes. A span never
+//! contains a prompt, a response, or an error message that could quote either.
+
+use std::time::{Instant, SystemTime};
+
+use opentelemetry::trace::{Event, SpanContext, SpanId, SpanKind, Status, TraceFlags, TraceState};
+use opentelemetry::{InstrumentationScope, KeyValue};
+use opentelemetry_sdk::trace::{SpanData, SpanEvents, SpanLinks};
+use tollgate_api::providers::provider;
+use tollgate_identity::consumer::Consumer;
+
+use super::SpanIds;
+use crate::context::{EndReason, RequestContext};
+use crate::incidents::truncate;
+
+/// A finished span. The request's worker copies it from the request context, and the exporter thread encodes it.
+pub(super) struct Span {
+    ids: SpanIds,
+    name: String,
+    /// The start and end time.
+    times: (SystemTime, SystemTime),
+    string_attributes: Vec<(&'static str, String)>,
+    int_attributes: Vec<(&'static str, u64)>,
+    /// The time, backend and reason of each failed attempt.
+    failed_attempts: Vec<(SystemTime, String, &'static str)>,
+    has_failed: bool,
+}
+
+impl Span {
+    pub(super) fn new(ids: SpanIds, context: &RequestContext) -> Self {
+        let now = SystemTime::now();
+        let time_of = |instant: Instant| now.checked_sub(instant.elapsed()).unwrap_or(now);
+        let (backend, has_failed) = (context.backend(), context.end != EndReason::Complete);
+        let backend_name = backend.map(|backend| backend.name.to_string());
+        let route = context.rule.as_ref().map(|rule| rule.route.to_string());
+        let is_model = !context.operation.is_empty();
+        let provider_name = backend.filter(|_| is_model).map(|backend| provider(backend.schema).name);
+        let strings = [
+            ("gen_ai.operation.name", Some(context.operation)),
+            ("gen_ai.provider.name", provider_name),
+            ("gen_ai.request.model", Some(context.request_model())),
+            ("gen_ai.response.model", context.response_model.as_deref()),
+            ("gen_ai.original.model", Some(&*context.original_model)),
+            ("http.request.method", Some(context.method.as_str())),
+            ("url.path", Some(&*context.path)),
+            ("error.type", has_failed.then(|| context.end.name())),
+            ("tollgate.request_id", Some(context.request_id())),
+            ("tollgate.consumer", context.consumer.as_ref().map(Consumer::name)),
+            ("tollgate.route", route.as_deref()),
+            ("tollgate.backend", backend_name.as_deref()),
+            ("tollgate.budget", context.budget.as_deref()),
+        ];
+        let usage = context.usage.map(|(usage, _)| usage);
+        let numbers = [
+            ("gen_ai.usage.input_tokens", usage.map(|usage| usage.input)),
+            ("gen_ai.usage.output_tokens", usage.map(|usage| usage.output)),
+            ("http.response.status_code", Some(context.status.as_u16().into())),
+            ("tollgate.cost_nano_usd", context.cost_nano_usd),
+        ];
+        let strings = strings.into_iter().filter_map(|(name, text)| Some((name, truncate(text?).to_owned())));
+        let failed_attempts = context.failed_attempts.iter().filter_map(|attempt| {
+            let backend = context.backend_of(attempt.candidate)?;
+            Some((time_of(attempt.at), backend.name.to_string(), attempt.reason))
+        });
+        Self {
+            ids,
+            name: if is_model {
+                format!("{} {}", context.operation, truncate(context.request_model()))
+            } else {
+                context.method.to_string()
+            },
+            times: (time_of(context.started), now),
+            string_attributes: strings.filter(|(_, text)| !text.is_empty()).collect(),
+            int_attributes: numbers.into_iter().filter_map(|(name, number)| Some((name, number?))).collect(),
+            failed_attempts: failed_attempts.collect(),
+            has_failed,
+        }
+    }
+
+    pub(super) fn into_data(self) -> SpanData {
+        let Self {
+            ids,
+            name,
+            times: (start_time, end_time),
+            string_attributes,
+            int_attributes,
+            failed_attempts,
+            has_failed,
+        } = self;
+        let strings = string_attributes.into_iter().map(|(name, text)| KeyValue::new(name, text));
+        let numbers = int_attributes
+            .into_iter()
+            .map(|(name, number)| KeyValue::new(name, i64::try_from(number).unwrap_or(i64::MAX)));
+        let mut events = SpanEvents::default();
+        events.events.extend(failed_attempts.into_iter().map(|(time, backend, reason)| {
+            let attributes =
+                vec![KeyValue::new("tollgate.backend", backend), KeyValue::new("error.type", reason)];
+            Event::new("tollgate.not_served", time, attributes, 0)
+        }));
+        SpanData {
+            span_context: SpanContext::new(
+                ids.trace.into(),
+                ids.span.into(),
+                TraceFlags::SAMPLED,
+                false,
+                TraceState::NONE,
+            ),
+            parent_span_id: ids.parent.map_or(SpanId::INVALID, SpanId::from),
+            parent_span_is_remote: ids.parent.is_some(),
+            span_kind: SpanKind::Server,
+            name: name.into(),
+            start_time,
+            end_time,
+            attributes: strings.chain(numbers).collect(),
+            dropped_attributes_count: 0,
+            events,
+            links: SpanLinks::default(),
+            status: if has_failed { Status::error("") } else { Status::Unset },
+            instrumentation_scope: InstrumentationScope::builder("tollgate")
+                .with_version(env!("CARGO_PKG_VERSION"))
+                .build(),
+        }
+    }
+}
