@@ -13,12 +13,13 @@ use tollgate_config::budgets::wait_until_reconciled;
 use tollgate_crds::{BudgetRequest, CompiledBudget, ConsumerTable, KeyRejection, Rule, Snapshot};
 use tollgate_ledger::query::matches_name;
 use tollgate_ledger::survey::BucketUsage;
-use tollgate_pipeline::accept::{self, Sample};
-use tollgate_pipeline::dry_run::{DryRun, Named};
+use tollgate_pipeline::driver::dry_run::DryRun;
+use tollgate_pipeline::driver::named::Named;
+use tollgate_pipeline::driver::sample::Sample;
 use tollgate_pipeline::gateway::Gateway;
-use tollgate_pipeline::quota;
 use tollgate_pipeline::refusal::Refusal;
 use tollgate_pipeline::refusal::budget::BudgetRefusal;
+use tollgate_pipeline::{call, quota};
 use tollgate_ratelimit::budget::{BucketName, Key, OnExhausted};
 use tollgate_ratelimit::unit::Unit;
 
@@ -132,7 +133,7 @@ fn sample(request: &ExplainRequest, secret: Option<&str>) -> Result<Sample, ApiE
     headers.entry(header::HOST).or_insert(HeaderValue::from_static("localhost"));
     Ok(Sample {
         model: request.model.clone(),
-        host: accept::host_of(&Uri::default(), &headers),
+        host: call::host_of(&Uri::default(), &headers),
         headers,
         source: request.source.unwrap_or(Ipv4Addr::LOCALHOST.into()),
     })

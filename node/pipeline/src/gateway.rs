@@ -11,11 +11,11 @@ use tollgate_ratelimit::Slots;
 use tollgate_telemetry::Telemetry;
 use tollgate_upstream::retry::RetryBudget;
 
-use super::accept::body_memory::BodyMemory;
-use super::admit::LargeReservations;
 use super::mcp::McpState;
 use super::objects::{ItemStore, ObjectCipher};
+use crate::body_memory::BodyMemory;
 use crate::history::History;
+use crate::quota::large_reservations::LargeReservations;
 
 /// Limits on the resources that clients can occupy on this node.
 #[derive(Debug)]

@@ -23,8 +23,9 @@ use tokio::io::{AsyncRead, AsyncWrite};
 use tokio::net::TcpStream;
 use tokio_rustls::TlsAcceptor;
 use tollgate_crds::{InboundPort, Protocol};
-use tollgate_pipeline::websocket::Session;
-use tollgate_pipeline::{self as request, accept::Incoming};
+use tollgate_pipeline::call::Incoming;
+use tollgate_pipeline::dispatch;
+use tollgate_pipeline::protocols::websocket::Session;
 
 use super::activity::Activity;
 use super::linger::Lingering;
@@ -110,7 +111,7 @@ impl ClientConnection {
             let (guard, server_name) = (activity.begin(), server_name.clone());
             async move {
                 let incoming = Incoming { request, peer, inbound_port, sni: server_name };
-                let mut response = request::handle(&gateway, incoming).await;
+                let mut response = dispatch::handle(&gateway, incoming).await;
                 if let Some(session) = response.extensions_mut().remove::<Session>() {
                     guard.0.session.get_or_init(|| session);
                 }

@@ -6,7 +6,7 @@ use bytes::{Bytes, BytesMut};
 use http_body_util::BodyExt;
 use hyper::body::{Body, Incoming as IncomingBody};
 
-use super::body_memory::{MemoryFull, MemoryPermit};
+use crate::body_memory::{MemoryFull, MemoryPermit};
 use crate::gateway::Limits;
 use crate::refusal::Refusal;
 

@@ -6,7 +6,7 @@ use bytes::Bytes;
 use flate2::bufread::MultiGzDecoder;
 use http::{HeaderMap, header};
 
-use super::body_memory::{MemoryFull, MemoryPermit};
+use crate::body_memory::{MemoryFull, MemoryPermit};
 use crate::refusal::Refusal;
 
 /// The number of bytes to decompress between two checks of the limits.

@@ -5,11 +5,13 @@ use http::Method;
 use tollgate_api::endpoint::Endpoint;
 use tollgate_telemetry::context::RequestContext;
 
-use super::body_memory::MemoryFull;
-use super::{Accepted, Ingress, Kind, max_body_bytes, peek, set_model};
+use super::{peek, set_model};
+use crate::body_memory::MemoryFull;
+use crate::call::kind::Kind;
+use crate::call::{Call, Ingress, max_body_bytes};
 use crate::refusal::Refusal;
 
-impl Accepted {
+impl Call {
     /// Returns the Responses request with this handshake's headers and `body`.
     pub(crate) fn turn(
         &self,

@@ -14,23 +14,23 @@ use tollgate_ratelimit::response::tokens_in_flight;
 use tollgate_ratelimit::unit::{Amount, Unit};
 use tollgate_upstream::StreamingSupport;
 
-use super::account::account;
-use super::active::{ActiveReservation, Features};
-use super::bill::{self, AmountError, Bill};
 use super::decision::{
     self, Amounts, Balance, Budgets, Demand, History, Limited, OutputControl, ReservationSize,
     ReservationSizes, longest_affordable,
 };
-use super::grow::ReservationGrowth;
 use super::prompt::Prompt;
-use super::usage_bound::{ToolUses, UsageBound};
-use crate::accept::Kind;
-use crate::forward;
+use crate::billing::account::account;
+use crate::billing::active::{ActiveReservation, Features};
+use crate::billing::bill::{self, AmountError, Bill};
+use crate::billing::grow::ReservationGrowth;
+use crate::billing::usage_bound::{ToolUses, UsageBound};
+use crate::call::kind::Kind;
+use crate::call::plan::Routed;
+use crate::call::upstream_request::{self, RequestOptions};
+use crate::driver::token_count;
 use crate::quota::{self, Account, Share};
 use crate::refusal::Refusal;
 use crate::refusal::budget::BudgetRefusal;
-use crate::route::Routed;
-use crate::translate::{self, RequestOptions};
 
 /// The p90 and the median, in thousandths: the quantiles of response length that size a reservation.
 pub(super) const QUANTILES: [u64; 2] = [900, 500];
@@ -58,12 +58,12 @@ pub(super) enum Stage {
 }
 
 /// The most that a request can cost at one backend.
-pub(super) struct CostEstimate<'a> {
+pub(crate) struct CostEstimate<'a> {
     routed: Routed<'a>,
     candidate: usize,
     /// The model name that is sent to the upstream.
     model: Cow<'a, str>,
-    pub(super) account: Arc<Account>,
+    pub(crate) account: Arc<Account>,
     prompt: Prompt,
     bound: UsageBound,
     /// The max length of one response, in tokens.
@@ -77,12 +77,12 @@ pub(super) struct CostEstimate<'a> {
 impl<'a> CostEstimate<'a> {
     pub(super) fn new(routed: Routed<'a>, candidate: usize) -> Result<Self, Refusal> {
         let account = account(routed, candidate)?;
-        let prompt = Prompt::new(routed.accepted, &account);
+        let prompt = Prompt::new(routed.call, &account);
         let account = with_needed_budgets(account, &prompt);
         let mut estimate = Self {
             routed,
             candidate,
-            model: routed.plan.rule.candidates[candidate].model(&routed.accepted.peek.model),
+            model: routed.plan.rule.candidates[candidate].model(&routed.call.peek.model),
             is_full: account.shares.iter().any(|share| bill::reserves_in_full(&share.budget)),
             account,
             prompt,
@@ -127,7 +127,7 @@ impl<'a> CostEstimate<'a> {
         let usual_uses = || account.usage_stats.tool_uses(QUANTILES[0]).unwrap_or(DEFAULT_TOOL_USES);
         // Completions, embeddings and rerank take several inputs, and the context window limits each input separately.
         let is_one_prompt = !matches!(
-            self.routed.accepted.kind,
+            self.routed.call.kind,
             Kind::Model(Endpoint::Completions | Endpoint::Embeddings | Endpoint::Rerank)
         );
         let max_tokens = || {
@@ -159,17 +159,17 @@ impl<'a> CostEstimate<'a> {
             && self.account.price.as_ref().is_some_and(|price| price.prices.rates.modalities.has_input())
             && (request.has_references
                 || request.is_continuation
-                || bound::may_have_media(&self.routed.accepted.body))
+                || bound::may_have_media(&self.routed.call.body))
     }
 
     fn target(&self) -> Target<'_> {
         let candidate = &self.routed.plan.rule.candidates[self.candidate];
-        translate::target(candidate, &self.model, RequestOptions::default())
+        upstream_request::target(candidate, &self.model, RequestOptions::default())
     }
 
     /// The endpoint of a model call that produces output tokens.
     fn generating_endpoint(&self) -> Option<Endpoint> {
-        match self.routed.accepted.kind {
+        match self.routed.call.kind {
             Kind::Model(endpoint) => endpoint.has_output().then_some(endpoint),
             Kind::Http | Kind::Mcp | Kind::Object(_) => None,
         }
@@ -177,7 +177,7 @@ impl<'a> CostEstimate<'a> {
 
     fn max_response_length(&self) -> u64 {
         let Some(endpoint) = self.generating_endpoint() else { return 0 };
-        let (peek, facts) = (&self.routed.accepted.peek, self.account.facts);
+        let (peek, facts) = (&self.routed.call.peek, self.account.facts);
         if !self.limits_output() {
             let typical = || self.account.usage_stats.length(QUANTILES[0]).unwrap_or(0);
             return peek.output_cap.unwrap_or_else(typical);
@@ -193,7 +193,7 @@ impl<'a> CostEstimate<'a> {
     /// Whether a cap must be sent to the upstream, because a full reservation needs a guaranteed `max_length`.
     fn needs_cap(&self) -> bool {
         let has_client_cap = |endpoint| {
-            exchange::enforced_client_cap(endpoint, &self.routed.accepted.peek, &self.target()).is_some()
+            exchange::enforced_client_cap(endpoint, &self.routed.call.peek, &self.target()).is_some()
         };
         self.is_full && self.limits_output() && !self.generating_endpoint().is_some_and(has_client_cap)
     }
@@ -206,7 +206,7 @@ impl<'a> CostEstimate<'a> {
     }
 
     /// The max length of the response, and the cap that the upstream needs to guarantee it.
-    pub(super) fn longest(&self) -> (u64, Option<u64>) {
+    pub(crate) fn longest(&self) -> (u64, Option<u64>) {
         (self.max_length, self.needs_cap().then_some(self.max_length))
     }
 
@@ -232,8 +232,8 @@ impl<'a> CostEstimate<'a> {
     /// Replaces the cheap bounds of the input with counts.
     pub(super) async fn refine(&mut self) -> Result<(), Refusal> {
         self.is_refined = true;
-        let Kind::Model(endpoint) = self.routed.accepted.kind else { return Ok(()) };
-        if self.is_full || !self.counts_usage() || self.routed.accepted.peek.form.is_some() {
+        let Kind::Model(endpoint) = self.routed.call.kind else { return Ok(()) };
+        if self.is_full || !self.counts_usage() || self.routed.call.peek.form.is_some() {
             return Ok(());
         }
         self.prompt.count(self.routed, endpoint, &self.model, &self.account).await?;
@@ -244,7 +244,7 @@ impl<'a> CostEstimate<'a> {
         };
         if self.prompt.is_uncertain() && !self.fits(&self.bound, UNCERTAIN_SHARE) && self.fits(&text, 1) {
             self.prompt.reported =
-                Box::pin(forward::count_input(self.routed, endpoint, self.candidate)).await;
+                Box::pin(token_count::count_input(self.routed, endpoint, self.candidate)).await;
         }
         Ok(())
     }
@@ -267,7 +267,7 @@ impl<'a> CostEstimate<'a> {
         let (member, shares) = (&self.routed.gateway.member, &self.account.shares);
         let demand = Demand {
             max_length: self.max_length,
-            is_streamed: self.routed.accepted.peek.stream,
+            is_streamed: self.routed.call.peek.stream,
             limits: match (self.counts_usage(), self.limits_output()) {
                 (false, _) => Limited::Requests,
                 (true, false) => Limited::Input,
@@ -308,7 +308,7 @@ impl<'a> CostEstimate<'a> {
             || request.attachments.tokens > request.attachments.typical_tokens;
         // A consumer's first few responses may all be short.
         let longest = usage_stats.length(1_000).max(usage_stats.model.length_quantile(QUANTILES[0]));
-        let similar = usage_stats.length_by_request_size(self.routed.accepted.body.len());
+        let similar = usage_stats.length_by_request_size(self.routed.call.body.len());
         History {
             typical_lengths: [p90, similar.or(median)],
             longest,
@@ -346,7 +346,7 @@ impl<'a> CostEstimate<'a> {
 
     /// Whether the gateway will see all billed output as it is generated, and can stop it.
     fn is_stoppable(&self) -> bool {
-        let peek = &self.routed.accepted.peek;
+        let peek = &self.routed.call.peek;
         let is_visible = self.account.facts.is_stoppable() && !self.prompt.request.has_hidden_output;
         is_visible && !self.is_full && !peek.background && (peek.stream || self.can_force_stream())
     }
@@ -359,7 +359,7 @@ impl<'a> CostEstimate<'a> {
     }
 
     /// What the journal records for a request with a response of `length`, in case this node crashes.
-    pub(super) fn intent(&self, length: u64) -> Intent {
+    pub(crate) fn intent(&self, length: u64) -> Intent {
         let (bill, output) = (self.bill(), length.saturating_mul(self.bound.outputs));
         Intent {
             key: Arc::clone(&self.account.key),
@@ -369,7 +369,7 @@ impl<'a> CostEstimate<'a> {
         }
     }
 
-    pub(super) fn amounts(&self, length: u64) -> Result<Amounts, Refusal> {
+    pub(crate) fn amounts(&self, length: u64) -> Result<Amounts, Refusal> {
         let (bill, output) = (self.bill(), length.saturating_mul(self.bound.outputs));
         let amount = |Share { budget, .. }: &Share| match bill.max_charge(budget, &self.bound, output) {
             Ok(amount) => Ok(amount),
@@ -457,7 +457,7 @@ impl<'a> CostEstimate<'a> {
             OutputControl::Capped | OutputControl::Full => None,
         };
         let (request, facts) = (&self.prompt.request, account.facts);
-        let unlimited = self.routed.accepted.peek.output_cap.unwrap_or(facts.max_output());
+        let unlimited = self.routed.call.peek.output_cap.unwrap_or(facts.max_output());
         let may_reason = facts.may_hide_reasoning() && self.generating_endpoint().is_some();
         ActiveReservation {
             reservation,
@@ -472,7 +472,7 @@ impl<'a> CostEstimate<'a> {
             features: Features {
                 is_full: self.is_full,
                 has_unknown_input: self.counts_usage() && self.prompt.is_unknown(),
-                is_background: self.routed.accepted.peek.background,
+                is_background: self.routed.call.peek.background,
                 is_thread: request.is_thread,
                 has_hosted_tools: !request.hosted.is_empty(),
                 has_other_models: request.other_models().next().is_some(),

@@ -7,31 +7,31 @@ use tollgate_ratelimit::response::{DeliveryMode, has_headroom};
 use tollgate_telemetry::context::RequestContext;
 
 use super::reserve::{Denial, OtherCandidates, estimate, reserve_for};
-use super::{Admission, bill, reserve};
-use crate::accept::Accepted;
+use crate::billing::{Admission, bill};
+use crate::call::Call;
+use crate::call::plan::{Plan, Routed};
 use crate::gateway::Gateway;
 use crate::quota;
 use crate::refusal::Refusal;
-use crate::route::{Plan, Routed};
 
 impl Admission {
     /// Reserves for `candidate` only. The error says whether the budget allows another candidate.
     pub(crate) async fn at_candidate(
         gateway: &Gateway,
-        (plan, accepted): (&mut Plan, &Accepted),
+        (plan, call): (&mut Plan, &Call),
         candidate: usize,
         context: &mut RequestContext,
     ) -> Result<Self, (Refusal, OnExhausted)> {
         let (started, refuse) = (Instant::now(), |refusal| (refusal, OnExhausted::Refuse));
         // A free plan gives an admission that holds nothing yet.
         plan.is_free = true;
-        let empty = reserve(Routed { gateway, plan, accepted }, context).await;
+        let empty = super::reserve(Routed { gateway, plan, call }, context).await;
         plan.is_free = false;
         let mut admission = empty.map_err(refuse)?;
         let slot = gateway.slots.reserve();
         let slot =
             slot.map_err(|tollgate_ratelimit::Refused::Busy { limit }| refuse(Refusal::Busy { limit }))?;
-        let active = reserve_for(Routed { gateway, plan, accepted }, candidate, OtherCandidates::None).await;
+        let active = reserve_for(Routed { gateway, plan, call }, candidate, OtherCandidates::None).await;
         let active = active.map_err(|denial| {
             denial.record(gateway);
             let Denial { refusal, on_exhausted, .. } = denial;
@@ -49,7 +49,7 @@ impl Admission {
         candidate: usize,
         cap: u64,
     ) -> Result<Option<usize>, Refusal> {
-        if routed.accepted.peek.output_cap.is_some() {
+        if routed.call.peek.output_cap.is_some() {
             return Ok(None);
         }
         let estimate = estimate(routed, candidate).await?;

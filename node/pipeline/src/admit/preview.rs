@@ -3,15 +3,15 @@
 use tollgate_ratelimit::budget::OnExhausted;
 use tollgate_ratelimit::overrides::BucketLimit;
 
-use super::bill;
 use super::estimate::Stage;
 use super::reserve::estimate;
-use crate::forward::{self, Tried};
+use crate::billing::bill;
+use crate::call::choice::{self, Tried};
+use crate::call::plan::Routed;
 use crate::quota::{self, Share};
 use crate::refusal::Refusal;
 use crate::refusal::budget::BudgetRefusal;
 use crate::refusal::budget_state::BudgetState;
-use crate::route::Routed;
 
 /// Why the budgets would not pay for a request at one candidate, and what happens then.
 pub(crate) type Unpaid = (Refusal, OnExhausted);
@@ -51,11 +51,11 @@ pub(crate) async fn check(routed: Routed<'_>, candidate: usize) -> Result<(), Un
 /// Returns the candidate that would get the request, or else the one whose budgets would refuse it. `verdicts` has the
 /// result of [`check`] for each candidate. `None` if the rule has no usable candidate.
 pub(crate) fn deciding_candidate(routed: Routed<'_>, verdicts: &[Result<(), Unpaid>]) -> Option<usize> {
-    let Routed { gateway, plan, accepted } = routed;
+    let Routed { gateway, plan, call } = routed;
     let mut skipped: Tried =
         plan.rule.candidates.iter().map(|candidate| candidate.is_context_fallback).collect();
     let mut first = None;
-    while let Some(candidate) = forward::choose(gateway, plan, &accepted.peek.model, &skipped) {
+    while let Some(candidate) = choice::choose(gateway, plan, &call.peek.model, &skipped) {
         if !matches!(verdicts[candidate], Err((_, OnExhausted::NextPriority))) {
             return Some(candidate);
         }

@@ -6,11 +6,12 @@ use tollgate_api::bound::{self, Bound, CacheScope, CountCache};
 use tollgate_api::endpoint::Endpoint;
 use tollgate_runtime::compute;
 
-use crate::accept::{Accepted, Kind};
+use crate::call::Call;
+use crate::call::kind::Kind;
+use crate::call::plan::Routed;
 use crate::quota::Account;
 use crate::refusal::Refusal;
 use crate::refusal::budget::BudgetRefusal;
-use crate::route::Routed;
 
 /// Larger bodies are tokenized on a blocking thread, so that other requests are not delayed.
 const MAX_INLINE_COUNT_BYTES: usize = 16 * 1024;
@@ -36,9 +37,9 @@ pub(super) struct Prompt {
 }
 
 impl Prompt {
-    pub(super) fn new(accepted: &Accepted, account: &Account) -> Self {
-        let Accepted { peek, body, .. } = accepted;
-        if let reported @ Some(tokens) = accepted.session_tokens {
+    pub(super) fn new(call: &Call, account: &Account) -> Self {
+        let Call { peek, body, .. } = call;
+        if let reported @ Some(tokens) = call.session_tokens {
             // Audio output is not counted as it arrives, so it is capped instead.
             let request = Bound { has_hidden_output: true, ..Bound::from_input(tokens) };
             return Self { request, body_bytes: body.len(), stored: Some(0), counted: None, reported };
@@ -46,7 +47,7 @@ impl Prompt {
         // Without budgets, only an estimate of the input is needed. The size of a file does not indicate its tokens.
         let needs_inspection =
             || !account.covering.is_empty() || peek.form.is_some() || bound::may_have_attachments(body);
-        let request = match accepted.kind {
+        let request = match call.kind {
             Kind::Model(endpoint) if needs_inspection() => {
                 bound::bound_peeked(endpoint, peek, body, account.facts.images())
             }
@@ -61,12 +62,12 @@ impl Prompt {
     /// Counts the tokens of the text, which are far fewer than its bytes, and the pages of documents.
     pub(super) async fn count(
         &mut self,
-        Routed { plan, accepted, .. }: Routed<'_>,
+        Routed { plan, call, .. }: Routed<'_>,
         endpoint: Endpoint,
         model: &str,
         account: &Account,
     ) -> Result<(), Refusal> {
-        let (body, model, images) = (accepted.body.clone(), model.to_owned(), account.facts.images());
+        let (body, model, images) = (call.body.clone(), model.to_owned(), account.facts.images());
         let is_quick = body.len() <= MAX_INLINE_COUNT_BYTES && !self.request.attachments.has_documents;
         let row = Arc::clone(&account.key);
         let count = move || {

@@ -18,16 +18,16 @@ use tollgate_ratelimit::unit::Amount;
 use tollgate_ratelimit::wallet::{RefusalReason, Refused};
 use tollgate_ratelimit::window::Window;
 
-use super::account::account;
-use super::active::ActiveReservation;
 use super::decision::{ReservationSize, ReservationSizes};
 use super::estimate::{CostEstimate, QUANTILES, Stage};
+use crate::billing::account::account;
+use crate::billing::active::ActiveReservation;
+use crate::call::plan::Routed;
 use crate::gateway::Gateway;
 use crate::quota::{self, Remaining, Share};
 use crate::refusal::Refusal;
 use crate::refusal::budget::BudgetRefusal;
 use crate::refusal::budget_state::BudgetState;
-use crate::route::Routed;
 
 /// While waiting for other requests to release quota, the backoff is 1/N of the time waited so far. Jitter scales it to
 /// 50-100%.
@@ -41,8 +41,8 @@ const MAX_OUTDATED_READS: u32 = 6;
 const MIN_NEW_BUDGET_WAIT: Duration = Duration::from_secs(1);
 
 /// A failed reservation: the refusal, and whether to try another candidate.
-pub(super) struct Denial {
-    pub(super) refusal: Refusal,
+pub(crate) struct Denial {
+    pub(crate) refusal: Refusal,
     pub(super) on_exhausted: OnExhausted,
     /// The budget that refused.
     pub(super) share: Option<Share>,
@@ -97,13 +97,13 @@ impl Denial {
 
 /// Whether another candidate could serve the request.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum OtherCandidates {
+pub(crate) enum OtherCandidates {
     Available,
     None,
 }
 
 /// Reserves the request's cost at one candidate.
-pub(super) async fn reserve_for(
+pub(crate) async fn reserve_for(
     routed: Routed<'_>,
     candidate: usize,
     others: OtherCandidates,
@@ -141,7 +141,7 @@ pub(super) async fn reserve_for(
 }
 
 /// Estimates the request's cost. If one of its budgets is new, waits for the cluster to register it.
-pub(super) async fn estimate(routed: Routed<'_>, candidate: usize) -> Result<CostEstimate<'_>, Refusal> {
+pub(crate) async fn estimate(routed: Routed<'_>, candidate: usize) -> Result<CostEstimate<'_>, Refusal> {
     let mut deadline = None;
     let new_deadline = || Instant::now() + routed.gateway.admission_wait().max(MIN_NEW_BUDGET_WAIT);
     loop {

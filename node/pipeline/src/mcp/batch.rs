@@ -14,13 +14,13 @@ use super::request::{McpRequest, describe};
 use super::response::{ErrorFormat, empty_response, sse_event};
 use super::response_stream::{Chunk, McpStream, Sink, generate};
 use super::transport::is_event_stream;
-use crate::accept::Accepted;
-use crate::accept::body_memory::MemoryPermit;
+use crate::admit;
+use crate::body_memory::MemoryPermit;
+use crate::call::Call;
+use crate::call::plan::{Plan, Routed};
 use crate::refusal::Refusal;
-use crate::route::{Plan, Routed};
-use crate::stream::ResponseBody;
-use crate::stream::relay::Unmetered;
-use crate::{admit, settle};
+use crate::relay::unmetered::Unmetered;
+use crate::relay::{ResponseBody, respond};
 
 /// The messages of one POST request.
 pub struct Batch {
@@ -45,15 +45,10 @@ impl Batch {
         Ok(Self { mcp, messages, _memory: memory })
     }
 
-    pub async fn forward(
-        self,
-        plan: Plan,
-        accepted: Accepted,
-        context: &mut RequestContext,
-    ) -> Response<Unmetered> {
+    pub async fn forward(self, plan: Plan, call: Call, context: &mut RequestContext) -> Response<Unmetered> {
         context.streamed = self.messages.iter().any(|message| matches!(message.kind(), Kind::Request { .. }));
         let contexts: Vec<RequestContext> = self.messages.iter().map(|_| context.for_part()).collect();
-        let run = |out| self.run((plan, accepted), contexts, out);
+        let run = |out| self.run((plan, call), contexts, out);
         if context.streamed {
             return McpStream::new(run).into_sse_response();
         }
@@ -61,16 +56,11 @@ impl Batch {
         empty_response(StatusCode::ACCEPTED)
     }
 
-    async fn run(
-        self,
-        (mut plan, mut accepted): (Plan, Accepted),
-        contexts: Vec<RequestContext>,
-        out: Sink<Chunk>,
-    ) {
+    async fn run(self, (mut plan, mut call): (Plan, Call), contexts: Vec<RequestContext>, out: Sink<Chunk>) {
         for (message, mut context) in self.messages.into_iter().zip(contexts) {
             let is_request = matches!(message.kind(), Kind::Request { .. });
             (context.mcp, context.started) = (Some(Box::new(describe(&message))), std::time::Instant::now());
-            let response = serve(&self.mcp, message, (&mut plan, &mut accepted), &mut context).await;
+            let response = serve(&self.mcp, message, (&mut plan, &mut call), &mut context).await;
             let refuse =
                 |refusal| ErrorFormat::default().render(refusal, &mut context).map(ResponseBody::from_bytes);
             let response = response.unwrap_or_else(refuse);
@@ -94,11 +84,11 @@ impl Batch {
 async fn serve(
     mcp: &Arc<McpContext>,
     message: Message,
-    (plan, accepted): (&mut Plan, &mut Accepted),
+    (plan, call): (&mut Plan, &mut Call),
     context: &mut RequestContext,
 ) -> Result<Response<ResponseBody>, Refusal> {
-    let request = McpRequest::new(Arc::clone(mcp), message, (plan, accepted), context).await?;
-    let mut admission = admit::reserve(Routed { gateway: &mcp.gateway, plan, accepted }, context).await?;
+    let request = McpRequest::new(Arc::clone(mcp), message, (plan, call), context).await?;
+    let mut admission = admit::reserve(Routed { gateway: &mcp.gateway, plan, call }, context).await?;
     let forwarded = request.forward(&mut admission, context).await;
-    settle::unmetered(forwarded, admission, context)
+    respond::unmetered(forwarded, admission, context)
 }

@@ -13,24 +13,25 @@ use super::connection::{self, Action, Event, Events, Operation, Placement};
 use super::link::Link;
 use super::relayed::Relayed;
 use super::response::{json_response, set_sse_headers};
-use super::response_stream::{Charge, McpStream};
+use super::response_stream::McpStream;
 use super::session::BackendSession;
 use super::transport::{
     CALL_TIMEOUT, Failure, MAX_RESPONSE_BYTES, METHOD_HEADER, NAME_HEADER, Outgoing, SESSION_HEADER,
     VERSION_HEADER, decode_header_value, encode_header_value, header_str, is_event_stream, read_body,
 };
-use crate::admit::{Admission, AttemptState};
-use crate::forward::send::PermitBody;
+use crate::billing::{Admission, AttemptState};
+use crate::call::response::PermitBody;
+use crate::headers::hop;
 use crate::refusal::Refusal;
-use crate::stream::relay::Unmetered;
-use crate::translate::hop;
+use crate::relay::unmetered::Unmetered;
+use crate::settle::Charge;
 
 /// How long a connection's response may take to be sent as plain JSON instead of a stream: for a stateless client, which
 /// cancels by closing the stream, and for others.
 const JSON_WAIT: (Duration, Duration) = (Duration::from_millis(500), Duration::from_secs(5));
 
 /// A client's request for one server.
-pub(super) struct Call {
+pub(super) struct ServerCall {
     pub(super) link: Link,
     pub(super) message: Message,
     /// The tool, prompt, resource or task, under the name that the server uses.
@@ -41,7 +42,7 @@ pub(super) struct Call {
     pub(super) resumes: Option<u64>,
 }
 
-impl Call {
+impl ServerCall {
     /// Returns when the response headers are known.
     pub(super) async fn forward(
         mut self,

@@ -13,9 +13,9 @@ use tollgate_crds::McpRoute;
 use super::endpoint::public_url;
 use super::session::{ClientSession, hash, random_id};
 use super::transport::{SESSION_HEADER, VERSION_HEADER, header_str};
-use crate::accept::Accepted;
+use crate::call::Call;
+use crate::call::caller::Caller;
 use crate::gateway::Gateway;
-use crate::identify::Caller;
 use crate::refusal::Refusal;
 
 /// The max size of the client capabilities that are kept. More could make the session ID exceed header size limits.
@@ -31,7 +31,7 @@ pub(super) struct McpContext {
     pub(super) namings: Vec<Naming>,
     pub(super) caller: Caller,
     /// The request after authentication, without its body.
-    pub(super) head: Accepted,
+    pub(super) head: Call,
     pub(super) client: McpClient,
 }
 
@@ -50,7 +50,7 @@ impl McpClient {
     /// Identifies the client's session and protocol. An `initialize` request gets a new session.
     pub(super) fn new(
         (gateway, route): (&Gateway, &McpRoute),
-        (caller, head): (&Caller, &Accepted),
+        (caller, head): (&Caller, &Call),
         message: Option<&Message>,
     ) -> Result<Self, Refusal> {
         let meta = message.map(Message::meta).unwrap_or_default();
@@ -120,7 +120,7 @@ fn session_not_found() -> Refusal {
 }
 
 /// Checks that the token was issued for the URL that the client used, if the route names no other audience.
-pub(super) fn check_audience(route: &McpRoute, caller: &Caller, head: &Accepted) -> Result<(), Refusal> {
+pub(super) fn check_audience(route: &McpRoute, caller: &Caller, head: &Call) -> Result<(), Refusal> {
     if !route.audience_is_url {
         return Ok(());
     }

@@ -7,13 +7,13 @@ use serde_json::json;
 use tollgate_api::mcp::{JsonRpcError, Kind, LISTEN, Message, list_member};
 use tollgate_telemetry::context::RequestContext;
 
-use super::call::Call;
+use super::call::ServerCall;
 use super::context::McpContext;
 use super::request::{Content, McpRequest};
 use super::response::{method_not_allowed, result_response};
-use crate::admit::Admission;
+use crate::billing::Admission;
 use crate::refusal::Refusal;
-use crate::stream::relay::Unmetered;
+use crate::relay::unmetered::Unmetered;
 
 impl McpRequest {
     /// Returns when the response headers are known.
@@ -63,7 +63,7 @@ impl McpContext {
         if let Some(link) = only_server.filter(|_| is_forwarded) {
             self.authorize(0, &message, None)?;
             let message = if method == LISTEN { link.allowed_subscription(&message) } else { message };
-            return Call { link, message, subject: None, node: None, resumes: None }
+            return ServerCall { link, message, subject: None, node: None, resumes: None }
                 .forward(admission, context)
                 .await;
         }

@@ -10,10 +10,10 @@ use tollgate_api::mcp::JsonRpcError;
 use tollgate_crds::{InboundPort, Jwks, Protocol};
 
 use super::transport::header_str;
-use crate::accept::{self, Incoming};
+use crate::call::{self, Incoming};
 use crate::gateway::Gateway;
 use crate::refusal::Refusal;
-use crate::stream::ResponseBody;
+use crate::relay::ResponseBody;
 
 /// The response headers that a browser's MCP client must be able to read.
 pub(crate) const EXPOSED_HEADERS: HeaderValue = HeaderValue::from_static("mcp-session-id, www-authenticate");
@@ -92,7 +92,7 @@ fn is_cross_origin(incoming: &Incoming) -> bool {
             || host.ends_with(".localhost")
             || address.is_ok_and(|address| address.is_loopback())
     };
-    let host = accept::host_of(incoming.request.uri(), headers);
+    let host = call::host_of(incoming.request.uri(), headers);
     if incoming.peer.ip().is_loopback() {
         return !(is_local(&origin_host) && is_local(&host));
     }

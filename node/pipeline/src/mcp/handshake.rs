@@ -23,7 +23,7 @@ use super::session::{BackendSession, ClientSession};
 use super::transport::negotiate::{self, Negotiated};
 use super::transport::{Failure, Outgoing, SESSION_HEADER, SHORT_TIMEOUT};
 use crate::refusal::Refusal;
-use crate::stream::relay::Unmetered;
+use crate::relay::unmetered::Unmetered;
 
 /// How long a server is awaited once another has responded. A later one is connected when it is first used.
 const PATIENCE: Duration = Duration::from_secs(5);

@@ -20,7 +20,7 @@ use super::transport::{
     Failure, METHOD_HEADER, NAME_HEADER, Outgoing, SESSION_HEADER, SHORT_TIMEOUT, Target, negotiate,
     read_response, within,
 };
-use crate::forward::send::PermitBody;
+use crate::call::response::PermitBody;
 use crate::refusal::Refusal;
 
 #[derive(Clone)]

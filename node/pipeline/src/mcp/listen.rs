@@ -26,7 +26,7 @@ use super::session::BackendSession;
 use super::transport::{Backoff, CALL_TIMEOUT, EventReader, Failure, Outgoing, header_str, is_event_stream};
 use super::watchdog::{self, Invalid, Watched};
 use crate::refusal::Refusal;
-use crate::stream::relay::Unmetered;
+use crate::relay::unmetered::Unmetered;
 
 /// How long a subscription's acknowledgement waits for the servers. A server that takes longer is announced.
 const READY_WAIT: Duration = Duration::from_secs(1);

@@ -18,7 +18,7 @@ use super::list_cache::ListKey;
 use super::response::result_response;
 use super::transport::{Failure, SHORT_TIMEOUT, negotiate};
 use crate::refusal::Refusal;
-use crate::stream::relay::Unmetered;
+use crate::relay::unmetered::Unmetered;
 
 /// The max number of pages read from one server for one list response.
 const MAX_PAGES: usize = 100;

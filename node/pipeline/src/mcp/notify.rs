@@ -18,7 +18,7 @@ use super::session::BackendSession;
 use super::transport::{Outgoing, SHORT_TIMEOUT, Target};
 use crate::peer::{McpNotice, PeerRequest};
 use crate::refusal::Refusal;
-use crate::stream::relay::Unmetered;
+use crate::relay::unmetered::Unmetered;
 
 /// How long the client waits for a message to be delivered. Delivery to a slower server continues in the background.
 const DELIVERY_WAIT: Duration = Duration::from_secs(2);

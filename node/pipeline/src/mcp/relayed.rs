@@ -11,11 +11,12 @@ use tollgate_telemetry::context::EndReason;
 use super::connection::{Event, Events, QuestionId};
 use super::link::Link;
 use super::response::{failure_event, sse_event};
-use super::response_stream::{Charge, Chunk, McpStream, Sink};
+use super::response_stream::{Chunk, McpStream, Sink};
 use super::transport::Failure;
 use super::watchdog::{self, Watched};
-use crate::admit::AttemptState;
-use crate::forward::send::PermitBody;
+use crate::billing::AttemptState;
+use crate::call::response::PermitBody;
+use crate::settle::Charge;
 
 /// A response on its way to the client.
 pub(super) struct Relayed {

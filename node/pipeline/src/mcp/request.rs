@@ -11,16 +11,17 @@ use tollgate_telemetry::context::RequestContext;
 use tollgate_telemetry::mcp::McpMessageInfo;
 
 use super::batch::Batch;
-use super::call::Call;
+use super::call::ServerCall;
 use super::connection::QuestionId;
 use super::context::{McpClient, McpContext, check_audience};
 use super::session::random_id;
 use super::transport::{METHOD_HEADER, NAME_HEADER, VERSION_HEADER, decode_header_value, header_str};
-use crate::accept::Accepted;
-use crate::accept::body_memory::MemoryPermit;
+use crate::body_memory::MemoryPermit;
+use crate::call::Call;
+use crate::call::plan::Plan;
 use crate::gateway::Gateway;
 use crate::refusal::Refusal;
-use crate::route::{Destination, Plan};
+use crate::route::Destination;
 
 /// A request to an MCP endpoint, ready to be admitted and forwarded.
 pub struct McpRequest {
@@ -33,7 +34,7 @@ pub(super) enum Content {
     /// A GET or DELETE request.
     None,
     /// A request that names a tool, prompt, resource or task.
-    Call(Call),
+    Call(ServerCall),
     Other(Message),
 }
 
@@ -41,33 +42,33 @@ pub(super) enum Content {
 pub async fn read(
     (gateway, route): (&Arc<Gateway>, &Arc<McpRoute>),
     plan: &mut Plan,
-    accepted: &mut Accepted,
+    call: &mut Call,
     context: &mut RequestContext,
 ) -> Result<Destination, Refusal> {
     plan.is_free = true;
-    check_audience(route, &plan.caller, accepted)?;
+    check_audience(route, &plan.caller, call)?;
     let (mut message, mut batch, mut memory) = (None, None, None);
-    if let Some(unread) = accepted.unread_body.take().filter(|_| accepted.method == Method::POST) {
-        let (body, permit) = unread.read(gateway, &plan.config, accepted.listener).await?;
+    if let Some(unread) = call.unread_body.take().filter(|_| call.method == Method::POST) {
+        let (body, permit) = unread.read(gateway, &plan.config, call.listener).await?;
         (context.request_bytes, memory) = (body.len(), Some(permit));
         batch = Message::read_batch(&body).transpose()?;
         message = batch.is_none().then(|| Message::read(&body)).transpose()?;
         context.mcp = message.as_ref().map(describe).map(Box::new);
     }
     let mcp = Arc::new(McpContext {
-        client: McpClient::new((gateway, route), (&plan.caller, accepted), message.as_ref())?,
+        client: McpClient::new((gateway, route), (&plan.caller, call), message.as_ref())?,
         gateway: Arc::clone(gateway),
         revision: plan.config.revision,
         route: Arc::clone(route),
         namings: route.namings().collect(),
         caller: plan.caller.split_off(),
-        head: accepted.without_body(gateway),
+        head: call.without_body(gateway),
     });
     let request = match (batch, message) {
         (Some(messages), _) => {
             return Ok(Destination::McpBatch(Box::new(Batch::new(mcp, messages, memory)?)));
         }
-        (None, Some(message)) => McpRequest::new(mcp, message, (plan, accepted), context).await?,
+        (None, Some(message)) => McpRequest::new(mcp, message, (plan, call), context).await?,
         (None, None) => McpRequest { mcp, content: Content::None, _memory: None },
     };
     Ok(Destination::Mcp(Box::new(McpRequest { _memory: memory, ..request })))
@@ -86,7 +87,7 @@ impl McpRequest {
     pub(super) async fn new(
         mcp: Arc<McpContext>,
         message: Message,
-        (plan, accepted): (&mut Plan, &mut Accepted),
+        (plan, call): (&mut Plan, &mut Call),
         context: &mut RequestContext,
     ) -> Result<Self, Refusal> {
         if mcp.client.is_stateless && !mcp.server_checks_headers(&message).await? {
@@ -94,10 +95,11 @@ impl McpRequest {
         }
         let resolved = mcp.resolve(message).await?;
         plan.is_free = true;
-        if let Content::Call(Call { link, subject: Some(Subject::Tool(tool)), resumes, .. }) = &resolved {
+        if let Content::Call(ServerCall { link, subject: Some(Subject::Tool(tool)), resumes, .. }) = &resolved
+        {
             // The request that started a suspended call has paid for it.
             (plan.rule, plan.is_free) = (Arc::clone(&mcp.route.rules[link.index]), resumes.is_some());
-            accepted.peek.model.clone_from(tool);
+            call.peek.model.clone_from(tool);
             context.original_model.clone_from(tool);
             context.set_rule(&plan.rule);
         }
@@ -147,7 +149,7 @@ impl McpContext {
         }
         let state = self.client.is_stateless.then(|| message.params().text("requestState")).flatten();
         let resumes = state.and_then(|state| QuestionId::of_request_state(&self.gateway, &state)?.node);
-        Ok(Content::Call(Call { link, message, subject: Some(server_subject), node, resumes }))
+        Ok(Content::Call(ServerCall { link, message, subject: Some(server_subject), node, resumes }))
     }
 
     /// A stateless server validates the headers itself, if it receives the message unchanged.

@@ -11,9 +11,9 @@ use tollgate_crds::McpRoute;
 use tollgate_telemetry::context::RequestContext;
 
 use super::endpoint::public_url;
-use crate::accept::Incoming;
+use crate::call::Incoming;
 use crate::refusal::Refusal;
-use crate::stream::relay::Unmetered;
+use crate::relay::unmetered::Unmetered;
 
 /// Renders the refusals of one MCP endpoint.
 #[derive(Default)]

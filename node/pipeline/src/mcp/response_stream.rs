@@ -15,23 +15,14 @@ use tokio::time::{Instant, Sleep, sleep};
 use tollgate_telemetry::context::EndReason;
 
 use super::response::set_sse_headers;
-use crate::admit::AttemptState;
-use crate::forward::send::PermitBody;
-use crate::stream::relay::{NextFrame, Source, Unmetered};
+use crate::call::response::PermitBody;
+use crate::relay::unmetered::{NextFrame, Source, Unmetered};
+use crate::settle::Charge;
 
 /// Proxies and load balancers typically close a connection that is idle for about a minute.
 const KEEP_ALIVE_INTERVAL: Duration = Duration::from_secs(20);
 /// A server that has not rejected a call within this time is running it.
 const REJECTION_TIME: Duration = Duration::from_secs(1);
-
-/// Whether a tool call is charged. A call that ends undecided is.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Charge {
-    Due,
-    /// Due after `REJECTION_TIME`, unless it is waived first.
-    DueSoon,
-    Waived(AttemptState),
-}
 
 /// A part of a response, and what it says about the request.
 #[derive(Default)]

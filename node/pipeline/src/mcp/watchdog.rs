@@ -9,9 +9,10 @@ use tollgate_crds::McpEndpoint;
 use tollgate_identity::token::TokenError;
 
 use super::context::McpContext;
-use crate::identify::{self, Caller};
+use crate::authenticate;
+use crate::call::caller::Caller;
+use crate::call::plan::Matched;
 use crate::refusal::Refusal;
-use crate::route::Matched;
 
 /// The time between two looks at the configuration revision.
 const POLL_INTERVAL: Duration = Duration::from_secs(1);
@@ -55,7 +56,7 @@ pub(super) async fn until_invalid(mcp: &McpContext, watched: Watched) -> Invalid
             continue;
         }
         (revision, checked) = (config.revision, Instant::now());
-        match Box::pin(identify::again(gateway, &config, &mcp.caller)).await {
+        match Box::pin(authenticate::again(gateway, &config, &mcp.caller)).await {
             Err(Refusal::JwksUnavailable { .. }) => {}
             Err(Refusal::BadToken { reason }) if !is_listener && reason == TokenError::Expired.reason() => {}
             Err(Refusal::ExpiredKey { .. }) | Ok(None) if !is_listener => {}

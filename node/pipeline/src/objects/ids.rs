@@ -15,7 +15,7 @@ use tollgate_crds::ResourceName;
 use tollgate_identity::consumer::Consumer;
 
 /// All markers start with this.
-pub(super) const MARKER: &str = "tg0";
+pub(crate) const MARKER: &str = "tg0";
 const ID_MARKER: &str = "tg0x";
 const NAME_MARKER: &str = "tg0n";
 const REASONING_MARKER: &str = "tg0r";
@@ -39,7 +39,7 @@ const PREFIXES: [&str; 12] = [
 
 /// A consumer or a team.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub(super) struct Owner(pub(super) [u8; 8]);
+pub(crate) struct Owner(pub(crate) [u8; 8]);
 
 /// A backend's name.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -47,20 +47,20 @@ pub(crate) struct BackendId([u8; 6]);
 
 /// Where an object is stored. A key's number survives the rotation of its secret.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) struct Account {
-    pub(super) backend: BackendId,
+pub(crate) struct ProviderAccount {
+    pub(crate) backend: BackendId,
     /// 0 if the backend has no API keys.
-    pub(super) key: u32,
+    pub(crate) key: u32,
 }
 
 /// What the gateway knows about an object.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) struct Origin {
-    pub(super) owner: Owner,
-    pub(super) account: Account,
+pub(crate) struct Origin {
+    pub(crate) owner: Owner,
+    pub(crate) account: ProviderAccount,
     /// The object refers to objects that a client named by the provider's ID. They may belong to anybody, so the IDs
     /// within this object must not be encrypted for its owner.
-    pub(super) has_unowned: bool,
+    pub(crate) has_unowned: bool,
 }
 
 /// Encrypts and decrypts IDs.
@@ -76,22 +76,22 @@ impl ObjectCipher {
         Self { mac, cipher: LessSafeKey::new(cipher.expect("the cipher takes a 32-byte key")) }
     }
 
-    pub(super) fn consumer(&self, consumer: &Consumer) -> Owner {
+    pub(crate) fn consumer(&self, consumer: &Consumer) -> Owner {
         Owner(self.tag(&[b"consumer", consumer.name().as_bytes()]))
     }
 
-    pub(super) fn team(&self, consumer: &Consumer) -> Option<Owner> {
+    pub(crate) fn team(&self, consumer: &Consumer) -> Option<Owner> {
         let consumer = consumer.authenticated()?;
         let organization = consumer.organization.as_deref().unwrap_or_default();
         Some(Owner(self.tag(&[b"team", organization.as_bytes(), consumer.team.as_ref()?.as_bytes()])))
     }
 
-    pub(super) fn backend(&self, name: &ResourceName) -> BackendId {
+    pub(crate) fn backend(&self, name: &ResourceName) -> BackendId {
         BackendId(self.tag(&[b"backend", name.namespace.as_bytes(), name.name.as_bytes()]))
     }
 
     /// Returns the ID that clients see. Of a path or URL, only the last segment is replaced.
-    pub(super) fn encrypt(&self, origin: Origin, provider_id: &str) -> String {
+    pub(crate) fn encrypt(&self, origin: Origin, provider_id: &str) -> String {
         let (folder, segment) = split_last_segment(provider_id);
         let prefix = PREFIXES.into_iter().find(|prefix| segment.starts_with(prefix)).unwrap_or_default();
         let rest = &segment.as_bytes()[prefix.len()..];
@@ -108,7 +108,7 @@ impl ObjectCipher {
     }
 
     /// Returns an object's origin and the provider's ID. `None` unless this cluster issued `id`.
-    pub(super) fn decrypt(&self, id: &str) -> Option<(Origin, String)> {
+    pub(crate) fn decrypt(&self, id: &str) -> Option<(Origin, String)> {
         let (folder, segment) = split_last_segment(id);
         let (prefix, encoded) = segment.split_once(ID_MARKER)?;
         let mut bytes = BASE32.decode(encoded.as_bytes()).ok()?;
@@ -118,21 +118,24 @@ impl ObjectCipher {
         let (flags, data) = data.split_first()?;
         let (owner, data) = data.split_first_chunk()?;
         let (account, rest) = data.split_first_chunk()?;
-        let origin =
-            Origin { owner: Owner(*owner), account: Account::from_bytes(*account), has_unowned: *flags != 0 };
+        let origin = Origin {
+            owner: Owner(*owner),
+            account: ProviderAccount::from_bytes(*account),
+            has_unowned: *flags != 0,
+        };
         Some((origin, [folder, prefix, std::str::from_utf8(rest).ok()?].concat()))
     }
 
     /// The prefix for the name of an object that is listed. Providers know nothing else that could mark its owner.
-    pub(super) fn name_prefix(&self, Origin { owner, account, .. }: Origin) -> String {
+    pub(crate) fn name_prefix(&self, Origin { owner, account, .. }: Origin) -> String {
         let tag: [u8; 6] = self.tag(&[b"name", &owner.0, &account.backend.0]);
         format!("{NAME_MARKER}{}_", BASE32.encode(&[&tag[..], &account.key.to_le_bytes()].concat()))
     }
 
     /// The origin of a listed object, if its name has the prefix of `owner`.
-    pub(super) fn origin_of_name(&self, name: &str, owner: Owner, backend: BackendId) -> Option<Origin> {
-        let key = Account::from_bytes(split_tag(name, NAME_MARKER)?.0).key;
-        let origin = Origin { owner, account: Account { backend, key }, has_unowned: false };
+    pub(crate) fn origin_of_name(&self, name: &str, owner: Owner, backend: BackendId) -> Option<Origin> {
+        let key = ProviderAccount::from_bytes(split_tag(name, NAME_MARKER)?.0).key;
+        let origin = Origin { owner, account: ProviderAccount { backend, key }, has_unowned: false };
         name.starts_with(&self.name_prefix(origin)).then_some(origin)
     }
 
@@ -147,25 +150,25 @@ impl ObjectCipher {
 }
 
 impl Owner {
-    pub(super) fn to_hex(self) -> String {
+    pub(crate) fn to_hex(self) -> String {
         hex::encode(self.0)
     }
 
     /// Stands in for a session, so that all of an owner's new objects are in one account and can be used together.
-    pub(super) const fn session(self) -> u32 {
+    pub(crate) const fn session(self) -> u32 {
         let [a, b, c, d, ..] = self.0;
         u32::from_le_bytes([a, b, c, d])
     }
 }
 
-impl Account {
+impl ProviderAccount {
     /// Marks encrypted reasoning as this account's. It has no owner, because the client holds the content itself.
-    pub(super) fn mark_reasoning(self, content: &str) -> String {
+    pub(crate) fn mark_reasoning(self, content: &str) -> String {
         format!("{REASONING_MARKER}{}_{content}", BASE32.encode(&self.to_bytes()))
     }
 
     /// Reverses `mark_reasoning`.
-    pub(super) fn of_reasoning(marked: &str) -> Option<(Self, &str)> {
+    pub(crate) fn of_reasoning(marked: &str) -> Option<(Self, &str)> {
         split_tag(marked, REASONING_MARKER).map(|(bytes, content)| (Self::from_bytes(bytes), content))
     }
 
@@ -182,13 +185,13 @@ impl Account {
 }
 
 /// Whether `id` has the form of the gateway's IDs.
-pub(super) fn is_gateway_id(id: &str) -> bool {
+pub(crate) fn is_gateway_id(id: &str) -> bool {
     let prefix = split_last_segment(id).1.split_once(ID_MARKER).map(|(prefix, _)| prefix);
     prefix.is_some_and(|prefix| prefix.is_empty() || PREFIXES.contains(&prefix))
 }
 
 /// Returns a name without the prefix that marks its owner, if it has one.
-pub(super) fn without_name_prefix(name: &str) -> Option<&str> {
+pub(crate) fn without_name_prefix(name: &str) -> Option<&str> {
     split_tag(name, NAME_MARKER).map(|(_, name)| name)
 }
 
@@ -207,7 +210,7 @@ mod tests {
     use super::*;
 
     fn origin(cipher: &ObjectCipher) -> Origin {
-        let account = Account { backend: cipher.backend(&ResourceName::new("a", "b")), key: 2 };
+        let account = ProviderAccount { backend: cipher.backend(&ResourceName::new("a", "b")), key: 2 };
         Origin { owner: cipher.consumer(&Consumer::Anonymous), account, has_unowned: false }
     }
 

@@ -26,7 +26,7 @@ struct Items {
 }
 
 impl ItemStore {
-    pub(super) fn insert(&self, owner: Owner, id: String, item: Bytes) {
+    pub(crate) fn insert(&self, owner: Owner, id: String, item: Bytes) {
         let mut items = self.lock();
         items.change(owner, |cache| (size(&item), cache.put(id, item)));
         while let Some(&(_, largest)) = items.by_size.last().filter(|_| items.bytes > MAX_BYTES) {
@@ -35,7 +35,7 @@ impl ItemStore {
     }
 
     /// The item, if it belongs to one of `owners`.
-    pub(super) fn get(&self, owners: &[Owner], id: &str) -> Option<Bytes> {
+    pub(crate) fn get(&self, owners: &[Owner], id: &str) -> Option<Bytes> {
         let mut items = self.lock();
         owners.iter().find_map(|owner| items.by_owner.get_mut(owner)?.0.get(id).cloned())
     }

@@ -8,22 +8,29 @@
 //!
 //! An ID holds all that is needed, so any node serves any follow-up. The cluster stores only [`jobs`].
 
-pub(super) mod access;
-pub(super) mod affinity;
-pub(super) mod background;
-mod batch;
-mod deletion;
-pub(super) mod endpoint;
-mod ids;
+pub(crate) mod affinity;
+pub(crate) mod ids;
 mod item_store;
-pub mod items;
-pub mod jobs;
-mod lines;
-mod list;
-mod placement;
-mod resumable;
-pub(super) mod scope;
-mod upload;
+pub(crate) mod recorder;
+pub(crate) mod scope;
 
+use tollgate_api::objects::routes::Api;
+use tollgate_crds::{Backend, Rule};
+
+use crate::gateway::Gateway;
 pub(crate) use ids::ObjectCipher;
+use ids::ProviderAccount;
 pub use item_store::ItemStore;
+
+/// A backend's API for stored objects.
+pub(crate) fn api(backend: &Backend) -> Api<'_> {
+    let (version, prefix) = (backend.version.as_deref(), backend.prefix.as_deref());
+    Api { schema: backend.schema, version, prefix, has_project: backend.google.is_some() }
+}
+
+/// The first of a rule's candidates that has the account's backend.
+pub(crate) fn candidate_of(gateway: &Gateway, rule: &Rule, account: ProviderAccount) -> Option<usize> {
+    rule.candidates
+        .iter()
+        .position(|candidate| gateway.cipher().backend(&candidate.backend.name) == account.backend)
+}

@@ -12,7 +12,7 @@ use tollgate_api::objects::fields::{self, Field, Role};
 use tollgate_crds::{Candidate, ObjectIds, ObjectPolicy, ObjectSharing};
 use tollgate_identity::consumer::Consumer;
 
-use super::ids::{self, Account, ObjectCipher, Origin, Owner};
+use super::ids::{self, ObjectCipher, Origin, Owner, ProviderAccount};
 use crate::refusal::Refusal;
 
 /// The max number of distinct objects that one request may name.
@@ -30,23 +30,23 @@ pub struct Scope {
     /// The provider's ID and the client's ID of each object in the request.
     known: Vec<(String, String)>,
     /// The account that can serve the request.
-    pub(super) pin: Option<Pin>,
+    pub(crate) pin: Option<Pin>,
     has_unowned: bool,
     has_conversation: bool,
     /// Some of the objects are not in the account that gets the request.
-    pub(super) is_scattered: bool,
+    pub(crate) is_scattered: bool,
 }
 
 /// An account that has something that the request needs.
 #[derive(Clone, Copy, Debug)]
-pub(super) struct Pin {
-    pub(super) account: Account,
-    pub(super) need: Need,
+pub(crate) struct Pin {
+    pub(crate) account: ProviderAccount,
+    pub(crate) need: Need,
 }
 
 /// What a request needs from an account, in rising order of importance.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub(super) enum Need {
+pub(crate) enum Need {
     /// A backend of another provider can serve the request without it.
     Reasoning,
     Object,
@@ -115,17 +115,17 @@ impl Scope {
     }
 
     /// Everybody whose objects the caller may use. An object stays with its team if the route stops sharing.
-    pub(super) fn owners(&self) -> impl Iterator<Item = Owner> {
+    pub(crate) fn owners(&self) -> impl Iterator<Item = Owner> {
         [Some(self.consumer), self.team].into_iter().flatten()
     }
 
     /// The owner of the objects that the request creates.
-    pub(super) fn owner_with(&self, sharing: ObjectSharing) -> Owner {
+    pub(crate) fn owner_with(&self, sharing: ObjectSharing) -> Owner {
         self.team.filter(|_| sharing == ObjectSharing::Team).unwrap_or(self.consumer)
     }
 
     /// Returns the origin and the provider's ID of an object of the caller. `param` is where the request names it.
-    pub(super) fn open(&mut self, id: &str, param: Option<&str>) -> Result<(Origin, String), Refusal> {
+    pub(crate) fn open(&mut self, id: &str, param: Option<&str>) -> Result<(Origin, String), Refusal> {
         let opened = self.cipher.decrypt(id);
         let owned = opened.filter(|(origin, _)| self.owners().any(|owner| owner == origin.owner));
         let (origin, provider_id) = owned.ok_or_else(|| Refusal::unknown_object(id, param))?;
@@ -164,7 +164,7 @@ impl Scope {
             Role::History | Role::Compaction => Need::History,
         };
         let (account, resolved) = if matches!(role, Role::Reasoning | Role::Compaction) {
-            let Some((account, content)) = Account::of_reasoning(value) else { return Ok(None) };
+            let Some((account, content)) = ProviderAccount::of_reasoning(value) else { return Ok(None) };
             (account, content.to_owned())
         } else if ids::is_gateway_id(value) {
             let (origin, provider_id) = self.open(value, Some(key))?;
@@ -220,11 +220,11 @@ impl Scope {
     }
 
     /// The origin of the objects that the request creates with one of a candidate's keys.
-    pub(super) fn new_origin(&self, candidate: &Candidate, key: u32) -> Origin {
+    pub(crate) fn new_origin(&self, candidate: &Candidate, key: u32) -> Origin {
         let backend = self.cipher.backend(&candidate.backend.name);
         Origin {
             owner: self.owner_with(self.policy.sharing),
-            account: Account { backend, key },
+            account: ProviderAccount { backend, key },
             has_unowned: self.has_unowned,
         }
     }
@@ -240,7 +240,7 @@ impl Scope {
     }
 
     /// The objects that are new to this request are taken to have `origin`.
-    pub(super) const fn into_rewriter(self, origin: Origin, own_ids: OwnIds) -> Rewriter {
+    pub(crate) const fn into_rewriter(self, origin: Origin, own_ids: OwnIds) -> Rewriter {
         Rewriter { scope: self, origin, own_ids }
     }
 }

@@ -4,8 +4,8 @@
 //! upstream address or details of this machine.
 
 pub mod budget;
-pub(super) mod budget_headers;
-pub(super) mod budget_state;
+pub(crate) mod budget_headers;
+pub(crate) mod budget_state;
 
 use std::time::{Duration, Instant};
 
@@ -19,7 +19,7 @@ use tollgate_crds::Forbidden;
 use tollgate_runtime::clock;
 use tollgate_telemetry::context::{EndReason, FailedAttempt, RequestContext};
 
-use super::stream::ResponseBody;
+use crate::relay::ResponseBody;
 use budget::BudgetRefusal;
 
 /// The OpenAI and Anthropic SDKs follow this header instead of deciding by the status code.

@@ -10,7 +10,7 @@ use tokio::time::{sleep, timeout};
 use tollgate_api::mcp::{Kind, Message, ParamHeaders};
 
 use super::{Closed, Connection, Transport};
-use crate::forward::send::PermitBody;
+use crate::call::response::PermitBody;
 use crate::mcp::session::BackendSession;
 use crate::mcp::state::lock;
 use crate::mcp::transport::{

@@ -11,7 +11,7 @@ use serde_json::value::RawValue;
 use tollgate_api::mcp::{Block, Kind, Message, Reader, is_same_id};
 
 use super::{Failure, header_str};
-use crate::forward::send::PermitBody;
+use crate::call::response::PermitBody;
 
 /// The max size of one message from a server.
 pub(crate) const MAX_RESPONSE_BYTES: usize = 64 * 1024 * 1024;

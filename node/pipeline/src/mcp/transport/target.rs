@@ -13,10 +13,11 @@ use tollgate_upstream::body::UpstreamBody;
 use tollgate_upstream::{Endpoint, Upstream};
 
 use super::{Failure, Outgoing, header_str, negotiate};
-use crate::forward::send::{self, PermitBody, SendError};
+use crate::call::response::PermitBody;
 use crate::gateway::Gateway;
 use crate::mcp::session::BackendSession;
 use crate::refusal::Refusal;
+use crate::send::transport::{self, SendError};
 
 /// The max number of attempts for one request, counting redirects and stale connections.
 const MAX_ATTEMPTS: usize = 5;
@@ -79,7 +80,7 @@ impl Target {
         let mut path = path.unwrap_or_else(|| self.path.clone());
         for _ in 0..MAX_ATTEMPTS {
             let request = self.build((upstream, endpoint), &path, outgoing).await?;
-            let response = match send::send(gateway, endpoint, request, Some(timeout)).await {
+            let response = match transport::send(gateway, endpoint, request, Some(timeout)).await {
                 Ok(response) => response,
                 Err(SendError::StaleConnection(_)) => continue,
                 Err(error) => return Err(failure(error)),

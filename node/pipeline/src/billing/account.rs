@@ -1,0 +1,44 @@
+//! Finds the account that a request is charged to: the budgets that cover it, its price and its ledger row.
+
+use std::sync::Arc;
+
+use tollgate_crds::BudgetRequest;
+use tollgate_runtime::clock;
+
+use crate::call::kind::Kind;
+use crate::call::plan::Routed;
+use crate::quota::{self, Account, AllotmentError};
+use crate::refusal::Refusal;
+use crate::refusal::budget::BudgetRefusal;
+
+/// Looks up the budgets and the price that currently apply to the request at `candidate`.
+pub(crate) fn account(routed: Routed<'_>, candidate: usize) -> Result<Arc<Account>, Refusal> {
+    let Routed { gateway, plan, call } = routed;
+    let facts = BudgetRequest {
+        consumer: plan.caller.consumer.authenticated(),
+        api_key: plan.caller.api_key.as_deref(),
+        model: &call.peek.model,
+        rule: &plan.rule,
+        candidate: &plan.rule.candidates[candidate],
+        headers: &call.headers,
+        method: &call.method,
+        path: call.uri.path(),
+        source: Some(call.source),
+    };
+    let hour = clock::unix_hour(clock::unix_ms());
+    let region = gateway.history.is_detailed().then_some(&*gateway.member.node.member().region);
+    let row = quota::RowContext { hour, region, is_model_call: matches!(call.kind, Kind::Model(_)) };
+    quota::account(&gateway.member, &plan.config, &facts, row).map_err(|error| {
+        Refusal::Budget(match error {
+            AllotmentError::KeyTooLong { budget } => BudgetRefusal::KeyTooLong { budget },
+            AllotmentError::NotInLedger { budget } => BudgetRefusal::NoQuorum {
+                budget: Some(budget),
+                reason: "the budget is not registered in the cluster yet",
+            },
+            AllotmentError::InvalidBudget { budget } => BudgetRefusal::InvalidBudget { budget },
+            AllotmentError::TooManyBuckets { .. } => {
+                BudgetRefusal::NoQuorum { budget: None, reason: "this node has reached its bucket limit" }
+            }
+        })
+    })
+}

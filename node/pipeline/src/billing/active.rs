@@ -1,0 +1,170 @@
+//! The reservation of an in-flight request, and estimates of its usage when the provider reports none.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use tollgate_api::exchange::ResponseStats;
+use tollgate_cluster::wallet::Reservation;
+use tollgate_ratelimit::budget::BucketName;
+use tollgate_ratelimit::price::ExtraUsage;
+use tollgate_ratelimit::unit::Unit;
+use tollgate_ratelimit::window::Refill;
+use tollgate_ratelimit::{Certainty, Usage};
+
+use super::grow::ReservationGrowth;
+use super::meter::MeteredUsage;
+use super::usage_bound::UsageBound;
+use crate::quota::{Account, Share};
+
+/// A request's reservation at one candidate (one of the backends in its route rule).
+pub(crate) struct ActiveReservation {
+    pub(crate) reservation: Reservation,
+    pub(crate) account: Arc<Account>,
+    pub(crate) bound: UsageBound,
+    /// The number of choices (alternative completions) that the request asks for.
+    pub(crate) choices: u64,
+    /// The output tokens that were reserved initially.
+    pub(crate) length: u64,
+    /// The max output tokens, if the model may reason without streaming it.
+    pub(crate) max_hidden_output: Option<u64>,
+    /// The output token cap to send to the upstream.
+    pub(crate) cap: Option<u64>,
+    /// Tracks the output against the reservation. Set if a budget limits the output.
+    pub(crate) growing: Option<ReservationGrowth>,
+    /// The likely input tokens.
+    pub(crate) typical_input: u64,
+    /// The input tokens as counted by the local tokenizer, if the input is only text.
+    pub(crate) counted_input: Option<u64>,
+    pub(crate) features: Features,
+}
+
+/// The properties of a request that affect how it is settled.
+#[derive(Clone, Copy)]
+#[expect(clippy::struct_excessive_bools, reason = "the flags are independent")]
+pub(crate) struct Features {
+    /// A budget required the worst case to be reserved.
+    pub(crate) is_full: bool,
+    /// A budget counts the input, and only the provider knows its size.
+    pub(crate) has_unknown_input: bool,
+    /// The provider continues the response without the client.
+    pub(crate) is_background: bool,
+    /// The request belongs to an Anthropic thread, a conversation that the provider stores.
+    pub(crate) is_thread: bool,
+    /// The request offers tools that the provider runs, such as web search.
+    pub(crate) has_hosted_tools: bool,
+    /// The request may also call models other than the main one.
+    pub(crate) has_other_models: bool,
+}
+
+impl ActiveReservation {
+    /// Whether the reservation grows with the response.
+    pub(crate) fn is_growing(&self) -> bool {
+        self.growing.as_ref().is_some_and(|growing| !growing.is_capped())
+    }
+
+    /// Counts the request now in rolling request limits that refill within seconds. Until its end it would occupy the
+    /// burst, which would turn such a limit into a concurrency limit. `counted` has the buckets of earlier attempts.
+    pub(crate) fn count_request_early(&mut self, counted: &mut Vec<BucketName>) {
+        for (part, Share { budget, allotment, .. }) in self.account.shares.iter().enumerate() {
+            if budget.budget.unit == Unit::Requests && Refill::of(&budget.budget).is_fast_rolling() {
+                let is_new = !counted.contains(allotment.name());
+                self.reservation.prepay(part, u64::from(is_new));
+                counted.extend(is_new.then(|| allotment.name().clone()));
+            }
+        }
+    }
+
+    /// Whether a response of `output` tokens reached the cap that was sent to the upstream.
+    pub(crate) fn reached_cap(&self, output: u64) -> bool {
+        self.cap.is_some_and(|cap| output >= cap.saturating_mul(self.choices))
+    }
+
+    /// Adds the output that the gateway did not see to an estimate: reasoning during `silence`, the time before the
+    /// first output, and what the provider generates before it notices a disconnect.
+    pub(crate) fn refine_estimate(
+        &self,
+        counted: &mut MeteredUsage,
+        stats: &ResponseStats,
+        silence: Duration,
+    ) {
+        let usage = &mut counted.usage;
+        let has_final_output = stats.complete && stats.usage.is_some();
+        if self.features.is_full && !has_final_output {
+            return *counted = self.worst_case();
+        } else if stats.in_background && self.features.is_background {
+            usage.output = self.length; // A background response may use its whole reservation.
+            counted.certainty = Certainty::Unknown;
+        } else if let Some(growing) =
+            self.growing.as_ref().filter(|growing| !growing.is_capped() && !stats.stopped)
+        {
+            usage.output = growing.generated().min(growing.reserved()).max(usage.output);
+        } else if let (Some(max), false) = (self.max_hidden_output, stats.complete) {
+            usage.output = usage.output.saturating_add(self.generated_in(silence)).min(max).max(usage.output);
+        }
+        usage.total = usage.input.saturating_add(usage.output);
+    }
+
+    /// Estimates the usage of an attempt that ended after `time` without a response. `early` is the usage from the
+    /// opening events of its stream.
+    pub(crate) fn estimate_from_duration(&self, time: Duration, early: Option<MeteredUsage>) -> MeteredUsage {
+        let mut counted = match early {
+            Some(early) if early.certainty == Certainty::Reported => return early,
+            _ if self.features.is_full || self.features.is_background => return self.worst_case(),
+            Some(early) if self.max_hidden_output.is_none() => return early,
+            Some(early) => early,
+            None => {
+                let usage = Usage { input: self.typical_input, ..Usage::default() };
+                MeteredUsage { usage, extra: ExtraUsage::default(), certainty: Certainty::Estimated }
+            }
+        };
+        let reserved = self.growing.as_ref().map_or(self.length, ReservationGrowth::reserved);
+        let usage = &mut counted.usage;
+        usage.output =
+            self.generated_in(time).min(self.max_hidden_output.unwrap_or(reserved)).max(usage.output);
+        usage.total = usage.input.saturating_add(usage.output);
+        counted
+    }
+
+    /// The tokens that the model usually generates in `time`.
+    fn generated_in(&self, time: Duration) -> u64 {
+        let ms = u64::try_from(time.as_millis()).unwrap_or(u64::MAX);
+        self.account.usage_stats.model.rate().saturating_mul(ms) / 1_000
+    }
+
+    fn worst_case(&self) -> MeteredUsage {
+        let usage = self.bound.total_usage(self.length);
+        MeteredUsage { usage, extra: ExtraUsage::default(), certainty: Certainty::Unknown }
+    }
+
+    /// Adds a finished response to the usage statistics that size later reservations.
+    pub(crate) fn record_stats(&self, counted: &MeteredUsage, stats: &ResponseStats, request_bytes: usize) {
+        let (usage_stats, MeteredUsage { usage, certainty, .. }) = (&self.account.usage_stats, counted);
+        // The output rate is valid even for a truncated response.
+        if let Some(ms) = self.growing.as_ref().and_then(ReservationGrowth::output_duration_ms) {
+            usage_stats
+                .model
+                .record_rate(usage_stats.model.tokens(stats.output_bytes).max(stats.output_events), ms);
+        }
+        if *certainty != Certainty::Reported || usage.output == 0 {
+            return;
+        }
+        // Every Anthropic message has an ID, but only a thread can be continued from it.
+        if let Some(id) =
+            stats.response_id.as_ref().filter(|id| self.features.is_thread || !id.starts_with("msg"))
+        {
+            usage_stats.record_conversation(id, usage.total);
+        }
+        // A response that reached its cap gives only a lower bound on the length.
+        let length = usage.output / self.choices.max(1);
+        usage_stats.record_length(request_bytes, length, self.reached_cap(usage.output));
+        usage_stats.model.record_chunks(usage.output, stats.output_events);
+        usage_stats.model.record_density(usage.output.saturating_sub(usage.reasoning), stats.output_bytes);
+        let searches = stats.searches.billed;
+        if self.features.has_hosted_tools {
+            usage_stats
+                .record_tool_uses(searches.web.max(searches.files).max(stats.details.calls.len() as u64));
+        } else if let Some(counted) = self.counted_input.filter(|_| searches.web == 0) {
+            usage_stats.model.record_input_tokens(usage.input, counted);
+        }
+    }
+}

@@ -1,0 +1,300 @@
+//! Computes what a request costs in each budget's unit: the maximum before it is sent, and the actual amount after it
+//! ends.
+
+use std::sync::Arc;
+
+use tollgate_api::bound::DEFAULT_FALLBACK;
+use tollgate_api::endpoint::Schema;
+use tollgate_api::terms::{BillingTerms, TermValue};
+use tollgate_api::usage_details::UsageDetails;
+use tollgate_crds::{Candidate, CompiledBudget, Cost, CostInputs, Price, PriceTable, ReservationMode, Rule};
+use tollgate_ratelimit::budget::Enforcement;
+use tollgate_ratelimit::price::{ExtraUsage, Factor, NANO_USD, UsageBounds};
+use tollgate_ratelimit::unit::{Amount, MAX_AMOUNT, Measured, Unit};
+use tollgate_ratelimit::{Certainty, Row, Usage};
+use tollgate_telemetry::billing;
+
+use super::meter::{self, MeteredUsage};
+use super::usage_bound::{OtherModels, UsageBound};
+use crate::quota::Account;
+
+/// The models of OpenAI and Anthropic. Other servers with their APIs may give no discount for batches.
+const DISCOUNTED_MODELS: [&str; 3] = ["gpt-", "text-embedding-", "claude-"];
+
+/// The inputs for pricing a request at one candidate.
+#[derive(Clone, Copy)]
+pub(crate) struct Bill<'a> {
+    rule: &'a Rule,
+    pub(crate) candidate: &'a Candidate,
+    /// Holds the price that was in effect at admission.
+    account: &'a Account,
+    prices: &'a PriceTable,
+    /// The options that affect the price: those that the client requested, until the response reports different ones.
+    terms: BillingTerms,
+    is_batch: bool,
+    is_half_price: bool,
+}
+
+/// Why an amount cannot be computed.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(crate) enum AmountError {
+    /// The budget limits cost, but the model has no price.
+    NoPrice,
+    /// The budget's cost expression failed.
+    ExpressionFailed(String),
+}
+
+impl<'a> Bill<'a> {
+    /// Creates a bill for a candidate of `rule`.
+    pub(crate) fn new(
+        (rule, candidate): (&'a Rule, usize),
+        account: &'a Account,
+        prices: &'a PriceTable,
+        terms: BillingTerms,
+    ) -> Self {
+        let candidate = &rule.candidates[candidate];
+        let terms = BillingTerms { geo: terms.geo.or(candidate.backend.pricing_location()), ..terms };
+        Self { rule, candidate, account, prices, terms, is_batch: false, is_half_price: false }
+    }
+
+    /// Switches to the batch prices of `model`. OpenAI, Azure, Anthropic and Google charge half, according to their batch
+    /// guides. Only Anthropic's says that this includes cached input.
+    pub(crate) fn for_batch(self, model: &str) -> Self {
+        let is_half_price =
+            matches!(self.candidate.backend.schema, Schema::GcpVertexAi | Schema::AzureOpenAi)
+                || is_discounted(model);
+        Self {
+            terms: BillingTerms { tier: TermValue::new("batch"), ..self.terms },
+            is_batch: true,
+            is_half_price,
+            ..self
+        }
+    }
+
+    /// Whether the price lacks a batch discount that the provider gives.
+    fn lacks_discount(&self, price: &Price) -> bool {
+        self.is_half_price && !price.has_term(self.terms.tier)
+    }
+
+    /// The factor of OpenAI's discount for a completion window, unless the price has a tier of that name.
+    fn window_factor(&self, price: &Price) -> Option<Factor> {
+        let percent = self.terms.tier.window_percent().filter(|_| !price.has_term(self.terms.tier))?;
+        let is_openai = self.candidate.backend.schema == Schema::OpenAi
+            && is_discounted(&self.candidate.model(&self.account.key.model));
+        is_openai.then_some(percent * (NANO_USD / 100))
+    }
+
+    /// The price of the main model, or of another model at the same backend.
+    pub(crate) fn price(&self, model: Option<&str>) -> Option<&'a Arc<Price>> {
+        match model.filter(|model| *model != DEFAULT_FALLBACK) {
+            Some(model) => self.prices.find(&self.candidate.backend, model, self.account.key.hour / 24),
+            None => self.account.price.as_ref(),
+        }
+    }
+
+    /// The max cost with `output` tokens under the cap, in nano-dollars. None if no price is known.
+    pub(crate) fn max_cost(&self, bound: &UsageBound, output: u64) -> Option<Amount> {
+        let Usage { input, output, .. } = bound.main_usage(output);
+        let searches = meter::to_priced_searches(bound.searches);
+        let bounds = UsageBounds { input, output, searches, has_media: bound.has_media };
+        Some(
+            self.highest_cost(self.price(None)?, &bounds).saturating_add(bound.other_calls.1).min(MAX_AMOUNT),
+        )
+    }
+
+    /// The highest cost among the service tiers that may apply. A request for a cheaper tier may be served at the
+    /// default tier. The provider's account settings can select any tier, but only a full reservation covers that case.
+    fn highest_cost(&self, price: &Price, bounds: &UsageBounds) -> Amount {
+        let cost = |terms| price.for_terms(terms).max_cost(bounds);
+        if self.is_batch {
+            return cost(self.terms);
+        }
+        let expected =
+            cost(self.terms).max(cost(BillingTerms { geo: self.terms.geo, ..BillingTerms::default() }));
+        if !self.account.shares.iter().any(|share| reserves_in_full(&share.budget)) {
+            return expected;
+        }
+        price.terms().map(|tier| cost(BillingTerms { tier, ..self.terms })).fold(expected, Amount::max)
+    }
+
+    /// The max amount that `budget` can be charged with `output` tokens under the cap.
+    pub(crate) fn max_charge(
+        &self,
+        budget: &CompiledBudget,
+        bound: &UsageBound,
+        output: u64,
+    ) -> Result<Amount, AmountError> {
+        let max_usage = &bound.total_usage(output);
+        if budget.reservation_mode != ReservationMode::MaxCost && !self.is_batch {
+            return Ok(1);
+        }
+        let amount = match &budget.budget.unit {
+            Unit::Requests => 1,
+            Unit::InputTokens | Unit::CachedInputTokens => max_usage.input,
+            Unit::OutputTokens | Unit::ReasoningTokens => max_usage.output,
+            Unit::TotalTokens => max_usage.total,
+            Unit::Cost => match self.max_cost(bound, output) {
+                Some(cost) => cost,
+                // A request without tokens is free, so it needs no price.
+                None if is_enforced(budget) && max_usage.total > 0 => return Err(AmountError::NoPrice),
+                None => 0,
+            },
+            Unit::Expression(_) => {
+                // An expression may weight token types differently. The mix is not known yet, so take the worst case.
+                let cached =
+                    Usage { cached_input: max_usage.input, reasoning: max_usage.output, ..*max_usage };
+                let created = Usage { cache_creation_input: max_usage.input, ..*max_usage };
+                let values = [max_usage, &cached, &created].map(|usage| self.evaluate(budget, usage));
+                values.into_iter().try_fold(0, |highest: Amount, value| Ok(highest.max(value?)))?
+            }
+        };
+        Ok(amount.min(MAX_AMOUNT))
+    }
+
+    /// The amount to charge `budget`. None if it cannot be computed, in which case the reserved amount is charged.
+    pub(crate) fn actual_charge(&self, budget: &CompiledBudget, row: &Row) -> Option<Amount> {
+        if budget.reservation_mode == ReservationMode::Concurrency {
+            return Some(0);
+        }
+        let usage = &row.usage;
+        match &budget.budget.unit {
+            Unit::Expression(_) => self.evaluate(budget, usage).ok(),
+            unit @ (Unit::Requests
+            | Unit::InputTokens
+            | Unit::OutputTokens
+            | Unit::TotalTokens
+            | Unit::CachedInputTokens
+            | Unit::ReasoningTokens
+            | Unit::Cost) => {
+                unit.of(&Measured { usage: *usage, cost_nano_usd: row.cost_nano_usd, expressions: &[] })
+            }
+        }
+    }
+
+    /// The cost of one model call in nano-dollars. A model without a price is charged at the main model's price, or 0
+    /// if that is missing too.
+    fn cost(&self, model: Option<&str>, counted: &MeteredUsage) -> Amount {
+        let price = self.price(model);
+        if price.is_none() && counted.usage.total > 0 {
+            let main = self.candidate.model(&self.account.key.model);
+            billing::record_unpriced(&self.candidate.backend.name, model.unwrap_or(&main));
+        }
+        let Some(price) = price.or(self.price(None)) else { return 0 };
+        let (prices, cached_input) = (price.for_terms(self.terms), counted.usage.cached_input);
+        if let Some(factor) = self.window_factor(price) {
+            return prices.times(factor).cost(&counted.usage, &counted.extra);
+        }
+        let cost = prices.cost(&counted.usage, &counted.extra);
+        if !self.lacks_discount(price) {
+            return cost;
+        } else if self.candidate.backend.schema == Schema::Anthropic {
+            return cost.div_ceil(2);
+        }
+        let cached = Usage { input: cached_input, cached_input, total: cached_input, ..Usage::default() };
+        cost.midpoint(prices.cost(&cached, &ExtraUsage::default()))
+    }
+
+    /// Reports the parts of a response's usage that no price covers.
+    pub(crate) fn report_unknown(&self, details: &UsageDetails) {
+        let is_unpriced = self.price(None).is_some_and(|price| {
+            !price.has_term(self.terms.tier)
+                && !self.lacks_discount(price)
+                && self.window_factor(price).is_none()
+        });
+        let tier = is_unpriced.then(|| format!("service_tier={}", self.terms.tier.as_str()));
+        for field in details.unknown_fields.iter().chain(&tier) {
+            billing::record_unknown_usage(&self.candidate.backend.name, field);
+        }
+    }
+
+    /// Builds the request's ledger row from the main call and any others.
+    pub(crate) fn row(&self, mut main: MeteredUsage, details: &UsageDetails) -> Row {
+        if details.includes_main_call {
+            (main.usage, main.extra) =
+                (Usage::default(), ExtraUsage { searches: main.extra.searches, ..ExtraUsage::default() });
+        }
+        let (mut usage, mut cost_nano_usd, certainty) = (main.usage, self.cost(None, &main), main.certainty);
+        for call in &details.calls {
+            let counted = meter::count_call(call);
+            usage = usage.plus(counted.usage);
+            cost_nano_usd =
+                cost_nano_usd.saturating_add(self.cost(call.model.as_deref(), &counted)).min(MAX_AMOUNT);
+        }
+        let row =
+            Row { requests: 1, usage, cost_nano_usd, prices: self.price_version_hash(), ..Row::default() };
+        match certainty {
+            Certainty::Reported => row,
+            Certainty::Estimated => Row { estimated_requests: 1, estimated_usage: usage, ..row },
+            Certainty::Unknown => Row { unknown_requests: 1, unknown_usage: usage, ..row },
+        }
+    }
+
+    /// A hash of the price version, or 0 if there is no price.
+    pub(crate) fn price_version_hash(&self) -> u32 {
+        // FNV-1a: the ledger stores a number, which must be the same on every node.
+        let hash = |hash: u32, byte: u8| (hash ^ u32::from(byte)).wrapping_mul(0x0100_0193);
+        self.price(None).map_or(0, |price| price.version.bytes().fold(0x811c_9dc5, hash) | 1)
+    }
+
+    fn evaluate(&self, budget: &CompiledBudget, usage: &Usage) -> Result<Amount, AmountError> {
+        let expression: &Cost = budget
+            .expression
+            .as_ref()
+            .ok_or_else(|| AmountError::ExpressionFailed("the expression is missing".to_owned()))?;
+        let backend = &self.candidate.backend.name;
+        let facts = CostInputs {
+            model: &self.account.key.model,
+            backend: &format!("{}.{}", backend.name, backend.namespace),
+            route_name: &self.rule.route.name,
+            usage: meter::to_api_usage(*usage),
+        };
+        expression.evaluate(&facts).map_err(AmountError::ExpressionFailed)
+    }
+}
+
+impl OtherModels for Bill<'_> {
+    fn max_output(&self, model: Option<&str>) -> u64 {
+        let facts = |model| self.prices.facts(&self.candidate.backend, model, self.account.key.hour / 24);
+        model.map_or(self.account.facts, facts).max_output()
+    }
+
+    fn max_cost(&self, model: Option<&str>, Usage { input, output, .. }: Usage) -> Amount {
+        let bounds = UsageBounds { input, output, ..UsageBounds::default() };
+        self.price(model).map_or(0, |price| self.highest_cost(price, &bounds))
+    }
+}
+
+fn is_discounted(model: &str) -> bool {
+    DISCOUNTED_MODELS.iter().any(|prefix| model.starts_with(prefix)) && !model.starts_with("gpt-oss")
+}
+
+/// Whether the budget requires the worst case to be reserved.
+pub(crate) fn reserves_in_full(budget: &CompiledBudget) -> bool {
+    budget.reserves_in_full && is_enforced(budget) && counts_usage(budget)
+}
+
+/// Whether the budget can refuse requests. A shadow budget cannot.
+pub(crate) fn is_enforced(budget: &CompiledBudget) -> bool {
+    match budget.budget.enforcement {
+        Enforcement::Strict | Enforcement::Bounded { .. } => true,
+        Enforcement::Shadow => false,
+    }
+}
+
+/// Whether the reservation depends on the request's usage, instead of being one unit.
+pub(crate) fn counts_usage(budget: &CompiledBudget) -> bool {
+    budget.reservation_mode == ReservationMode::MaxCost && budget.budget.unit != Unit::Requests
+}
+
+/// Whether a longer response needs a larger reservation.
+pub(crate) fn counts_output(budget: &CompiledBudget) -> bool {
+    if !counts_usage(budget) {
+        return false;
+    }
+    match budget.budget.unit {
+        Unit::OutputTokens | Unit::TotalTokens | Unit::ReasoningTokens | Unit::Cost | Unit::Expression(_) => {
+            true
+        }
+        Unit::Requests | Unit::InputTokens | Unit::CachedInputTokens => false,
+    }
+}

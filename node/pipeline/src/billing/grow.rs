@@ -1,0 +1,266 @@
+//! Grows a reservation while its response streams: counts the output so far and reserves more before it is needed.
+
+use std::pin::Pin;
+use std::sync::Arc;
+use std::task::{Context, Poll};
+use std::time::Duration;
+
+use tokio::time::{Sleep, sleep};
+use tollgate_api::exchange::ResponseStats;
+use tollgate_member::Member;
+use tollgate_member::usage_stats::UsageStats;
+use tollgate_ratelimit::Usage;
+use tollgate_ratelimit::response::{Growth, GrowthAction, StreamProgress};
+use tollgate_ratelimit::time::NodeTime;
+use tollgate_ratelimit::unit::Amount;
+
+use super::active::ActiveReservation;
+use super::bill::{self, Bill};
+use crate::quota::{self, Account};
+
+/// How long buffered output is still read after the budget runs out. This is far shorter than a provider's reaction to
+/// a disconnect.
+const GRACE_PERIOD: Duration = Duration::from_millis(5);
+
+/// Whether the reservation covers more of a response.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Funds {
+    /// The response can continue.
+    Available,
+    /// The response must end, because a budget is exhausted.
+    Exhausted,
+}
+
+/// Tracks a response's output against its reservation.
+pub(crate) struct ReservationGrowth {
+    growth: Growth,
+    progress: StreamProgress,
+    /// The number of output events counted so far.
+    events: u64,
+    /// The number of output events when the provider first reported a finish reason.
+    finished_at_event: Option<u64>,
+    /// The arrival times of the first and the latest output event.
+    output_times: Option<(NodeTime, NodeTime)>,
+    is_capped: bool,
+    pending: Option<PendingExtension>,
+    /// Set once the reservation cannot grow any more. The response is truncated when this timer expires.
+    grace: Option<Pin<Box<Sleep>>>,
+    member: Arc<Member>,
+    /// The index of the exhausted budget among those that cover the request.
+    pub(crate) exhausted_budget: Option<usize>,
+}
+
+/// A requested extension of the reservation that has not been granted yet.
+struct PendingExtension {
+    target_tokens: u64,
+    amounts: Vec<Amount>,
+    /// What the ledger records for the extension if this node crashes.
+    usage: Usage,
+    cost_nano_usd: Amount,
+}
+
+impl ReservationGrowth {
+    /// Starts with `reserved` output tokens, for a response of at most `max_length`.
+    pub(crate) fn new(
+        member: &Arc<Member>,
+        (reserved, max_length): (u64, u64),
+        usage_stats: &UsageStats,
+    ) -> Self {
+        Self::with_growth(member, Growth::new(reserved, max_length, usage_stats.model.rate()))
+    }
+
+    /// For a response whose upstream received `reserved` as its output cap.
+    pub(crate) fn capped(member: &Arc<Member>, reserved: u64, usage_stats: &UsageStats) -> Self {
+        Self {
+            is_capped: true,
+            ..Self::with_growth(member, Growth::with_output_limit(reserved, usage_stats.model.rate()))
+        }
+    }
+
+    fn with_growth(member: &Arc<Member>, growth: Growth) -> Self {
+        let (progress, member) = (StreamProgress::default(), Arc::clone(member));
+        Self {
+            growth,
+            progress,
+            events: 0,
+            finished_at_event: None,
+            output_times: None,
+            is_capped: false,
+            pending: None,
+            grace: None,
+            member,
+            exhausted_budget: None,
+        }
+    }
+
+    /// Whether the upstream received the reserved length as its output cap.
+    pub(crate) const fn is_capped(&self) -> bool {
+        self.is_capped
+    }
+
+    /// The number of output tokens that the reservation covers.
+    pub(crate) const fn reserved(&self) -> u64 {
+        self.growth.reserved()
+    }
+
+    /// The time from the first output to the latest.
+    pub(crate) fn output_duration_ms(&self) -> Option<u64> {
+        self.output_times.map(|(first, last)| last.since(first))
+    }
+
+    /// The output tokens that the provider will have generated if it is stopped now.
+    pub(crate) fn generated(&self) -> u64 {
+        self.progress.tokens + self.growth.ahead(self.progress)
+    }
+
+    /// Whether the last known balances cover `needed`, which means that the pending extension is only delayed.
+    fn is_extension_delayed(&self, account: &Account, needed: &[Amount]) -> bool {
+        let Some(PendingExtension { amounts, .. }) = &self.pending else { return false };
+        let mut shares = account.shares.iter().zip(needed.iter().zip(amounts));
+        shares.all(|(share, (needed, requested))| {
+            !bill::is_enforced(&share.budget)
+                || *needed <= quota::available(&self.member, share, *requested) / self.member.node_count()
+        })
+    }
+
+    /// Allows reading the output that arrived during the last extension request, because it may complete the response.
+    fn poll_grace(&mut self, cx: &mut Context<'_>) -> Funds {
+        let is_expired = self.grace.as_mut().is_none_or(|timer| timer.as_mut().poll(cx).is_ready());
+        if is_expired || self.progress.tokens > self.reserved() { Funds::Exhausted } else { Funds::Available }
+    }
+
+    fn record_progress(&mut self, stats: &ResponseStats, usage_stats: &UsageStats, now: NodeTime) {
+        let reported = stats.usage.map_or(0, |usage| usage.output);
+        // Each output event is at least one token. A capped response is never truncated on an estimate, only on this
+        // lower bound.
+        let lower_bound = stats.output_events.max(reported);
+        let estimated = usage_stats.model.tokens(stats.output_bytes);
+        let tokens = if self.is_capped {
+            lower_bound
+        } else {
+            lower_bound.max(estimated.min(self.growth.max_tokens()))
+        };
+        let new_tokens = tokens.saturating_sub(self.progress.tokens);
+        let events = stats.output_events.saturating_sub(self.events).max(1);
+        if stats.output_events > self.events {
+            self.output_times = Some((self.output_times.map_or(now, |(first, _)| first), now));
+        }
+        self.events = stats.output_events;
+        self.progress.tokens += new_tokens;
+        // One read may return many events, but the provider generated them one at a time.
+        self.progress.largest_chunk = self.progress.largest_chunk.max(new_tokens.div_ceil(events));
+    }
+}
+
+impl ActiveReservation {
+    /// Polls whether more of the response may be read. Returns `Pending` while reading must wait for an extension.
+    pub(crate) fn poll_funds(
+        &mut self,
+        cx: &mut Context<'_>,
+        bill: &Bill<'_>,
+        stats: &ResponseStats,
+    ) -> Poll<Funds> {
+        let Self { reservation, account, bound, growing: Some(growing), .. } = self else {
+            return Poll::Ready(Funds::Available);
+        };
+        let cost_between = |reserved: u64, tokens: u64| -> Vec<Amount> {
+            let amounts = account.shares.iter().map(|share| {
+                let amount = |output| bill.max_charge(&share.budget, bound, output).unwrap_or_default();
+                amount(tokens).saturating_sub(amount(reserved))
+            });
+            amounts.collect()
+        };
+        growing.record_progress(stats, &account.usage_stats, reservation.now());
+        if is_finished(&mut growing.finished_at_event, stats) {
+            return Poll::Ready(Funds::Available);
+        }
+        loop {
+            if growing.grace.is_some() {
+                return Poll::Ready(growing.poll_grace(cx));
+            }
+            let now = reservation.now();
+            if let Some(PendingExtension { target_tokens, amounts, usage, cost_nano_usd }) = &growing.pending
+            {
+                match reservation.poll_extend(cx, amounts, (*usage, *cost_nano_usd)) {
+                    Poll::Ready(Ok(())) => {
+                        growing.growth.grown(*target_tokens);
+                        growing.pending = None;
+                    }
+                    Poll::Ready(Err(refused)) => {
+                        growing.growth.refused(now);
+                        growing.exhausted_budget = Some(refused.part);
+                        growing.pending = None;
+                    }
+                    Poll::Pending => {}
+                }
+            }
+            match growing.growth.poll(growing.progress, now) {
+                GrowthAction::Continue => return Poll::Ready(Funds::Available),
+                // The provider generates faster than the cluster grants extensions. The balance is read first,
+                // because it no longer includes an extension that has just been granted.
+                GrowthAction::Wait
+                    if growing.is_extension_delayed(
+                        account,
+                        &cost_between(growing.reserved(), growing.generated()),
+                    ) || reservation.is_extension_decided() =>
+                {
+                    return Poll::Pending;
+                }
+                GrowthAction::Wait | GrowthAction::Truncate => {
+                    // Without a refusal from the cluster, attribute the truncation to the budget whose allotment is too
+                    // small.
+                    let pending = growing.pending.as_ref().filter(|_| growing.exhausted_budget.is_none());
+                    let find_exhausted = |pending: &PendingExtension| {
+                        let mut parts = account.shares.iter().zip(&pending.amounts);
+                        parts.position(|(share, amounts)| share.allotment.avail(now) < *amounts)
+                    };
+                    growing.exhausted_budget = pending.and_then(find_exhausted).or(growing.exhausted_budget);
+                    growing.grace = Some(Box::pin(sleep(GRACE_PERIOD)));
+                }
+                GrowthAction::Reserve(target_tokens) => {
+                    let output = target_tokens - growing.reserved();
+                    let usage = Usage { output, total: output, ..Usage::default() };
+                    let cost = |output| bill.max_cost(bound, output).unwrap_or(0);
+                    growing.pending = Some(PendingExtension {
+                        target_tokens,
+                        amounts: cost_between(growing.reserved(), target_tokens),
+                        usage,
+                        cost_nano_usd: cost(target_tokens).saturating_sub(cost(growing.reserved())),
+                    });
+                }
+            }
+        }
+    }
+}
+
+/// Whether the provider has reported the end of its output. Some providers report a finish reason in every chunk and
+/// then continue, so only the first report is trusted. `finished_at_event` stores the event count at that report.
+fn is_finished(finished_at_event: &mut Option<u64>, stats: &ResponseStats) -> bool {
+    (stats.stopped || stats.complete)
+        && *finished_at_event.get_or_insert(stats.output_events) == stats.output_events
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// Some of Gemini's models report a finish reason in every chunk.
+    #[test]
+    fn only_the_first_finish_reason_is_trusted() {
+        #[rustfmt::skip]
+        let rows = [
+            // written  complete  events  expected
+            (false,     false,    1,      false),
+            (true,      false,    2,      true),
+            (true,      false,    2,      true),   // the same chunk, polled again
+            (true,      false,    3,      false),  // the output continued
+            (true,      true,     4,      false),
+        ];
+        let mut first_finish = None;
+        for (written, complete, output_events, expected) in rows {
+            let stats =
+                ResponseStats { stopped: written, complete, output_events, ..ResponseStats::default() };
+            assert_eq!(is_finished(&mut first_finish, &stats), expected, "{stats:?}");
+        }
+    }
+}

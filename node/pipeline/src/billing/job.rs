@@ -1,0 +1,328 @@
+//! The cost of a job: a batch or a background response. Its reservation is in the global ledger and not in a node's
+//! wallet, so any node can settle it.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use serde::{Deserialize, Serialize};
+use tollgate_api::endpoint::Schema;
+use tollgate_api::exchange::ResponseStats;
+use tollgate_api::terms::{BillingTerms, TermValue};
+use tollgate_config::ActiveConfig;
+use tollgate_crds::{CompiledBudget, ReservationMode, Rule};
+use tollgate_member::Member;
+use tollgate_ratelimit::budget::BucketName;
+use tollgate_ratelimit::journal::Intent;
+use tollgate_ratelimit::unit::{Amount, MAX_AMOUNT, Unit};
+use tollgate_ratelimit::window::{Period, Window};
+use tollgate_ratelimit::{Row, RowKey, Usage};
+
+use super::bill::{self, Bill};
+use super::post_charge::Charges;
+use super::{Admission, AttemptState, meter};
+use crate::admit::reserve;
+use crate::call::plan::Routed;
+use crate::quota::{self, Account, Share};
+use crate::refusal::Refusal;
+use crate::refusal::budget::BudgetRefusal;
+use crate::refusal::budget_state::BudgetState;
+
+/// A budget with a shorter window is a rate limit.
+const MIN_WINDOW_MS: u64 = 3_600_000;
+
+/// The max cost of a job.
+#[derive(Clone, Default)]
+pub(crate) struct JobCost {
+    parts: Vec<(Share, Amount)>,
+    models: Vec<ModelCharge>,
+}
+
+/// What is needed to charge a job. It is stored in the replicated state.
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub(crate) struct JobCharges {
+    /// The budget's name and the reserved amount, for each part of the reservation.
+    parts: Vec<(String, Amount)>,
+    pub models: Vec<ModelCharge>,
+}
+
+/// How a job's requests to one model are charged.
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub(crate) struct ModelCharge {
+    pub requested: String,
+    upstream: String,
+    key: RowKey,
+    /// The indexes of the parts that cover the model.
+    parts: Vec<usize>,
+    /// The row if the usage stays unknown.
+    max: Row,
+    /// The max output tokens of a background response, if its model may reason without showing it.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    max_hidden_output: Option<u64>,
+    /// The completion window of a background response, which the response does not repeat.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    window: Option<String>,
+}
+
+/// What a job has cost.
+pub(crate) struct JobUsage {
+    /// One amount per part.
+    pub(crate) actual: Vec<Amount>,
+    /// One row per model.
+    pub rows: Vec<(RowKey, Row)>,
+}
+
+impl JobCost {
+    /// Adds one request of a batch. Returns the output cap to send with it.
+    pub(crate) async fn add(&mut self, routed: Routed<'_>, candidate: usize) -> Result<Option<u64>, Refusal> {
+        let estimate = reserve::estimate(routed, candidate).await?;
+        let (length, cap) = estimate.longest();
+        let requested = &routed.call.peek.model;
+        let upstream = routed.plan.rule.candidates[candidate].model(requested);
+        let parts = estimate.account.shares.iter().zip(estimate.amounts(length)?);
+        self.add_request((requested, &upstream), parts, &estimate.intent(length));
+        Ok(cap)
+    }
+
+    fn add_request<'a>(
+        &mut self,
+        (requested, upstream): (&str, &str),
+        parts: impl Iterator<Item = (&'a Share, Amount)>,
+        Intent { key, usage, cost_nano_usd, prices }: &Intent,
+    ) {
+        let at = self.models.iter().position(|model| model.requested == requested).unwrap_or_else(|| {
+            let (requested, upstream, key) = (requested.to_owned(), upstream.to_owned(), RowKey::clone(key));
+            self.models.push(ModelCharge {
+                requested,
+                upstream,
+                key,
+                parts: Vec::new(),
+                max: Row::default(),
+                max_hidden_output: None,
+                window: None,
+            });
+            self.models.len() - 1
+        });
+        let (model, usage, cost_nano_usd, prices) = (&mut self.models[at], *usage, *cost_nano_usd, *prices);
+        let unknown = Row { unknown_requests: 1, unknown_usage: usage, ..Row::default() };
+        model.max.merge(&Row { requests: 1, usage, cost_nano_usd, prices, ..unknown });
+        for (share, amount) in parts.filter(|(share, _)| !limits_rate(&share.budget)) {
+            let known =
+                self.parts.iter().position(|(known, _)| known.allotment.name() == share.allotment.name());
+            let part = known.unwrap_or_else(|| {
+                self.parts.push((share.clone(), 0));
+                self.parts.len() - 1
+            });
+            self.parts[part].1 = self.parts[part].1.saturating_add(amount).min(MAX_AMOUNT);
+            model.parts.extend((!model.parts.contains(&part)).then_some(part));
+        }
+    }
+
+    /// Keeps the budgets and the ledger row, but reserves nothing.
+    pub(crate) fn emptied(mut self) -> Self {
+        self.parts.iter_mut().for_each(|(_, amount)| *amount = 0);
+        self.models.iter_mut().for_each(|model| model.max = Row::default());
+        self
+    }
+
+    /// The buckets, and the amount to reserve from each.
+    pub(crate) fn parts(&self) -> Vec<(BucketName, Amount)> {
+        self.parts.iter().map(|(share, amount)| (share.allotment.name().clone(), *amount)).collect()
+    }
+
+    pub(crate) fn charges(&self) -> JobCharges {
+        let parts = self.parts.iter().map(|(share, amount)| (share.budget.budget.name.clone(), *amount));
+        JobCharges { parts: parts.collect(), models: self.models.clone() }
+    }
+
+    /// Removes a part that cannot pay, if each of its models has another budget in the same group of alternatives.
+    pub(crate) fn use_alternative(&mut self, refused: usize) -> bool {
+        let group = |part: usize| self.parts.get(part).and_then(|(share, _)| share.budget.alternative_group);
+        let has_other = |model: &ModelCharge| {
+            model.parts.iter().any(|part| *part != refused && group(*part) == group(refused))
+        };
+        if group(refused).is_none()
+            || !self.models.iter().filter(|model| model.parts.contains(&refused)).all(has_other)
+        {
+            return false;
+        }
+        self.parts.remove(refused);
+        for ModelCharge { parts, .. } in &mut self.models {
+            parts.retain(|part| *part != refused);
+            for part in parts {
+                *part -= usize::from(*part > refused);
+            }
+        }
+        true
+    }
+
+    /// The refusal by a part. `wait` is set if other requests have reserved what is missing.
+    pub(crate) fn refusal(&self, member: &Member, part: usize, wait: Option<Duration>) -> BudgetRefusal {
+        let Some((share, amount)) = self.parts.get(part) else {
+            return BudgetRefusal::NoQuorum { budget: None, reason: "the cluster refused the reservation" };
+        };
+        let standing = quota::standing_of_key(member, &share.budget, &share.allotment.name().key.0);
+        let remaining = quota::remaining_uncached(member, share);
+        let state =
+            Box::new(BudgetState::new(&share.budget, *amount, remaining, standing.unwrap_or_default()));
+        match wait {
+            Some(wait) => BudgetRefusal::Contended { state, wait },
+            None if *amount > share.budget.budget.limit => BudgetRefusal::OverBudget(state),
+            None => BudgetRefusal::Exhausted(state),
+        }
+    }
+}
+
+/// Jobs take hours and have their own rate limits at the provider, so the gateway's do not apply.
+fn limits_rate(budget: &CompiledBudget) -> bool {
+    budget.reservation_mode == ReservationMode::Concurrency
+        || match &budget.budget.window {
+            Window::Fixed(fixed) => matches!(fixed.every, Period::Second | Period::Minute),
+            Window::Rolling(rolling) => rolling.period_ms < MIN_WINDOW_MS,
+            Window::Lifetime => false,
+        }
+}
+
+impl Admission {
+    /// The reservation as a job. `None` if a limit needs this node to see the response end.
+    pub(crate) fn as_job(&self, requested: &str) -> Option<JobCost> {
+        let is_movable = |Share { budget, .. }: &Share| match budget.reservation_mode {
+            ReservationMode::MaxCost => budget.budget.unit == Unit::Requests || !limits_rate(budget),
+            ReservationMode::OneUnit => budget.budget.unit == Unit::Requests,
+            ReservationMode::Concurrency => false,
+        };
+        self.active.as_ref()?.account.shares.iter().all(is_movable).then(|| self.job_cost(requested))?
+    }
+
+    pub(crate) fn job_cost(&self, requested: &str) -> Option<JobCost> {
+        let active = self.active.as_ref()?;
+        let bill = Bill::new(
+            (&self.rule, self.candidate),
+            &active.account,
+            &self.config.snapshot.quota.prices,
+            self.terms,
+        );
+        let intent = Intent {
+            key: Arc::clone(&active.account.key),
+            usage: active.bound.total_usage(active.length),
+            cost_nano_usd: bill.max_cost(&active.bound, active.length).unwrap_or(0),
+            prices: bill.price_version_hash(),
+        };
+        let parts = active
+            .account
+            .shares
+            .iter()
+            .enumerate()
+            .map(|(part, share)| (share, active.reservation.amount(part)));
+        let mut cost = JobCost::default();
+        cost.add_request((requested, &bill.candidate.model(requested)), parts, &intent);
+        cost.models[0].max_hidden_output = active.max_hidden_output;
+        cost.models[0].window = self.terms.tier.window_percent().map(|_| self.terms.tier.as_str().to_owned());
+        Some(cost)
+    }
+
+    /// Ends a reservation that a job has replaced. The request still counts toward rate limits.
+    pub(crate) fn hand_over(mut self) {
+        self.attempt = AttemptState::NotStarted;
+        let Some(active) = self.active.take() else { return };
+        let actual: Charges =
+            active.account.shares.iter().map(|share| Amount::from(limits_rate(&share.budget))).collect();
+        active.reservation.settle(&actual, Arc::clone(&active.account.key), Row::default());
+    }
+}
+
+/// Adds up the responses of a job.
+pub(crate) struct JobMeter<'a> {
+    pub member: &'a Member,
+    pub config: &'a ActiveConfig,
+    pub(crate) served_by: (&'a Rule, usize),
+    pub(crate) charges: &'a JobCharges,
+    pub(crate) is_batch: bool,
+}
+
+impl JobCharges {
+    /// The usage of a job that the provider never ran.
+    pub(crate) fn nothing(&self) -> JobUsage {
+        let rows = self.models.iter().map(|model| (model.key.clone(), Row::default())).collect();
+        JobUsage { actual: vec![0; self.parts.len()], rows }
+    }
+
+    /// The usage of a job whose outcome is unknown.
+    pub(crate) fn everything(&self) -> JobUsage {
+        let rows = self.models.iter().map(|model| (model.key.clone(), model.max)).collect();
+        JobUsage { actual: self.parts.iter().map(|(_, amount)| *amount).collect(), rows }
+    }
+
+    /// The index of the model that a response names. A response may have a dated name where the request had an alias.
+    fn model_of(&self, named: &str) -> usize {
+        let likeness = |ModelCharge { upstream, .. }: &ModelCharge| {
+            let common = upstream.bytes().zip(named.bytes()).take_while(|(one, other)| one == other).count();
+            (common, common == upstream.len())
+        };
+        (0..self.models.len()).max_by_key(|index| likeness(&self.models[*index])).unwrap_or(0)
+    }
+}
+
+impl JobMeter<'_> {
+    /// The usage of a background response that has ended after running for `time`. A cancelled one reports none (OpenAI's
+    /// API description, `cancelResponse`), so it is charged like a broken stream: what the model writes in that time, or
+    /// everything if a budget reserves in full.
+    pub(crate) fn background_usage(&self, stats: &ResponseStats, time: Duration) -> JobUsage {
+        let is_reserved_in_full = |budget: &CompiledBudget| {
+            bill::reserves_in_full(budget)
+                && self.charges.parts.iter().any(|(name, _)| *name == budget.budget.name)
+        };
+        let is_unreported = stats.usage.is_none() && !stats.free;
+        if is_unreported && self.config.snapshot.quota.budgets.all().iter().any(is_reserved_in_full) {
+            return self.charges.everything();
+        }
+        let mut total = self.charges.nothing();
+        self.add_with(stats, if is_unreported && !stats.failed { time } else { Duration::ZERO }, &mut total);
+        total
+    }
+
+    /// Adds one response. Each is priced alone, because a long prompt may have a higher price.
+    pub(crate) fn add(&self, stats: &ResponseStats, total: &mut JobUsage) {
+        self.add_with(stats, Duration::ZERO, total);
+    }
+
+    /// `hidden_time` is how long the model may have reasoned without reporting it.
+    fn add_with(&self, stats: &ResponseStats, hidden_time: Duration, total: &mut JobUsage) {
+        let named = stats.response_model.as_deref().unwrap_or_default();
+        let index = self.charges.model_of(named);
+        let Some(model) = self.charges.models.get(index) else { return };
+        let (account, quota) = (self.account(model, named), &self.config.snapshot.quota);
+        let tier = TermValue::new(model.window.as_deref().unwrap_or_default());
+        let terms = BillingTerms { tier, ..BillingTerms::default() }.billed(stats.terms);
+        let bill = Bill::new(self.served_by, &account, &quota.prices, terms);
+        let bill = if self.is_batch { bill.for_batch(&model.upstream) } else { bill };
+        bill.report_unknown(&stats.details);
+        let mut counted = meter::count(stats, model.max.usage.input / model.max.requests.max(1));
+        let ms = u64::try_from(hidden_time.as_millis()).unwrap_or(u64::MAX);
+        let room = model.max_hidden_output.unwrap_or(0).saturating_sub(counted.usage.output);
+        let output = (account.usage_stats.model.rate().saturating_mul(ms) / 1_000).min(room);
+        counted.usage = counted.usage.plus(Usage { output, total: output, ..Usage::default() });
+        let row = bill.row(counted, &stats.details);
+        total.rows[index].1.merge(&row);
+        for part in &model.parts {
+            let (name, reserved) = &self.charges.parts[*part];
+            let budget = quota.budgets.all().iter().find(|budget| budget.budget.name == *name);
+            let actual = budget.and_then(|budget| bill.actual_charge(budget, &row));
+            total.actual[*part] =
+                actual.map_or(*reserved, |actual| total.actual[*part].saturating_add(actual));
+        }
+    }
+
+    /// As for other requests, the response's model decides the price if the request's has none or is a deployment.
+    fn account(&self, ModelCharge { upstream, key, .. }: &ModelCharge, named: &str) -> Account {
+        let (backend, day) = (&self.served_by.0.candidates[self.served_by.1].backend, key.hour / 24);
+        let prices = &self.config.snapshot.quota.prices;
+        let price = prices.find(backend, upstream, day);
+        let is_uncertain =
+            price.is_none_or(|price| price.is_provisional) || backend.schema == Schema::AzureOpenAi;
+        let of_response =
+            is_uncertain.then(|| prices.find_for_response(backend, (upstream, named), day)).flatten();
+        let price = of_response.filter(|price| !price.is_provisional).or(price).cloned();
+        let usage_stats = self.member.usage_stats.get("", upstream);
+        Account::for_pricing(key.clone(), price, prices.facts(backend, upstream, day), usage_stats)
+    }
+}

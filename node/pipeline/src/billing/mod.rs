@@ -1,0 +1,375 @@
+//! What an admitted call has reserved, and what it is charged.
+
+pub(crate) mod account;
+pub(crate) mod active;
+pub(crate) mod bill;
+pub(crate) mod grow;
+pub(crate) mod job;
+pub(crate) mod meter;
+mod post_charge;
+mod report;
+pub(crate) mod usage_bound;
+
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::task::{Context, Poll};
+use std::time::{Duration, Instant};
+
+use smallvec::SmallVec;
+use tollgate_api::endpoint::Schema;
+use tollgate_api::exchange::ResponseStats;
+use tollgate_api::terms::BillingTerms;
+use tollgate_api::usage_details::UsageDetails;
+use tollgate_config::ActiveConfig;
+use tollgate_crds::catalog::OnDisconnect;
+use tollgate_crds::{CompiledBudget, Price, ReservationMode, Rule};
+use tollgate_member::Member;
+use tollgate_ratelimit::budget::BucketName;
+use tollgate_ratelimit::time::{Span, Timestamp};
+use tollgate_ratelimit::unit::{Amount, Unit};
+use tollgate_ratelimit::{Certainty, Row, Slot};
+use tollgate_runtime::clock;
+use tollgate_telemetry::billing;
+use tollgate_telemetry::context::ExhaustedBudget;
+use tollgate_telemetry::timing::OutputTiming;
+
+use super::refusal::Refusal;
+use crate::admit::reserve::{OtherCandidates, reserve_for};
+use crate::call::choice::Tried;
+use crate::call::kind::Kind;
+use crate::call::plan::Routed;
+use crate::call::upstream_request::RequestOptions;
+use crate::quota;
+use active::ActiveReservation;
+use bill::Bill;
+pub(crate) use grow::Funds;
+use meter::MeteredUsage;
+use post_charge::Charges;
+pub(crate) use report::{BudgetReport, Charged};
+
+/// The reservation and concurrency slot of an admitted request. The reservation is always settled or released, at the
+/// latest on drop.
+pub(crate) struct Admission {
+    /// Counts toward the node's limit of in-flight requests. None for a free request, which has no reservation either.
+    pub(crate) slot: Option<Slot>,
+    /// Boxed, because it is large and moves through every step.
+    pub(crate) active: Option<Box<ActiveReservation>>,
+    /// The index of the candidate that the reservation is for.
+    pub candidate: usize,
+    /// Candidates to skip: those that a budget refused, and context window fallbacks.
+    pub skipped: Tried,
+    pub(crate) attempt: AttemptState,
+    /// Set when the current attempt's request body starts to go out.
+    pub(crate) was_sent: Arc<AtomicBool>,
+    /// The usage that the current attempt reported before any output.
+    pub(crate) early_usage: Option<Box<MeteredUsage>>,
+    /// The buckets that have already counted this request.
+    pub(crate) prepaid: Vec<BucketName>,
+    pub(crate) kind: Kind,
+    pub(crate) config: Arc<ActiveConfig>,
+    pub(crate) rule: Arc<Rule>,
+    /// The billing terms that the client requested.
+    pub(crate) terms: BillingTerms,
+    pub(crate) member: Arc<Member>,
+    pub(crate) request_bytes: usize,
+    /// The cost in the ledger of all attempts so far, if any had a price.
+    pub(crate) cost_nano_usd: Option<Amount>,
+}
+
+/// The known state of the latest upstream attempt, which determines what is charged.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum AttemptState {
+    /// The upstream did not receive the request, or did nothing billable.
+    NotStarted,
+    /// The upstream rejected the request.
+    Rejected,
+    /// The upstream is processing the request, or did so until `ended`.
+    Started { at: Instant, ended: Option<Instant> },
+}
+
+/// Whether an attempt is the last one. Only the last attempt counts as a request.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum FinalAttempt {
+    Yes,
+    No,
+}
+
+impl Admission {
+    /// The options that keep the upstream's response within the reservation.
+    pub(crate) fn request_options(&self) -> RequestOptions {
+        let Some(active) = &self.active else { return RequestOptions::default() };
+        let must_stream = active.cap.is_some() || active.is_growing();
+        RequestOptions {
+            output_cap: active.cap,
+            model_max_output: active.account.facts.known_max_output(),
+            force_stream: must_stream,
+            ..RequestOptions::default()
+        }
+    }
+
+    /// Moves the reservation to `candidate` for the next attempt. Its budgets, prices and ledger row may differ.
+    pub(crate) async fn switch_candidate(
+        &mut self,
+        routed: Routed<'_>,
+        candidate: usize,
+    ) -> Result<(), Refusal> {
+        if candidate == self.candidate && self.active.is_some() && !self.was_received() {
+            return Ok(());
+        }
+        self.end_attempt(FinalAttempt::No); // Release first: the next attempt may need the same quota.
+        self.candidate = candidate;
+        let active = Box::pin(reserve_for(routed, candidate, OtherCandidates::None)).await;
+        self.active = Some(active.map_err(|denial| denial.refusal)?);
+        Ok(())
+    }
+
+    /// Records the start of an attempt.
+    pub(crate) fn start_attempt(&mut self) {
+        self.attempt = AttemptState::Started { at: Instant::now(), ended: None };
+        self.early_usage = None;
+        // Only model calls track their request body.
+        self.was_sent.store(!matches!(self.kind, Kind::Model(_)), Ordering::Relaxed);
+        if let Some(active) = &mut self.active {
+            active.count_request_early(&mut self.prepaid);
+        }
+    }
+
+    /// The usage of the response so far.
+    pub(crate) fn count(&self, stats: &ResponseStats) -> MeteredUsage {
+        meter::count(stats, self.active.as_ref().map_or(0, |active| active.typical_input))
+    }
+
+    /// Whether the response must be read to its end even if the client disconnects, to learn what it costs.
+    pub(crate) fn needs_final_usage(&self) -> bool {
+        let Some(ActiveReservation { features, account, growing, .. }) = self.active.as_deref() else {
+            return false;
+        };
+        let may_continue = match account.facts.on_disconnect() {
+            Some(OnDisconnect::Stops) => false,
+            Some(OnDisconnect::Continues) => true,
+            None => growing.is_some(), // A budget limits the output.
+        };
+        may_continue || features.is_full || (features.has_unknown_input && self.early_usage.is_none())
+    }
+
+    /// Keeps the usage so far, in case the attempt fails or the client disconnects before it has received any output.
+    pub(crate) fn record_early_usage(&mut self, stats: &ResponseStats) {
+        self.early_usage = (stats.usage.is_some() || stats.has_output()).then(|| Box::new(self.count(stats)));
+    }
+
+    /// Records that the attempt ended without a response.
+    pub(crate) fn fail_attempt(&mut self, state: AttemptState) {
+        self.attempt = match (state, self.attempt) {
+            (AttemptState::Started { .. }, AttemptState::Started { at, .. }) => {
+                self.was_sent.store(true, Ordering::Relaxed);
+                AttemptState::Started { at, ended: Some(Instant::now()) }
+            }
+            (state, _) => state,
+        };
+    }
+
+    /// Whether the reservation counts toward a concurrency limit, and so must last until the response ends.
+    pub(crate) fn limits_concurrency(&self) -> bool {
+        let mut shares = self.active.iter().flat_map(|active| active.account.shares.iter());
+        shares.any(|share| share.budget.reservation_mode == ReservationMode::Concurrency)
+    }
+
+    /// Whether the upstream received the current attempt.
+    pub(crate) const fn was_received(&self) -> bool {
+        matches!(self.attempt, AttemptState::Started { .. })
+    }
+
+    /// Polls whether more of the response may be read. Returns `Pending` while reading must wait for an extension.
+    pub(crate) fn poll_funds(&mut self, cx: &mut Context<'_>, stats: &ResponseStats) -> Poll<Funds> {
+        let Some(active) = self.active.as_mut().filter(|active| active.growing.is_some()) else {
+            return Poll::Ready(Funds::Available);
+        };
+        let account = Arc::clone(&active.account);
+        let bill =
+            Bill::new((&self.rule, self.candidate), &account, &self.config.snapshot.quota.prices, self.terms);
+        active.poll_funds(cx, &bill, stats)
+    }
+
+    /// The budget that ran out during the response.
+    pub(crate) fn exhausted_budget(&self) -> ExhaustedBudget {
+        self.find_exhausted_budget().unwrap_or_default()
+    }
+
+    fn find_exhausted_budget(&self) -> Option<ExhaustedBudget> {
+        let ActiveReservation { account, growing, .. } = self.active.as_deref()?;
+        let CompiledBudget { resource, budget, .. } =
+            &*account.shares.get(growing.as_ref()?.exhausted_budget?)?.budget;
+        let now = Timestamp(clock::unix_ms());
+        let ends = budget.window.span_at(now).map(|span| span.end).filter(|end| *end < Span::ALWAYS.end);
+        let refills_in = ends.map(|end| Duration::from_millis(end.0.saturating_sub(now.0)));
+        Some(ExhaustedBudget { budget: Some(resource.clone()), refills_in })
+    }
+
+    /// The budget that set the output cap, if the response reached that cap.
+    pub(crate) fn capped_by(&self, counted: &MeteredUsage) -> Option<ExhaustedBudget> {
+        let active = self.active.as_ref()?;
+        active.reached_cap(counted.usage.output).then(|| self.exhausted_budget())
+    }
+
+    /// The budgets that the response's headers report on. They can be kept until after the request is settled.
+    pub(crate) fn budget_report(&self) -> Option<BudgetReport> {
+        self.active.as_ref().map(|active| BudgetReport(Arc::clone(&active.account.shares)))
+    }
+
+    /// Updates the price for the model that the response names, if the requested model has no listed price, is an Azure
+    /// deployment name, or has fallback models.
+    fn set_response_model(&mut self, model: &str) {
+        let Some(ActiveReservation { account, features, .. }) = self.active.as_deref_mut() else { return };
+        let (candidate, prices) = (&self.rule.candidates[self.candidate], &self.config.snapshot.quota.prices);
+        let (backend, requested, day) =
+            (&candidate.backend, candidate.model(&account.key.model), account.key.hour / 24);
+        let is_listed = |price: &&Arc<Price>| !price.is_provisional;
+        let price = if requested == model {
+            None
+        } else if features.has_other_models {
+            prices.find(backend, model, day)
+        } else if account.price.as_ref().is_none_or(|price| price.is_provisional)
+            || backend.schema == Schema::AzureOpenAi
+        {
+            prices.find_for_response(backend, (&requested, model), day)
+        } else {
+            None
+        };
+        if let Some(price) = price.filter(is_listed).filter(|price| account.price.as_ref() != Some(price)) {
+            *account = Arc::new(account.with_price(Arc::clone(price)));
+        }
+    }
+
+    /// Settles the request, and updates `counted` to what was charged. Returns the cost of all its attempts in
+    /// nano-dollars, if a price is known.
+    pub(crate) fn settle(
+        &mut self,
+        counted: &mut MeteredUsage,
+        stats: &ResponseStats,
+        timing: OutputTiming,
+    ) -> Option<Amount> {
+        if let Some(model) = &stats.response_model {
+            self.set_response_model(model);
+        }
+        let attempt = std::mem::replace(&mut self.attempt, AttemptState::NotStarted);
+        let active = self.active.as_ref()?;
+        let mut silence = Duration::ZERO;
+        if let AttemptState::Started { at, .. } = attempt {
+            active.account.usage_stats.model.record_duration(at.elapsed());
+            silence = timing.time_to_first(at).unwrap_or_else(|| at.elapsed());
+        }
+        if counted.certainty == Certainty::Estimated {
+            active.refine_estimate(counted, stats, silence);
+        }
+        active.record_stats(counted, stats, self.request_bytes);
+        self.terms = self.terms.billed(stats.terms);
+        let row = self.charge(*counted, &stats.details, FinalAttempt::Yes)?;
+        counted.usage = row.usage;
+        self.take_cost()
+    }
+
+    /// Takes the cost of the attempts that have ended.
+    pub(crate) const fn take_cost(&mut self) -> Option<Amount> {
+        self.cost_nano_usd.take()
+    }
+
+    /// Settles a request whose usage does not come from a response.
+    pub(crate) fn settle_with(&mut self, mut counted: MeteredUsage) -> Option<Amount> {
+        self.settle(&mut counted, &ResponseStats::default(), OutputTiming::default())
+    }
+
+    /// Settles a request without tokens. It costs nothing unless the upstream received it.
+    pub(crate) fn settle_unmetered(&mut self) -> Option<Amount> {
+        if self.was_received() {
+            return self.settle_with(MeteredUsage::no_tokens());
+        }
+        self.settle_unanswered()
+    }
+
+    /// Settles a request that got no response. Returns the cost of the attempts that the provider started on.
+    pub(crate) fn settle_unanswered(&mut self) -> Option<Amount> {
+        self.end_attempt(FinalAttempt::Yes);
+        self.take_cost()
+    }
+
+    /// Charges the usage to all budgets and records it in the ledger.
+    fn charge(
+        &mut self,
+        counted: MeteredUsage,
+        details: &UsageDetails,
+        final_attempt: FinalAttempt,
+    ) -> Option<Row> {
+        let ActiveReservation { reservation, account, features, .. } = *self.active.take()?;
+        let bill =
+            Bill::new((&self.rule, self.candidate), &account, &self.config.snapshot.quota.prices, self.terms);
+        bill.report_unknown(details);
+        let mut row = bill.row(counted, details);
+        let is_worst_case = features.is_full && counted.certainty == Certainty::Unknown;
+        let actual = account.shares.iter().enumerate().map(|(index, quota::Share { budget, .. })| {
+            let reserved = reservation.amount(index);
+            if budget.budget.unit == Unit::Requests && final_attempt == FinalAttempt::No {
+                return 0;
+            } else if is_worst_case && bill::reserves_in_full(budget) {
+                return reserved;
+            }
+            let actual = bill.actual_charge(budget, &row).unwrap_or(reserved);
+            if actual > reserved && bill::is_enforced(budget) && bill::counts_usage(budget) {
+                billing::record_overrun(&budget.budget.name, actual - reserved);
+            }
+            actual
+        });
+        let actual: Charges = actual.collect();
+        if final_attempt == FinalAttempt::No {
+            row = Row { requests: 0, estimated_requests: 0, unknown_requests: 0, ..row };
+        }
+        if account.price.is_some() || row.cost_nano_usd > 0 {
+            self.cost_nano_usd = Some(self.cost_nano_usd.unwrap_or(0).saturating_add(row.cost_nano_usd));
+        }
+        post_charge::settle((&self.member, self.slot.as_ref()), reservation, actual, &account, row);
+        Some(row)
+    }
+
+    /// Ends an attempt that has no final usage. If the provider started on it, an estimate is charged.
+    fn end_attempt(&mut self, final_attempt: FinalAttempt) {
+        let attempt = match std::mem::replace(&mut self.attempt, AttemptState::NotStarted) {
+            AttemptState::Started { .. } if !self.was_sent.load(Ordering::Relaxed) => AttemptState::Rejected,
+            attempt @ (AttemptState::NotStarted | AttemptState::Rejected | AttemptState::Started { .. }) => {
+                attempt
+            }
+        };
+        let counted = match (attempt, &self.active) {
+            (AttemptState::Rejected, _) if final_attempt == FinalAttempt::Yes => return self.count_request(),
+            (AttemptState::NotStarted | AttemptState::Rejected, _) | (_, None) => return self.active = None,
+            (AttemptState::Started { .. }, _) if !matches!(self.kind, Kind::Model(_)) => {
+                MeteredUsage::no_tokens()
+            }
+            (AttemptState::Started { at, ended }, Some(active)) => {
+                let elapsed = ended.unwrap_or_else(Instant::now).saturating_duration_since(at);
+                active.estimate_from_duration(elapsed, self.early_usage.take().map(|early| *early))
+            }
+        };
+        self.charge(counted, &UsageDetails::default(), final_attempt);
+    }
+
+    /// Settles a request that the provider rejected. It costs nothing, but counts toward request limits.
+    fn count_request(&mut self) {
+        let Some(active) = self.active.take() else { return };
+        let ActiveReservation { reservation, account, .. } = *active;
+        let counts = |share: &quota::Share| {
+            share.budget.budget.unit == Unit::Requests
+                && share.budget.reservation_mode != ReservationMode::Concurrency
+        };
+        if account.shares.iter().any(counts) {
+            let actual: SmallVec<[Amount; 8]> =
+                account.shares.iter().map(|share| Amount::from(counts(share))).collect();
+            reservation.settle(&actual, Arc::clone(&account.key), Row::default());
+        }
+    }
+}
+
+impl Drop for Admission {
+    /// If the client disconnects before the response starts, the provider's work is still charged.
+    fn drop(&mut self) {
+        self.end_attempt(FinalAttempt::Yes);
+    }
+}

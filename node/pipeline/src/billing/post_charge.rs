@@ -1,0 +1,75 @@
+//! Settles a reservation, including limits that reserve one unit at admission and charge the actual usage at the end.
+//!
+//! As in Envoy, the request that exceeds such a limit runs to completion. It is charged at most the remaining balance,
+//! so no debt is carried over.
+
+use std::future::poll_fn;
+use std::sync::Arc;
+
+use smallvec::SmallVec;
+use tollgate_cluster::wallet::Reservation;
+use tollgate_crds::ReservationMode;
+use tollgate_member::Member;
+use tollgate_ratelimit::unit::Amount;
+use tollgate_ratelimit::{Row, Slot, Usage};
+
+use crate::quota::{self, Account};
+
+/// The amount charged to each budget.
+pub(crate) type Charges = SmallVec<[Amount; 8]>;
+
+/// The max attempts to extend a reservation. The balance can change concurrently, so each attempt reads it again.
+const MAX_ATTEMPTS: u32 = 8;
+
+/// Settles a request. If the reservation must be extended first, this happens in a background task.
+pub(crate) fn settle(
+    (member, slot): (&Arc<Member>, Option<&Slot>),
+    mut reservation: Reservation,
+    mut actual: Charges,
+    account: &Arc<Account>,
+    row: Row,
+) {
+    let key = Arc::clone(&account.key);
+    let shortfall = |(index, share): (usize, &quota::Share)| {
+        let extra = actual[index].saturating_sub(reservation.amount(index));
+        (share.budget.reservation_mode == ReservationMode::OneUnit && extra > 0).then_some((index, extra))
+    };
+    let shortfall: SmallVec<[(usize, Amount); 2]> =
+        account.shares.iter().enumerate().filter_map(shortfall).collect();
+    if shortfall.is_empty() {
+        return reservation.settle(&actual, key, row);
+    }
+    let (member, account, slot) = (Arc::clone(member), Arc::clone(account), slot.cloned());
+    tokio::spawn(async move {
+        for (index, extra) in shortfall {
+            reserve_available(&member, &mut reservation, (&account, index), extra).await;
+            actual[index] = actual[index].min(reservation.amount(index));
+        }
+        reservation.settle(&actual, key, row);
+        drop(slot); // A draining node waits until all slots are free.
+    });
+}
+
+/// Extends the reservation for one budget by `shortfall`, or by as much as is available.
+async fn reserve_available(
+    member: &Member,
+    reservation: &mut Reservation,
+    (account, index): (&Account, usize),
+    mut shortfall: Amount,
+) {
+    for _ in 0..MAX_ATTEMPTS {
+        let share = &account.shares[index];
+        // Asking for what other nodes have leased recalls it. Each of them would otherwise admit another request.
+        let leased_elsewhere = || quota::unspent(member, share).saturating_sub(reservation.amount(index));
+        let remaining = Some(quota::remaining_uncached(member, share).amount).filter(|amount| *amount > 0);
+        let step = shortfall.min(remaining.unwrap_or_else(leased_elsewhere));
+        if step == 0 {
+            return;
+        }
+        let mut extra: Charges = SmallVec::from_elem(0, account.shares.len());
+        extra[index] = step;
+        if poll_fn(|cx| reservation.poll_extend(cx, &extra, (Usage::default(), 0))).await.is_ok() {
+            shortfall -= step;
+        }
+    }
+}

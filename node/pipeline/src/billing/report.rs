@@ -1,0 +1,47 @@
+//! Tells the client what its budgets have left, in response headers.
+
+use std::sync::Arc;
+
+use http::HeaderMap;
+use tollgate_api::endpoint::Dialect;
+use tollgate_member::Member;
+use tollgate_ratelimit::budget::Budget;
+use tollgate_ratelimit::unit::Unit;
+use tollgate_ratelimit::window::Refill;
+use tollgate_runtime::clock;
+
+use crate::quota::{self, Shares};
+use crate::refusal::{budget_headers, budget_state};
+
+/// The budgets that a request is charged to.
+pub(crate) struct BudgetReport(pub(crate) Arc<Shares>);
+
+/// Whether the budgets have been charged for the request yet.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Charged {
+    Yes,
+    No,
+}
+
+impl BudgetReport {
+    /// The dialect's headers describe the budget of each unit that is closest to exhaustion, and Tollgate's own the
+    /// closest of all.
+    pub(crate) fn write(&self, member: &Member, dialect: Dialect, charged: Charged, headers: &mut HeaderMap) {
+        let (now_ms, mut closest) = (clock::unix_ms(), None);
+        for (index, mut standing) in quota::reported_budgets(member, &self.0) {
+            let budget @ Budget { name, unit, limit, .. } = &self.0[index].budget.budget;
+            // A running request is certain to count. The standing of a fast bucket already lacks its reservation.
+            if charged == Charged::No
+                && *unit == Unit::Requests
+                && Refill::of(budget).fast_fill_ms().is_none()
+            {
+                standing.spent += 1;
+            }
+            budget_state::write_headers((unit, *limit), standing.remaining(), (dialect, now_ms), headers);
+            closest = Some((name, unit, standing));
+        }
+        if let Some((name, unit, standing)) = closest {
+            budget_headers::write(name, unit, standing, headers);
+        }
+    }
+}

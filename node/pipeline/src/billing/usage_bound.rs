@@ -1,0 +1,183 @@
+//! Computes the most that a provider can bill for a request, apart from the output that a cap limits.
+//!
+//! After each use of a hosted tool, the model reads the prompt again with the tool's result, and that is billed as
+//! input. Compaction, advisors, fallbacks and image tools are separate model calls with their own prices.
+
+use tollgate_api::bound::{Bound, GENERATED_IMAGE_TOKENS, ToolKind};
+use tollgate_api::searches::Searches;
+use tollgate_ratelimit::Usage;
+use tollgate_ratelimit::unit::Amount;
+
+/// The assumed input tokens of one search's results. Providers publish no limit. OpenAI bills 8,000 where it does not
+/// count them. <https://developers.openai.com/api/docs/pricing>
+const TOKENS_PER_SEARCH: u64 = 20_000;
+
+/// An upper bound on a request's usage.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub(crate) struct UsageBound {
+    /// The input of the main model.
+    pub(crate) input: u64,
+    /// How many times the output cap applies: once for each choice, and possibly for each turn.
+    pub(crate) outputs: u64,
+    /// Output of the main model that no cap limits.
+    pub(crate) uncapped_output: u64,
+    pub(crate) searches: Searches,
+    /// Whether the input may contain audio or images that have their own price.
+    pub(crate) has_media: bool,
+    /// The usage of the other model calls, and its cost in nano-dollars.
+    pub(crate) other_calls: (Usage, Amount),
+}
+
+/// How many calls to a hosted tool (a tool that the provider runs, such as web search) to expect.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum ToolUses {
+    /// This many if the request sets no limit. All turns together are assumed to fit the context window.
+    Assumed(u64),
+    /// As many as the request allows, and each turn may fill the context window.
+    WorstCase,
+}
+
+/// What is known about a model that a request calls besides its main call. `None` stands for the main model.
+pub(crate) trait OtherModels {
+    fn max_output(&self, model: Option<&str>) -> u64;
+    /// The max cost of one call, in nano-dollars.
+    fn max_cost(&self, model: Option<&str>, usage: Usage) -> Amount;
+}
+
+impl UsageBound {
+    /// Bounds `request`, whose prompt has at most `prompt` tokens.
+    pub(crate) fn new(
+        request: &Bound,
+        [prompt, context_window]: [u64; 2],
+        uses: ToolUses,
+        models: &impl OtherModels,
+    ) -> Self {
+        let assumed = if let ToolUses::Assumed(assumed) = uses { assumed } else { u64::MAX };
+        let max_input = context_window.max(prompt);
+        let mut bound =
+            Self { outputs: request.choices, uncapped_output: request.uncapped_output, ..Self::default() };
+        let (mut turns, mut results) = (1_u64, 0_u64);
+        for tool in &request.hosted {
+            let count = tool.max_uses.unwrap_or(assumed);
+            let mut call = |model, output| {
+                let each = usage(if uses == ToolUses::WorstCase { max_input } else { prompt }, output);
+                let (sum, cost) = &mut bound.other_calls;
+                *sum = sum.plus(usage(each.input.saturating_mul(count), output.saturating_mul(count)));
+                *cost = cost.saturating_add(models.max_cost(model, each).saturating_mul(count));
+            };
+            let result = match &tool.kind {
+                ToolKind::Call { model, max_tokens } => {
+                    let output = max_tokens.unwrap_or_else(|| models.max_output(model.as_deref()));
+                    call(model.as_deref(), output);
+                    // A compaction replaces the prompt, so the main model does not read it twice.
+                    if model.is_none() {
+                        continue;
+                    }
+                    output
+                }
+                ToolKind::Image { model } => {
+                    call(Some(model), GENERATED_IMAGE_TOKENS);
+                    0
+                }
+                ToolKind::WebSearch => {
+                    bound.searches.web = bound.searches.web.saturating_add(count);
+                    TOKENS_PER_SEARCH
+                }
+                ToolKind::FileSearch => {
+                    bound.searches.files = bound.searches.files.saturating_add(count);
+                    TOKENS_PER_SEARCH
+                }
+                ToolKind::Fetch { max_tokens: Some(page) } => *page,
+                // Nothing is known about these results, so earlier responses do not lower the bound.
+                ToolKind::Fetch { max_tokens: None } | ToolKind::Other => {
+                    results = if tool.max_uses == Some(0) { results } else { max_input };
+                    0
+                }
+            };
+            turns = turns.saturating_add(count);
+            results = results.saturating_add(result.saturating_mul(count));
+        }
+        match uses {
+            ToolUses::Assumed(_) => {
+                Self { input: prompt.saturating_mul(turns).saturating_add(results).min(max_input), ..bound }
+            }
+            ToolUses::WorstCase => Self {
+                input: max_input.saturating_mul(turns - 1).saturating_add(prompt),
+                outputs: bound.outputs.saturating_mul(turns),
+                ..bound
+            },
+        }
+    }
+
+    /// The main model's max usage, with `output` tokens under the cap.
+    pub(crate) fn main_usage(&self, output: u64) -> Usage {
+        usage(self.input, output.saturating_add(self.uncapped_output))
+    }
+
+    /// Like `main_usage`, but for all model calls.
+    pub(crate) fn total_usage(&self, output: u64) -> Usage {
+        self.main_usage(output).plus(self.other_calls.0)
+    }
+}
+
+fn usage(input: u64, output: u64) -> Usage {
+    Usage { input, output, total: input.saturating_add(output), ..Usage::default() }
+}
+
+#[cfg(test)]
+mod tests {
+    use tollgate_api::bound::HostedTool;
+
+    use super::ToolUses::{Assumed, WorstCase};
+    use super::*;
+
+    /// Each model writes up to 500 tokens, and each token costs 2.
+    struct Models;
+
+    impl OtherModels for Models {
+        fn max_output(&self, _: Option<&str>) -> u64 {
+            500
+        }
+
+        fn max_cost(&self, _: Option<&str>, usage: Usage) -> Amount {
+            2 * usage.total
+        }
+    }
+
+    #[test]
+    fn hosted_tools_add_turns_results_and_calls() {
+        let advisor = ToolKind::Call { model: Some("opus".to_owned()), max_tokens: None };
+        let compaction = ToolKind::Call { model: None, max_tokens: Some(300) };
+        let fetch = |max_tokens| ToolKind::Fetch { max_tokens };
+        #[rustfmt::skip]
+        let rows = [
+            // tool               max uses  expected uses  input    outputs  other tokens  why
+            (ToolKind::WebSearch, Some(3),  Assumed(0),    64_000,  1,       0,       "the request's limit is reserved"),
+            (ToolKind::WebSearch, None,     Assumed(1),    22_000,  1,       0,       "without a limit, the usual number"),
+            (ToolKind::WebSearch, None,     Assumed(0),    1_000,   1,       0,       "a tool that is offered but not used"),
+            (ToolKind::WebSearch, None,     Assumed(10),   100_000, 1,       0,       "at most the context window"),
+            (ToolKind::WebSearch, Some(3),  WorstCase,     301_000, 4,       0,       "each turn may fill the window"),
+            (fetch(Some(5_000)),  Some(2),  Assumed(0),    13_000,  1,       0,       "pages of a known size"),
+            (fetch(None),         None,     Assumed(0),    100_000, 1,       0,       "pages of any size"),
+            (ToolKind::Other,     None,     Assumed(0),    100_000, 1,       0,       "an unknown tool"),
+            (advisor,             Some(2),  Assumed(0),    4_000,   1,       3_000,   "the advice is read too"),
+            (compaction,          Some(1),  Assumed(0),    1_000,   1,       1_300,   "the prompt is read once more"),
+        ];
+        for (kind, max_uses, uses, input, outputs, other, why) in rows {
+            let request = Bound { hosted: vec![HostedTool { kind, max_uses }], ..Bound::from_input(0) };
+            let bound = UsageBound::new(&request, [1_000, 100_000], uses, &Models);
+            let (calls, cost) = bound.other_calls;
+            assert_eq!(
+                (bound.input, bound.outputs, calls.total, cost),
+                (input, outputs, other, 2 * other),
+                "{why}"
+            );
+        }
+    }
+
+    #[test]
+    fn a_prompt_above_the_known_context_window_is_reserved_whole() {
+        let bound = UsageBound::new(&Bound::from_input(0), [300_000, 200_000], Assumed(10), &Models);
+        assert_eq!(bound.total_usage(50).total, 300_050);
+    }
+}

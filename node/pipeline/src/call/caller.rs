@@ -1,0 +1,96 @@
+//! An authenticated client, and the models and routes that it may use.
+
+use std::sync::Arc;
+
+use serde_json::Value;
+use tollgate_crds::{Allowlist, Forbidden, Rule};
+use tollgate_identity::consumer::Consumer;
+
+use super::Call;
+use super::plan::Matched;
+use crate::authenticate::Authentication;
+use crate::refusal::Refusal;
+
+/// A client that passed authentication.
+pub struct Caller {
+    pub consumer: Consumer,
+    /// The name of the API key that was used, never the secret itself.
+    pub api_key: Option<Arc<str>>,
+    /// The key's own allowlist, if it restricts the consumer's access further.
+    allowed: Option<Arc<Allowlist>>,
+    /// The claims of the client's JWT, or null without one.
+    pub claims: Value,
+    /// The client's JWT, or empty without one.
+    pub token: String,
+    /// The rule that the client was authenticated for. None if no rule matches the request.
+    pub rule: Option<Matched>,
+    /// An MCP request with its credentials, so that a stream can be authenticated again.
+    pub(crate) original: Option<Box<Call>>,
+}
+
+impl Caller {
+    /// Whether an MCP request had an `Authorization` header before authentication.
+    pub(crate) fn sent_authorization(&self) -> bool {
+        self.original
+            .as_ref()
+            .is_some_and(|request| request.headers.contains_key(http::header::AUTHORIZATION))
+    }
+
+    pub(crate) fn new(
+        Authentication { identity, claims, token, .. }: Authentication,
+        rule: Option<Matched>,
+    ) -> Self {
+        let (consumer, api_key, allowed) = match identity {
+            Some(record) => (Consumer::Authenticated(record.consumer), Some(record.key), record.allowlist),
+            None => (Consumer::Anonymous, None, None),
+        };
+        let api_key = api_key.filter(|key| !key.is_empty());
+        Self { consumer, api_key, allowed, claims, token, rule, original: None }
+    }
+
+    /// The caller of a dry run, who is named but has presented no credentials.
+    pub(crate) fn assumed(identity: tollgate_crds::KeyRecord, rule: Option<Matched>) -> Self {
+        Self::new(Authentication { identity: Some(identity), ..Authentication::default() }, rule)
+    }
+
+    /// Returns a copy that takes over the credentials. What admission needs stays here.
+    pub(crate) fn split_off(&mut self) -> Self {
+        Self {
+            consumer: self.consumer.clone(),
+            api_key: self.api_key.clone(),
+            allowed: self.allowed.clone(),
+            claims: self.claims.clone(),
+            token: std::mem::take(&mut self.token),
+            rule: None,
+            original: self.original.take(),
+        }
+    }
+
+    /// Checks that the consumer and its key are both allowed to use `model` through `rule`.
+    pub(crate) fn authorize(&self, rule: &Rule, model: &str) -> Result<(), Refusal> {
+        self.refuse(self.allowlists().find_map(|allowed| allowed.check(rule, model).err()), model)
+    }
+
+    /// Like `authorize`, whatever the model.
+    pub(crate) fn authorize_route(&self, rule: &Rule) -> Result<(), Refusal> {
+        let mut reasons = self.allowlists().filter_map(|allowed| allowed.check(rule, "").err());
+        self.refuse(reasons.find(|reason| *reason != Forbidden::Model), "")
+    }
+
+    fn refuse(&self, reason: Option<Forbidden>, model: &str) -> Result<(), Refusal> {
+        let name = || self.api_key.as_deref().unwrap_or_else(|| self.consumer.name()).to_owned();
+        reason.map_or(Ok(()), |scope| {
+            Err(Refusal::Forbidden { caller: name(), scope, model: model.to_owned() })
+        })
+    }
+
+    /// Whether the consumer or its key may use only some models.
+    pub(crate) fn limits_models(&self) -> bool {
+        self.allowlists().any(Allowlist::limits_models)
+    }
+
+    pub(crate) fn allowlists(&self) -> impl Iterator<Item = &Allowlist> {
+        let of_consumer = self.consumer.authenticated().map(|consumer| &consumer.allowlist);
+        of_consumer.into_iter().chain(self.allowed.as_deref())
+    }
+}

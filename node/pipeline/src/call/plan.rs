@@ -1,0 +1,85 @@
+//! What the route step decides about a call.
+
+use std::sync::Arc;
+
+use tollgate_api::endpoint::Endpoint;
+use tollgate_api::terms::BillingTerms;
+use tollgate_config::ActiveConfig;
+use tollgate_crds::{Access, MatchedHttpRule, Rule};
+
+use super::Call;
+use super::caller::Caller;
+use crate::gateway::Gateway;
+use crate::objects::affinity::Affinity;
+use crate::objects::scope::{Involvement, Scope};
+
+/// The matched rule and the caller, from which the later steps choose a backend.
+pub struct Plan {
+    pub config: Arc<ActiveConfig>,
+    pub rule: Arc<Rule>,
+    pub caller: Caller,
+    /// The billing options that the client requested, such as a service tier.
+    pub(crate) terms: BillingTerms,
+    /// Set for requests that budgets and the ledger ignore: redirects, and MCP messages other than tool calls.
+    pub is_free: bool,
+    /// Set for the requests of a batch, which have their own prices.
+    pub(crate) is_batch: bool,
+    /// Set for a dry run, which must not influence real requests.
+    pub is_dry_run: bool,
+    pub(crate) affinity: Affinity,
+    /// Set for a model call that may use or create stored objects.
+    pub objects: Option<Box<(Scope, Involvement)>>,
+}
+
+impl Plan {
+    /// A plan without billing terms, affinity or stored objects.
+    pub(crate) fn new(config: Arc<ActiveConfig>, rule: Arc<Rule>, caller: Caller) -> Self {
+        let (terms, affinity) = (BillingTerms::default(), Affinity::default());
+        Self {
+            config,
+            rule,
+            caller,
+            terms,
+            is_free: false,
+            is_batch: false,
+            is_dry_run: false,
+            affinity,
+            objects: None,
+        }
+    }
+}
+
+/// A request with its plan: the input of the admit and forward steps.
+#[derive(Clone, Copy)]
+pub(crate) struct Routed<'a> {
+    pub gateway: &'a Gateway,
+    pub(crate) plan: &'a Plan,
+    pub call: &'a Call,
+}
+
+/// A rule that matches a request.
+pub enum Matched {
+    Model(Endpoint, Arc<Rule>),
+    /// A rule of an HTTPRoute or an MCPRoute.
+    Http(MatchedHttpRule),
+    /// A rule with a backend that stores objects.
+    Object(Arc<Rule>),
+}
+
+impl Matched {
+    /// The authentication that the rule requires.
+    pub(crate) fn access(&self) -> Option<&Arc<Access>> {
+        self.rule().access.as_ref()
+    }
+
+    pub(crate) fn route(&self) -> &tollgate_crds::ResourceName {
+        &self.rule().route
+    }
+
+    pub(crate) fn rule(&self) -> &Arc<Rule> {
+        match self {
+            Self::Model(_, rule) | Self::Object(rule) => rule,
+            Self::Http(found) => &found.rule.rule,
+        }
+    }
+}

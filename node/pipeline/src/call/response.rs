@@ -1,0 +1,91 @@
+//! A backend's response, from the step that receives it to the step that relays it.
+
+use std::pin::Pin;
+use std::sync::Arc;
+use std::sync::atomic::AtomicBool;
+use std::task::{Context, Poll};
+use std::time::{Duration, Instant};
+
+use bytes::Bytes;
+use http::{HeaderMap, StatusCode};
+use hyper::body::{Body, Frame, Incoming as IncomingBody, SizeHint};
+use tokio::sync::SetOnce;
+use tollgate_api::exchange;
+use tollgate_telemetry::context::ExhaustedBudget;
+use tollgate_upstream::StreamPermit;
+use tollgate_upstream::breaker::Breaker;
+use tollgate_upstream::keys::KeyGuard;
+use tollgate_upstream::response::UpstreamResponse;
+use tollgate_upstream::selection::InFlightGuard;
+
+/// The response of the backend that served a model call.
+pub(crate) struct ModelResponse {
+    pub status: StatusCode,
+    pub headers: HeaderMap,
+    /// Boxed, because it is large and the response moves through every step.
+    pub(crate) processor: Box<exchange::ResponseProcessor>,
+    pub content: Content,
+    /// The deadline for the entire request.
+    pub deadline: Option<Instant>,
+    /// The max time between two chunks of a stream.
+    pub(crate) idle_timeout: Option<Duration>,
+    /// The budget that truncated the response, if the response was assembled from a stream.
+    pub(crate) truncated_by: Option<ExhaustedBudget>,
+    /// The number of the API key, or 0 without one. `None` if the response is translated.
+    pub(crate) key: Option<u32>,
+    pub(crate) guards: Option<ResponseGuards>,
+}
+
+/// The resources that a response holds until it ends: in-flight count, stream permit and API key.
+pub(crate) struct ResponseGuards {
+    pub(crate) _in_flight: InFlightGuard,
+    pub(crate) _permit: StreamPermit,
+    pub(crate) key: Option<KeyGuard>,
+    /// The circuit breaker of the responding endpoint.
+    pub(crate) breaker: Arc<Breaker>,
+}
+
+/// A response body.
+pub(crate) enum Content {
+    /// The chunks that are already processed, and the unread rest of the body.
+    Streaming(Vec<Bytes>, UpstreamResponse),
+    Complete(Vec<Bytes>),
+}
+
+/// The state that the forward step shares with the client's connection.
+#[derive(Default)]
+pub(crate) struct ClientLink {
+    /// The response headers of a stream that has opened but is slow to produce output. Failover can continue after the
+    /// client has received them.
+    pub(crate) early_headers: SetOnce<HeaderMap>,
+    /// The current attempt must run to its end even if the client disconnects.
+    pub(crate) needs_final_usage: AtomicBool,
+    /// The client has disconnected, so no further attempt is made.
+    pub(crate) is_gone: AtomicBool,
+}
+
+/// An upstream's response body with its stream permit.
+pub struct PermitBody {
+    pub(crate) body: IncomingBody,
+    pub(crate) permit: StreamPermit,
+}
+
+impl Body for PermitBody {
+    type Data = Bytes;
+    type Error = hyper::Error;
+
+    fn poll_frame(
+        mut self: Pin<&mut Self>,
+        cx: &mut Context<'_>,
+    ) -> Poll<Option<Result<Frame<Bytes>, hyper::Error>>> {
+        Pin::new(&mut self.body).poll_frame(cx)
+    }
+
+    fn is_end_stream(&self) -> bool {
+        self.body.is_end_stream()
+    }
+
+    fn size_hint(&self) -> SizeHint {
+        self.body.size_hint()
+    }
+}

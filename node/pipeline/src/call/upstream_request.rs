@@ -1,0 +1,76 @@
+//! A model call in the form that one backend receives.
+
+use http::HeaderMap;
+use tollgate_api::edit::Segments;
+use tollgate_api::exchange::{Additions, ApiSupport, Project, ResponseContext, Target};
+use tollgate_crds::{AwsKeys, Candidate};
+
+/// The upstream request of one attempt.
+pub(crate) struct PreparedRequest {
+    pub path: String,
+    pub headers: HeaderMap,
+    pub body: Segments,
+    pub(crate) response_context: ResponseContext,
+    /// The client's own AWS keys, which sign the request instead of the backend's.
+    pub(crate) client_aws_keys: Option<AwsKeys>,
+    /// Whether to retry with chat completions if the upstream does not have this path. See `ApiSupport`.
+    pub(crate) may_fall_back_to_chat: bool,
+    /// Fields that the gateway added to the body. If the upstream rejects one, the request is retried without it.
+    pub(crate) added_fields: Additions,
+    /// The output cap that the gateway chose. If the upstream rejects it as too high, the request is retried with half.
+    pub(crate) output_cap: Option<u64>,
+    pub(crate) is_translated: bool,
+}
+
+/// The request for one endpoint of a backend.
+pub(crate) struct OutgoingRequest<'a> {
+    pub path: &'a str,
+    pub headers: HeaderMap,
+    pub body: Segments,
+    pub(crate) client_aws_keys: Option<&'a AwsKeys>,
+}
+
+impl PreparedRequest {
+    /// Returns the request for the next endpoint. It is cloned only if `remaining` endpoints may need it afterwards.
+    pub(crate) fn outgoing(&mut self, remaining: usize) -> OutgoingRequest<'_> {
+        let (headers, body) = if remaining > 0 {
+            (self.headers.clone(), self.body.clone())
+        } else {
+            (std::mem::take(&mut self.headers), std::mem::take(&mut self.body))
+        };
+        OutgoingRequest { path: &self.path, headers, body, client_aws_keys: self.client_aws_keys.as_ref() }
+    }
+}
+
+/// Options for one attempt, from its reservation and from what is known about the upstream.
+#[derive(Clone, Copy, Default)]
+pub(crate) struct RequestOptions {
+    /// The output tokens that the reservation covers.
+    pub(crate) output_cap: Option<u64>,
+    /// The model's max output tokens, if they are known.
+    pub(crate) model_max_output: Option<u64>,
+    /// Whether to request a stream from the upstream even if the client did not.
+    pub(crate) force_stream: bool,
+    pub(crate) api_support: ApiSupport,
+    /// The gateway-added fields that this upstream has rejected before. They are omitted.
+    pub(crate) rejected_fields: Additions,
+}
+
+/// Collects the properties of `candidate` that affect translation.
+pub(crate) fn target<'a>(candidate: &'a Candidate, model: &'a str, options: RequestOptions) -> Target<'a> {
+    let backend = &candidate.backend;
+    let google = backend.google.as_ref();
+    Target {
+        schema: backend.schema,
+        version: backend.version.as_deref(),
+        prefix: backend.prefix.as_deref(),
+        project: google.map(|google| Project { name: &google.project, region: &google.region }),
+        model,
+        edits: &candidate.body,
+        output_cap: options.output_cap,
+        model_max_output: options.model_max_output,
+        api_support: if backend.is_chat_only { ApiSupport::ChatOnly } else { options.api_support },
+        rejected_fields: options.rejected_fields,
+        gathers: options.force_stream,
+    }
+}

@@ -1,0 +1,112 @@
+//! Runs a sample request through the pipeline's own steps, up to the point where it would reserve budget and go
+//! upstream. Nothing is charged or logged.
+
+use std::net::SocketAddr;
+use std::sync::Arc;
+
+use http::HeaderMap;
+use tollgate_api::endpoint::Dialect;
+use tollgate_config::ActiveConfig;
+use tollgate_crds::{InboundPort, Rule};
+use tollgate_identity::consumer::Consumer;
+use tollgate_telemetry::context::RequestContext;
+
+use super::named::{self, Named};
+use super::sample::Sample;
+use crate::admit::preview::{self, Unpaid};
+use crate::call::plan::Routed;
+use crate::call::{Call, Ingress};
+use crate::gateway::Gateway;
+use crate::refusal::Refusal;
+use crate::{authenticate, headers, route};
+
+/// What the steps of a dry run have found. Those that the request would not reach leave their fields empty.
+#[derive(Default)]
+pub struct DryRun {
+    pub rule: Option<Arc<Rule>>,
+    /// The consumer, and the name of its key.
+    pub caller: Option<(Consumer, Option<Arc<str>>)>,
+    /// The headers after authentication.
+    pub headers: HeaderMap,
+    /// The verdict of the budgets for each of the rule's candidates.
+    pub verdicts: Vec<Result<(), Unpaid>>,
+    /// The candidate whose verdict applies.
+    deciding: Option<usize>,
+    refusal: Option<Refusal>,
+}
+
+impl DryRun {
+    /// Runs `sample`, which has the caller's credentials unless the caller is `named`.
+    pub async fn of(
+        gateway: &Arc<Gateway>,
+        config: &Arc<ActiveConfig>,
+        sample: &Sample,
+        named: Option<&Named>,
+    ) -> Self {
+        let peer = SocketAddr::new(sample.source, 0);
+        let mut context =
+            RequestContext::new(&gateway.telemetry, &http::Request::new(()), peer, Dialect::OpenAi);
+        let mut run = Self { headers: sample.headers.clone(), ..Self::default() };
+        run.refusal = match arrive(gateway, config, sample) {
+            Ok((ingress, call)) => run.serve(ingress, call, named, &mut context).await.err(),
+            Err(refusal) => Some(refusal),
+        };
+        context.discard();
+        run
+    }
+
+    /// What the client would get, unless the request would go upstream.
+    pub fn refusal(&self) -> Option<&Refusal> {
+        let unpaid = || self.verdicts[self.deciding?].as_ref().err().map(|(refusal, _)| refusal);
+        self.refusal.as_ref().or_else(unpaid)
+    }
+
+    async fn serve(
+        &mut self,
+        ingress @ Ingress { gateway, config, .. }: Ingress<'_>,
+        mut call: Call,
+        named: Option<&Named>,
+        context: &mut RequestContext,
+    ) -> Result<(), Refusal> {
+        self.rule = route::find(config, &call).map(|matched| Arc::clone(matched.rule()));
+        let caller = match named {
+            Some(named) => named::caller(ingress, named, &mut call, context).await?,
+            None => authenticate::caller(gateway, config, &mut call, context).await?,
+        };
+        self.rule = caller.rule.as_ref().map(|matched| Arc::clone(matched.rule()));
+        self.caller = Some((caller.consumer.clone(), caller.api_key.clone()));
+        self.headers.clone_from(&call.headers);
+        let (mut plan, _) = route::plan(ingress, caller, &mut call, context).await?;
+        plan.is_dry_run = true;
+        let routed = Routed { gateway, plan: &plan, call: &call };
+        for candidate in 0..plan.rule.candidates.len() {
+            self.verdicts.push(preview::check(routed, candidate).await);
+        }
+        let no_backend = || Refusal::NoBackend { route: plan.rule.route.to_string() };
+        let candidate = preview::deciding_candidate(routed, &self.verdicts).ok_or_else(no_backend)?;
+        self.deciding = Some(candidate);
+        if self.verdicts[candidate].is_ok() {
+            headers::check_credential(&plan.rule.candidates[candidate].backend, &call.headers)?;
+        }
+        Ok(())
+    }
+}
+
+/// Accepts the sample at the first listener that has a rule for it, or else at the first that serves its host.
+fn arrive<'a>(
+    gateway: &'a Arc<Gateway>,
+    config: &'a Arc<ActiveConfig>,
+    sample: &Sample,
+) -> Result<(Ingress<'a>, Call), Refusal> {
+    let mut arrivals = Vec::new();
+    for listener in &config.snapshot.listeners {
+        let port = InboundPort { port: listener.port, protocol: listener.protocol, is_node_address: false };
+        let ingress =
+            Ingress { gateway, config, listener: config.snapshot.find_listener(port, &sample.host) };
+        arrivals.push((ingress, sample.accept(ingress, port)?));
+    }
+    let best = arrivals
+        .into_iter()
+        .min_by_key(|(ingress, call)| (route::find(config, call).is_none(), ingress.listener.is_none()));
+    best.ok_or_else(|| Refusal::UnknownModel { model: sample.model.clone() })
+}

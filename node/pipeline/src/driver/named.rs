@@ -1,0 +1,83 @@
+//! Authenticates the caller of a dry run who is given by name. The gateway stores no secrets, so the request carries a
+//! placeholder key. If authentication gets as far as looking that key up, the named key takes its place.
+
+use std::sync::Arc;
+
+use http::{HeaderValue, header};
+use tollgate_crds::{Consumer, ConsumerTable, KeyRecord, RequestScope};
+use tollgate_runtime::clock;
+use tollgate_telemetry::context::RequestContext;
+
+use crate::call::caller::Caller;
+use crate::call::plan::Matched;
+use crate::call::{Call, Ingress};
+use crate::refusal::Refusal;
+use crate::{authenticate, route};
+
+/// A caller whose secret is not known.
+pub enum Named {
+    /// The holder of this key, which may be expired or revoked.
+    Key(KeyRecord),
+    /// This consumer, with any of its keys or a valid token.
+    Consumer(Arc<Consumer>),
+}
+
+/// Like [`authenticate::caller`]. External authorization is skipped unless the request is anonymous.
+pub(crate) async fn caller(
+    Ingress { gateway, config, listener }: Ingress<'_>,
+    named: &Named,
+    call: &mut Call,
+    context: &mut RequestContext,
+) -> Result<Caller, Refusal> {
+    let placeholder = HeaderValue::try_from(format!("Bearer dry-run-{:032x}", rand::random::<u128>()));
+    call.headers.insert(header::AUTHORIZATION, placeholder.expect("hex digits are a valid header value"));
+    let refusal = match authenticate::caller(gateway, config, call, context).await {
+        Ok(anonymous) => return Ok(anonymous),
+        Err(refusal) => refusal,
+    };
+    call.headers.remove(header::AUTHORIZATION);
+    let (rule, consumers) = (route::find(config, call), &config.snapshot.quota.consumers);
+    let policy_keys = rule.as_ref().and_then(Matched::access).and_then(|access| access.api_keys.as_ref());
+    let check = |key| check_key(key, consumers, policy_keys.map(|keys| &keys.clients));
+    // An optional JWT policy refuses the placeholder, but lets a real key pass.
+    let jwt = rule.as_ref().and_then(Matched::access).and_then(|access| access.jwt.as_ref());
+    let skips_jwt = matches!(refusal, Refusal::BadToken { .. }) && jwt.is_some_and(|jwt| jwt.optional);
+    let looks_up_keys = skips_jwt || matches!(refusal, Refusal::UnknownKey);
+    let takes_tokens =
+        policy_keys.is_none() && (looks_up_keys || matches!(refusal, Refusal::BadToken { .. }));
+    let identity = match named {
+        Named::Key(key) if looks_up_keys => check(key).map(|()| key.clone())?,
+        Named::Consumer(consumer) if takes_tokens && consumers.has_subject(consumer) => keyless(consumer),
+        Named::Consumer(consumer) if looks_up_keys => {
+            let own = consumers.keys().filter(|key| key.consumer.name == consumer.name);
+            own.map(check).reduce(Result::or).unwrap_or(Err(refusal)).map(|()| keyless(consumer))?
+        }
+        Named::Key(_) | Named::Consumer(_) => return Err(refusal),
+    };
+    let scope = RequestScope { listener, route: rule.as_ref().map(Matched::route) };
+    config.snapshot.tenants.check(&identity.consumer, scope).map_err(|scope| Refusal::Forbidden {
+        caller: identity.consumer.full_name.clone(),
+        scope,
+        model: String::new(),
+    })?;
+    Ok(Caller::assumed(identity, rule))
+}
+
+/// Fails if the key is revoked or expired, or if the route has a list of `clients` that lacks it.
+fn check_key(
+    key: &KeyRecord,
+    consumers: &ConsumerTable,
+    clients: Option<&ConsumerTable>,
+) -> Result<(), Refusal> {
+    if !consumers.hash_of(&key.key).is_some_and(|hash| clients.unwrap_or(consumers).is_enabled(&hash)) {
+        return Err(Refusal::UnknownKey);
+    }
+    if clients.is_none() && key.not_after_s.is_some_and(|end_s| end_s <= clock::unix_ms() / 1_000) {
+        return Err(Refusal::ExpiredKey { key: key.key.to_string() });
+    }
+    Ok(())
+}
+
+fn keyless(consumer: &Arc<Consumer>) -> KeyRecord {
+    KeyRecord { consumer: Arc::clone(consumer), key: "".into(), not_after_s: None, allowlist: None }
+}

@@ -1,0 +1,108 @@
+//! Splits a batch that exceeds the backend's limit into parts, sends a few at a time, and joins the responses. If a
+//! part fails, the entire batch fails over to the next candidate, and the successful parts are still charged.
+
+use bytes::Bytes;
+use futures_util::StreamExt;
+use futures_util::stream::FuturesUnordered;
+use http::{HeaderValue, header};
+use http_body_util::{BodyExt, Limited};
+use tollgate_api::bound::Bound;
+use tollgate_api::exchange;
+use tollgate_ratelimit::Usage;
+
+use crate::billing::meter;
+use crate::call::response::{Content, ModelResponse};
+use crate::call::upstream_request::RequestOptions;
+use crate::refusal::Refusal;
+use crate::send::error::{AttemptError, RetryDecision};
+use crate::send::{Attempt, MAX_COLLECTED_BYTES, with_timeout};
+
+/// High enough to hide the latency of a call, and low enough to stay within a provider's rate limits.
+const MAX_CONCURRENT_PARTS: usize = 8;
+/// The max total size of all responses. It fits the largest embeddings for the largest allowed batch.
+const MAX_JOINED_BYTES: usize = 4 * MAX_COLLECTED_BYTES;
+
+const JSON: HeaderValue = HeaderValue::from_static("application/json");
+
+impl Attempt<'_> {
+    /// After a failure no more parts are sent. In-flight parts are read to the end, because they must be charged.
+    pub(crate) async fn call_in_parts(&self, parts: &[Bytes]) -> Result<ModelResponse, AttemptError> {
+        let send = |(index, part)| async move { (index, self.call_part(part).await) };
+        let mut unsent = parts.iter().enumerate();
+        let mut in_flight: FuturesUnordered<_> =
+            unsent.by_ref().take(MAX_CONCURRENT_PARTS).map(send).collect();
+        let mut responses = Vec::with_capacity(parts.len());
+        let (mut first, mut failure, mut length) = (None, None, 0);
+        while let Some((index, result)) = in_flight.next().await {
+            match result {
+                Ok((response, body)) => {
+                    length += body.len();
+                    let ModelResponse { processor, status, headers, deadline, idle_timeout, .. } = response;
+                    responses.push((index, (*processor, body)));
+                    first.get_or_insert((status, headers, deadline, idle_timeout));
+                }
+                Err(error) => _ = failure.get_or_insert(error),
+            }
+            if length > MAX_JOINED_BYTES {
+                failure.get_or_insert_with(|| self.join_error("the joined response is too large"));
+            }
+            if failure.is_none() {
+                in_flight.extend(unsent.next().map(send));
+            }
+        }
+        responses.sort_by_key(|(index, _)| *index);
+        if let Some(error) = failure {
+            let typical_input = |index: usize| Bound::default().typical_input(parts[index].len());
+            let spent = responses
+                .iter()
+                .map(|(index, (processor, _))| meter::count(processor.stats(), typical_input(*index)).usage);
+            return Err(AttemptError { spent: spent.reduce(Usage::plus).map(Box::new), ..error });
+        }
+        let responses: Vec<(exchange::ResponseProcessor, Bytes)> =
+            responses.into_iter().map(|(_, result)| result).collect();
+        let (processor, body) =
+            exchange::join(&responses).map_err(|error| self.join_error(&error.message))?;
+        let (status, mut headers, deadline, idle_timeout) =
+            first.ok_or_else(|| self.join_error("the batch is empty"))?;
+        headers.insert(header::CONTENT_TYPE, JSON);
+        let content = Content::Complete(vec![body]);
+        Ok(ModelResponse {
+            status,
+            headers,
+            processor: Box::new(processor),
+            content,
+            deadline,
+            idle_timeout,
+            truncated_by: None,
+            key: None,
+            guards: None,
+        })
+    }
+
+    /// Sends one part and reads its complete response.
+    async fn call_part(&self, part: &Bytes) -> Result<(ModelResponse, Bytes), AttemptError> {
+        let mut response = self.call_with_keys(part, RequestOptions::default()).await?;
+        let (mut chunks, rest) = match std::mem::replace(&mut response.content, Content::Complete(Vec::new()))
+        {
+            Content::Complete(chunks) => (chunks, None),
+            Content::Streaming(chunks, rest) => (chunks, Some(rest)),
+        };
+        if let Some(rest) = rest {
+            let collected =
+                with_timeout(self.read_timeout(), Limited::new(rest, MAX_COLLECTED_BYTES).collect()).await;
+            let bytes =
+                collected.and_then(Result::ok).ok_or_else(|| self.join_error("a body is incomplete"))?;
+            let result = response.processor.feed(bytes.to_bytes(), &mut chunks);
+            result
+                .and_then(|()| response.processor.finish(&mut chunks))
+                .map_err(|error| self.join_error(&error.message))?;
+        }
+        let body = if chunks.len() == 1 { chunks.swap_remove(0) } else { Bytes::from(chunks.concat()) };
+        Ok((response, body))
+    }
+
+    fn join_error(&self, reason: &str) -> AttemptError {
+        let refusal = Refusal::InvalidResponse { backend: self.backend_name(), reason: reason.to_owned() };
+        AttemptError::new(refusal, RetryDecision::OtherBackend)
+    }
+}

@@ -1,0 +1,96 @@
+//! Token counting requests. If the backend cannot count tokens, the gateway estimates the count and sets
+//! `x-tollgate-estimated`. Admission also asks the backend for the size of prompts that it cannot measure.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use http::{HeaderMap, HeaderName, HeaderValue, StatusCode, header};
+use tollgate_api::endpoint::{Endpoint, Schema};
+use tollgate_api::{bound, exchange};
+use tollgate_runtime::compute;
+
+use crate::call::plan::Routed;
+use crate::call::response::{ClientLink, Content, ModelResponse};
+use crate::call::upstream_request::RequestOptions;
+use crate::refusal::Refusal;
+use crate::send::Attempt;
+use crate::send::error::AttemptError;
+use crate::send::failover::Failover;
+
+const ESTIMATED_HEADER: HeaderName = HeaderName::from_static("x-tollgate-estimated");
+
+/// How long admission waits for a backend's count.
+const COUNT_TIMEOUT: Duration = Duration::from_secs(5);
+
+/// Asks a backend for the input tokens of a request to `endpoint`. Returns `None` if it cannot count them.
+pub(crate) async fn count_input(routed: Routed<'_>, endpoint: Endpoint, candidate: usize) -> Option<u64> {
+    // A translation could drop the content whose size is in question.
+    let is_native = matches!(
+        (endpoint, routed.plan.rule.candidates[candidate].backend.schema),
+        (Endpoint::Responses, Schema::OpenAi | Schema::AzureOpenAi)
+            | (Endpoint::Messages, Schema::Anthropic | Schema::GcpAnthropic)
+    );
+    let (endpoint, body) = is_native.then(|| bound::counting_request(endpoint, &routed.call.body))??;
+    let call = routed.call.with_body(endpoint, body, routed.gateway)?;
+    let (tried, client) = (routed.plan.rule.candidates.iter().map(|_| true).collect(), ClientLink::default());
+    let failover = Failover::new(Routed { call: &call, ..routed }, endpoint, tried, &client);
+    let attempt = Attempt::new(&failover, candidate, (None, ""), Arc::default());
+    let call = attempt.call_with_keys(&call.body, RequestOptions::default());
+    let Content::Complete(body) = tokio::time::timeout(COUNT_TIMEOUT, call).await.ok()?.ok()?.content else {
+        return None;
+    };
+    serde_json::from_slice::<serde_json::Value>(&body.concat()).ok()?["input_tokens"]
+        .as_u64()
+        .filter(|tokens| *tokens > 0)
+}
+
+impl Attempt<'_> {
+    pub(crate) async fn count_tokens(&self) -> Result<ModelResponse, AttemptError> {
+        match self.call_with_keys(&self.call.body, RequestOptions::default()).await {
+            Err(failure) if self.cannot_count(&failure.refusal) => self.estimate_tokens().await,
+            result => result,
+        }
+    }
+
+    /// Whether the error means that the backend does not support token counting, rather than that the request is
+    /// invalid.
+    fn cannot_count(&self, refusal: &Refusal) -> bool {
+        if let Refusal::Untranslatable(error) = refusal {
+            return error.param.is_none(); // No specific field caused the error.
+        }
+        if let Refusal::Upstream { status, body, .. } = refusal {
+            return exchange::cannot_count(*status, body, &self.model);
+        }
+        matches!(refusal, Refusal::InvalidResponse { .. })
+    }
+
+    async fn estimate_tokens(&self) -> Result<ModelResponse, AttemptError> {
+        let (endpoint, body) = (self.endpoint, self.call.body.clone());
+        let model = self.model.to_string();
+        // The largest bodies take about a second to tokenize, which must not block other requests.
+        let task = compute::run(self.plan.caller.consumer.name(), move || {
+            exchange::estimate(endpoint, &body, &model)
+        });
+        let result = task.await.map_err(|_| self.unreachable("local token counting failed"))?;
+        let (processor, body) =
+            result.map_err(|error| AttemptError::permanent(Refusal::Untranslatable(error)))?;
+        let headers = HeaderMap::from_iter([
+            (header::CONTENT_TYPE, HeaderValue::from_static("application/json")),
+            (ESTIMATED_HEADER, HeaderValue::from_static("true")),
+        ]);
+        let content = Content::Complete(vec![body]);
+        let (status, deadline) = (StatusCode::OK, self.deadline);
+        let (idle_timeout, truncated_by) = (None, None);
+        Ok(ModelResponse {
+            status,
+            headers,
+            processor: Box::new(processor),
+            content,
+            deadline,
+            idle_timeout,
+            truncated_by,
+            key: None,
+            guards: None,
+        })
+    }
+}

@@ -1,0 +1,107 @@
+//! External authorization: asks the service of a policy's `extAuth`, and applies its decision.
+
+use bytes::Bytes;
+use http::{HeaderMap, HeaderName, header};
+use hyper::body::Body as _;
+use tollgate_config::ActiveConfig;
+use tollgate_crds::{ExtAuth, MODEL_HEADER, Protocol};
+use tollgate_upstream::ext_auth::{self, CheckedRequest, Decision};
+
+use crate::call::Call;
+use crate::gateway::Gateway;
+use crate::headers::hop;
+use crate::refusal::Refusal;
+
+/// The header changes of an allowed request.
+#[derive(Default)]
+pub(crate) struct HeaderChanges {
+    remove: Vec<HeaderName>,
+    add: HeaderMap,
+}
+
+impl HeaderChanges {
+    /// Applies the changes, except to headers that must keep describing the request.
+    pub(crate) fn apply(&self, headers: &mut HeaderMap) {
+        let may_change = |name: &HeaderName| {
+            *name != MODEL_HEADER
+                && ![header::HOST, header::CONTENT_LENGTH, header::TRANSFER_ENCODING].contains(name)
+        };
+        for name in self.remove.iter().filter(|name| may_change(name)) {
+            headers.remove(name);
+        }
+        for (name, value) in self.add.iter().filter(|(name, _)| may_change(name)) {
+            headers.append(name, value.clone());
+        }
+    }
+}
+
+/// Checks a request whose rule is known.
+pub(crate) async fn authorize(
+    node: (&Gateway, &ActiveConfig),
+    settings: &ExtAuth,
+    call: &Call,
+) -> Result<HeaderChanges, Refusal> {
+    let body = match settings.max_body_bytes {
+        None => Bytes::new(),
+        Some(_) if call.unread_body.as_ref().is_some_and(|unread| !unread.body.is_end_stream()) => {
+            tracing::warn!(
+                "extAuth.bodyToExtAuth is supported only for model requests: refusing a request with a body"
+            );
+            return Err(Refusal::ExternalAuthFailed { status: settings.error_status });
+        }
+        Some(limit) if call.body.len() > limit => return Err(Refusal::TooLarge { limit }),
+        Some(_) => call.body.clone(),
+    };
+    let request = CheckedRequest {
+        method: &call.method,
+        host: &call.host,
+        path: call.uri.path_and_query().map_or("/", |path| path.as_str()),
+        headers: &call.headers,
+        body: &body,
+        source: call.source,
+        is_tls: call.inbound_port.protocol == Protocol::Https,
+    };
+    check(node, settings, request).await
+}
+
+/// Asks the service's backends in order, until one decides.
+pub(crate) async fn check(
+    (gateway, config): (&Gateway, &ActiveConfig),
+    settings: &ExtAuth,
+    request: CheckedRequest<'_>,
+) -> Result<HeaderChanges, Refusal> {
+    let ask = async {
+        let mut result = Err("its configuration is invalid".to_owned());
+        for upstream in settings.backends.iter().filter_map(|backend| config.upstreams.get(&backend.name)) {
+            result = ext_auth::check((upstream, gateway.elapsed_ms()), settings, request).await;
+            if result.is_ok() {
+                break;
+            }
+        }
+        result
+    };
+    let result = tokio::time::timeout(settings.timeout, ask).await;
+    match result.unwrap_or_else(|_| Err("it did not respond in time".to_owned())) {
+        Ok(Decision::Allow { remove, add }) => Ok(HeaderChanges { remove, add }),
+        Ok(Decision::Deny(response)) => {
+            let (head, body) = response.into_parts();
+            let headers = hop::end_to_end(&head.headers).map(|(name, value)| (name.clone(), value.clone()));
+            Err(Refusal::ExternalAuthDenied {
+                status: head.status,
+                headers: Box::new(headers.collect()),
+                body,
+            })
+        }
+        Err(reason) => {
+            let service = &settings.backends[0].name;
+            tracing::warn!(%service, fails_open = settings.fails_open, "external authorization failed: {reason}");
+            // A client must not be able to set the headers that normally come from the service.
+            let remove = match &settings.protocol {
+                tollgate_crds::ExtAuthProtocol::Http { response_headers, .. } => response_headers.clone(),
+                tollgate_crds::ExtAuthProtocol::Grpc { .. } => Vec::new(),
+            };
+            let changes = settings.fails_open.then(|| HeaderChanges { remove, ..HeaderChanges::default() });
+            changes.ok_or(Refusal::ExternalAuthFailed { status: settings.error_status })
+        }
+    }
+}

@@ -1,0 +1,142 @@
+//! Settles background responses. The node that admitted one moves its reservation to a job, which the leader settles. If
+//! that is not possible, the node keeps the reservation and polls the provider itself. If it then stops, the whole
+//! reservation is charged.
+
+use std::time::{Duration, Instant};
+
+use bytes::Bytes;
+use http::{Method, StatusCode};
+use serde_json::Value;
+use tollgate_api::endpoint::Endpoint;
+use tollgate_api::exchange::{self, ResponseStats};
+use tollgate_telemetry::context::{EndReason, RequestContext};
+use tollgate_telemetry::timing::OutputTiming;
+
+use super::{Job, JobKind, ReserveError, are_supported};
+use crate::billing::Admission;
+use crate::billing::job::JobCost;
+use crate::detach::detach;
+use crate::objects::ids::Origin;
+use crate::objects::scope::Scope;
+use crate::refusal::Refusal;
+use crate::send::account::{AccountClient, AccountRequest, Payload};
+
+const MIN_INTERVAL: Duration = Duration::from_millis(250);
+const MAX_INTERVAL: Duration = Duration::from_secs(2);
+/// A response that takes longer is charged its whole reservation. OpenAI's longest completion window is 8 hours, and
+/// its background guide calls that only a target.
+pub(crate) const MAX_DURATION: Duration = Duration::from_hours(24);
+
+/// The account that generates a background response, and the response's origin.
+pub(crate) struct Poller(AccountClient, Origin);
+
+impl Poller {
+    pub(crate) fn new(account: AccountClient, scope: &Scope) -> Self {
+        let origin = scope.new_origin(account.candidate(), account.key);
+        Self(account, origin)
+    }
+
+    /// `stats` are those of the unfinished response. The usage is logged as a request of its own.
+    pub(crate) fn spawn(mut self, mut admission: Admission, stats: ResponseStats, request: &RequestContext) {
+        let (job, mut context) = (self.job(&admission, &stats, request), request.for_part());
+        context.original_model.clone_from(&request.original_model);
+        detach(async move {
+            if let Some((job, cost)) = job
+                && reserve(job, cost).await
+            {
+                context.discard();
+                return admission.hand_over();
+            }
+            context.operation = "responses_background";
+            context.begin_attempt(&self.0.rule, self.0.candidate, &context.original_model.clone());
+            let stats = self.final_stats(stats.response_id.as_deref()).await.unwrap_or(stats);
+            (context.status, context.end) = (StatusCode::OK, EndReason::Complete);
+            let mut counted = admission.count(&stats);
+            context.cost_nano_usd = admission.settle(&mut counted, &stats, OutputTiming::default());
+            context.record_usage(counted.usage, counted.certainty, OutputTiming::default());
+        });
+    }
+
+    fn job(
+        &self,
+        admission: &Admission,
+        stats: &ResponseStats,
+        request: &RequestContext,
+    ) -> Option<(Job, JobCost)> {
+        let Self(account @ AccountClient { gateway, .. }, origin) = self;
+        let is_possible = are_supported(gateway)
+            && !account.has_client_credentials()
+            && gateway.member.partition_reason().is_none();
+        let cost = admission.as_job(&request.original_model).filter(|_| is_possible)?;
+        let mut job =
+            Job::new(gateway, (JobKind::Response, Endpoint::Responses, Some(origin.owner)), &cost, request);
+        job.task.id = Some(gateway.cipher().encrypt(*origin, stats.response_id.as_ref()?));
+        Some((job, cost))
+    }
+
+    /// Returns `None` if the provider does not tell how the response ended.
+    async fn final_stats(&mut self, id: Option<&str>) -> Option<ResponseStats> {
+        let (started, path) = (Instant::now(), ["responses", id?]);
+        while started.elapsed() < MAX_DURATION {
+            tokio::time::sleep((started.elapsed() / 4).clamp(MIN_INTERVAL, MAX_INTERVAL)).await;
+            let latest = self.0.gateway.config.latest();
+            if latest.upstream(self.0.candidate()).is_some() {
+                self.0.config = latest; // The key may have been rotated.
+            }
+            match self.0.get(&path, &[]).await.map(|body| exchange::stored_response_stats(&body)) {
+                Ok(Some(stats)) if stats.in_background => {}
+                Ok(stats) => return stats,
+                Err(Refusal::Upstream { status, .. })
+                    if status.is_client_error() && status != StatusCode::TOO_MANY_REQUESTS =>
+                {
+                    return None;
+                }
+                Err(_) => {}
+            }
+        }
+        None
+    }
+}
+
+/// The node still holds its own reservation, so the job needs a budget that has room for both. Only a definite outcome
+/// tells which of them to settle.
+async fn reserve(mut job: Job, mut cost: JobCost) -> bool {
+    loop {
+        match job.reserve(&mut cost, Duration::ZERO).await {
+            Err(ReserveError::Unknown) => tokio::time::sleep(MAX_INTERVAL).await,
+            result => return result.is_ok(),
+        }
+    }
+}
+
+/// How far the provider is with a stored response.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(crate) enum State {
+    /// It is not a background response.
+    Foreground,
+    Queued,
+    Running,
+    Ended,
+}
+
+pub(crate) async fn state(account: &AccountClient, id: &str) -> Result<State, Refusal> {
+    let response: Value =
+        serde_json::from_slice(&account.get(&["responses", id], &[]).await?).unwrap_or_default();
+    Ok(match response["status"].as_str() {
+        _ if response["background"] != true => State::Foreground,
+        Some("queued") => State::Queued,
+        Some("in_progress") => State::Running,
+        Some(_) | None => State::Ended,
+    })
+}
+
+pub(crate) async fn cancel(account: &AccountClient, id: &str) {
+    let (segments, payload) = (&["responses", id, "cancel"], Payload::Json(Bytes::new()));
+    let _may_have_ended =
+        account.send(AccountRequest { method: Method::POST, segments, query: &[], payload }).await;
+}
+
+/// Gives the node that polls a response the time to read its usage.
+pub(crate) async fn wait_for_poller() {
+    tokio::time::sleep(MAX_INTERVAL * 2).await;
+}

@@ -1,0 +1,91 @@
+//! Settles jobs before a deletion or a cancellation removes the only record of their usage.
+
+use futures_util::{StreamExt as _, TryStreamExt as _, stream};
+use http::StatusCode;
+use tollgate_api::error::Malformed;
+
+use super::background::{self, State};
+use super::results::Polled;
+use super::{Job, JobKind, catch_up, tasks_of};
+use crate::objects::ids::Origin;
+use crate::refusal::Refusal;
+use crate::send::account::AccountClient;
+
+const CONCURRENT_POLLS: usize = 8;
+
+/// Prepares the deletion of the object at `path`, which has the provider's IDs.
+pub(crate) async fn prepare(account: &AccountClient, origin: Origin, path: &[&str]) -> Result<(), Refusal> {
+    match path {
+        ["responses", id] => {
+            let state = background::state(account, id).await?;
+            if state == State::Foreground {
+                return Ok(());
+            }
+            let job = background_job(account, origin, (id, state)).await;
+            if state != State::Ended {
+                background::cancel(account, id).await;
+            }
+            match job {
+                Some(job) if job.settle_if_ended().await? == Polled::Settled => {}
+                Some(_) | None => background::wait_for_poller().await,
+            }
+        }
+        ["batches", id] | ["messages", "batches", id] => {
+            if let Some(job) = open_jobs(account, origin, Some(id)).await.pop()
+                && job.settle_if_ended().await? == Polled::Running
+            {
+                return Err(Refusal::Malformed(Malformed::new(
+                    "the batch is still running; cancel it, and delete it when it has ended",
+                )));
+            }
+        }
+        // Any file may be the output of a batch.
+        ["files", _] => {
+            let polls = open_jobs(account, origin, None).await.into_iter().map(|job| async move {
+                match job.settle_if_ended().await {
+                    // What the provider no longer has cannot be lost, and says nothing about this file.
+                    Ok(_) | Err(Refusal::Upstream { status: StatusCode::NOT_FOUND, .. }) => Ok(()),
+                    Err(refusal) => Err(refusal),
+                }
+            });
+            stream::iter(polls.collect::<Vec<_>>())
+                .buffer_unordered(CONCURRENT_POLLS)
+                .try_collect::<()>()
+                .await?;
+        }
+        _ => {}
+    }
+    Ok(())
+}
+
+/// Prepares a request to cancel a background response. Returns the job to settle afterwards.
+pub(crate) async fn prepare_cancellation(account: &AccountClient, origin: Origin, id: &str) -> Option<Job> {
+    background_job(account, origin, (id, background::state(account, id).await.ok()?)).await
+}
+
+/// The job of a background response. A cancelled response does not tell whether it ever ran, so that is recorded now.
+async fn background_job(account: &AccountClient, origin: Origin, (id, state): (&str, State)) -> Option<Job> {
+    let mut job = open_jobs(account, origin, Some(id)).await.pop()?;
+    if state == State::Queued {
+        job.record_queued().await;
+    }
+    Some(job)
+}
+
+/// The owner's unsettled job with the provider's `id`, or else all its unsettled batches in the account.
+async fn open_jobs(
+    AccountClient { gateway, .. }: &AccountClient,
+    origin: Origin,
+    id: Option<&str>,
+) -> Vec<Job> {
+    catch_up(gateway).await;
+    let mut jobs = tasks_of(gateway, origin.owner);
+    jobs.retain(|Job { task, .. }| {
+        let stored = task.id.as_ref().and_then(|id| gateway.cipher().decrypt(id));
+        stored.is_some_and(|(stored, own_id)| {
+            stored.account == origin.account
+                && id.map_or(task.kind == JobKind::Batch, |id| own_id.trim_start_matches("batches/") == id)
+        })
+    });
+    jobs
+}

@@ -1,0 +1,264 @@
+//! Batches and background responses as jobs of the global ledger, where they outlive nodes and windows.
+//!
+//! ```text
+//!  any node: reserve ─▶ create at the provider ─▶ record the ID
+//!  leader:   poll ─▶ read the results ─▶ one log entry refunds, writes the rows and marks the job
+//! ```
+
+pub(crate) mod background;
+pub(crate) mod deletion;
+pub(crate) mod lines;
+pub mod poller;
+pub(crate) mod results;
+pub(crate) mod unreserved;
+
+use std::sync::Arc;
+use std::time::{Duration, Instant};
+
+use serde::{Deserialize, Serialize};
+use tollgate_api::endpoint::Endpoint;
+use tollgate_cluster::state::{Applied, Proposal};
+use tollgate_cluster::wallet::clock;
+use tollgate_ratelimit::ledger::jobs::{JobCommand, JobId};
+use tollgate_ratelimit::ledger::outcome::Rejected;
+use tollgate_ratelimit::time::Timestamp;
+use tollgate_ratelimit::{Command, Outcome};
+use tollgate_telemetry::context::RequestContext;
+
+use crate::billing::job::{JobCharges, JobCost, JobUsage};
+use crate::detach::detach;
+use crate::gateway::Gateway;
+use crate::objects::ids::Owner;
+use crate::refusal::Refusal;
+use crate::refusal::budget::BudgetRefusal;
+
+/// Long enough for a leader election.
+const WRITE_TIMEOUT: Duration = Duration::from_secs(10);
+const RETRY_INTERVAL: Duration = Duration::from_millis(200);
+/// How long a settled batch is listed. Providers keep its results for 29 or 30 days.
+const BATCH_RECEIPT_MS: u64 = 30 * 86_400_000;
+/// Other receipts only have to outlast a delayed command.
+const RECEIPT_MS: u64 = 3_600_000;
+
+/// A job as it is stored in the ledger. Add only optional fields, and keep `owner` first: see [`tasks_of`].
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub(crate) struct Task {
+    owner: String,
+    /// The gateway's ID of the batch or response. `None` until the provider has created it.
+    pub(crate) id: Option<String>,
+    pub(crate) kind: JobKind,
+    /// The path of the endpoint that the job's requests call.
+    endpoint: String,
+    route: String,
+    consumer: String,
+    api_key: Option<String>,
+    charges: JobCharges,
+    /// The age at which a background response was last known to wait in the provider's queue.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    queued_ms: Option<u64>,
+}
+
+/// What a job is at the provider.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) enum JobKind {
+    Batch,
+    Response,
+}
+
+/// What the ledger keeps of a settled batch. A task is also a valid receipt.
+#[derive(Serialize, Deserialize)]
+struct Receipt {
+    owner: String,
+    id: Option<String>,
+}
+
+/// Why a job was not reserved.
+pub(crate) enum ReserveError {
+    Refused(Refusal),
+    /// The cluster did not respond, and may still apply the reservation.
+    Unknown,
+}
+
+/// A job that this node proposes or settles.
+#[derive(Clone)]
+pub(crate) struct Job {
+    gateway: Arc<Gateway>,
+    id: JobId,
+    pub(crate) task: Task,
+}
+
+impl Job {
+    pub(crate) fn new(
+        gateway: &Arc<Gateway>,
+        (kind, endpoint, owner): (JobKind, Endpoint, Option<Owner>),
+        cost: &JobCost,
+        request: &RequestContext,
+    ) -> Self {
+        let task = Task {
+            owner: owner.map(Owner::to_hex).unwrap_or_default(),
+            id: None,
+            kind,
+            endpoint: endpoint.path().to_owned(),
+            route: request.rule.as_ref().map(|rule| rule.route.to_string()).unwrap_or_default(),
+            consumer: request
+                .consumer
+                .as_ref()
+                .map(|consumer| consumer.name().to_owned())
+                .unwrap_or_default(),
+            api_key: request.api_key.as_deref().map(str::to_owned),
+            charges: cost.charges(),
+            queued_ms: None,
+        };
+        Self { gateway: Arc::clone(gateway), id: JobId(rand::random()), task }
+    }
+
+    /// Reserves `cost`, and waits up to `max_wait` for nodes and regions to return their leases.
+    pub(crate) async fn reserve(
+        &mut self,
+        cost: &mut JobCost,
+        max_wait: Duration,
+    ) -> Result<(), ReserveError> {
+        let started = Instant::now();
+        loop {
+            self.task.charges = cost.charges();
+            let command = JobCommand::Reserve { id: self.id, parts: cost.parts(), task: encode(&self.task) };
+            let refusal = match self.write(command).await.ok_or(ReserveError::Unknown)? {
+                Ok(()) => return Ok(()),
+                Err(Rejected::Unfunded { is_leased: true, .. }) if started.elapsed() < max_wait => {
+                    tokio::time::sleep(RETRY_INTERVAL).await;
+                    continue;
+                }
+                Err(Rejected::Unfunded { part, .. }) if cost.use_alternative(part as usize) => continue,
+                Err(Rejected::Unfunded { part, is_leased }) => {
+                    cost.refusal(&self.gateway.member, part as usize, is_leased.then_some(max_wait))
+                }
+                Err(Rejected::Full { .. }) => {
+                    no_quorum("the cluster has reached its limit of running batches")
+                }
+                Err(rejected) => {
+                    tracing::warn!("cannot reserve a batch or a background response: {rejected}");
+                    no_quorum("the cluster refused the reservation")
+                }
+            };
+            return Err(ReserveError::Refused(refusal.into()));
+        }
+    }
+
+    /// Records the ID that the provider gave the job, from which on the leader polls it.
+    pub(crate) async fn start(mut self, id: String) {
+        self.task.id = Some(id);
+        let command = JobCommand::Update { id: self.id, task: encode(&self.task) };
+        self.commit(command).await;
+    }
+
+    /// Records that the provider has not started the job yet, so that the time so far is not charged.
+    pub(crate) async fn record_queued(&mut self) {
+        self.task.queued_ms = Some(self.age_ms());
+        let _otherwise_it_is_charged =
+            self.write(JobCommand::Update { id: self.id, task: encode(&self.task) }).await;
+    }
+
+    /// The time since the reservation, or 0 if the job is not open.
+    fn age_ms(&self) -> u64 {
+        self.gateway.member.node.replica().with_state(|state| {
+            // The ledger's time advances only with its commands.
+            let now = state.quota().now().max(Timestamp(tollgate_runtime::clock::unix_ms()));
+            state.quota().jobs().open.get(&self.id).map_or(0, |job| now.since(job.at))
+        })
+    }
+
+    /// Ends a job that the provider never ran.
+    pub(crate) async fn release(self) {
+        let command = self.settlement(&self.task.charges.nothing());
+        self.commit(command).await;
+    }
+
+    /// Writes a command, and keeps trying in the background if the cluster does not respond.
+    async fn commit(self, command: JobCommand) {
+        if self.write(command.clone()).await.is_none() {
+            detach(async move {
+                while self.write(command.clone()).await.is_none() {
+                    tokio::time::sleep(RETRY_INTERVAL).await;
+                }
+            });
+        }
+    }
+
+    fn settlement(&self, JobUsage { actual, rows }: &JobUsage) -> JobCommand {
+        let Task { owner, id, kind, .. } = self.task.clone();
+        let is_listed = kind == JobKind::Batch && id.is_some();
+        let receipt = if is_listed {
+            (encode(&Receipt { owner, id }), BATCH_RECEIPT_MS)
+        } else {
+            (String::new(), RECEIPT_MS)
+        };
+        let rows = rows.iter().filter(|(_, row)| row.requests > 0).cloned().collect();
+        JobCommand::Settle { id: self.id, actual: actual.clone(), rows, receipt }
+    }
+
+    /// Returns `None` if the outcome is unknown.
+    async fn write(&self, command: JobCommand) -> Option<Result<(), Rejected>> {
+        let proposal =
+            Proposal::Quota { at: clock::stamp(), commands: vec![Command::Job(Box::new(command))] };
+        let (member, forward) = (&self.gateway.member, self.gateway.member.node.forward().clone());
+        let write = async move { forward.write_idempotent(proposal, WRITE_TIMEOUT).await };
+        let Applied::Quota(mut outcomes) = member.runtime().spawn(write).await.ok()?.ok()?.applied else {
+            return None;
+        };
+        Some(if let Outcome::Rejected(rejected) = outcomes.pop()? { Err(rejected) } else { Ok(()) })
+    }
+}
+
+pub(crate) const fn no_quorum(reason: &'static str) -> BudgetRefusal {
+    BudgetRefusal::NoQuorum { budget: None, reason }
+}
+
+/// Whether all nodes can apply the commands of jobs.
+pub(crate) fn are_supported(gateway: &Gateway) -> bool {
+    gateway.member.node.replica().with_state(tollgate_cluster::state::State::supports_jobs)
+}
+
+/// Waits briefly until this node knows of the jobs that other nodes have just started.
+pub(crate) async fn catch_up(gateway: &Gateway) {
+    let (forward, timeout) = (gateway.member.node.forward().clone(), gateway.admission_wait());
+    let _may_be_partitioned =
+        gateway.member.runtime().spawn(async move { forward.catch_up(timeout).await }).await;
+}
+
+/// An owner's jobs that are not settled. Only those are parsed.
+pub(crate) fn tasks_of(gateway: &Arc<Gateway>, owner: Owner) -> Vec<Job> {
+    let prefix = owner_prefix(owner);
+    gateway.member.node.replica().with_state(|state| {
+        let own = state.quota().jobs().open.iter().filter(|(_, job)| job.task.starts_with(&prefix));
+        own.filter_map(|(id, job)| Job::stored(gateway, *id, &job.task)).collect()
+    })
+}
+
+/// The gateway's IDs of an owner's jobs, including the settled batches.
+pub(crate) fn ids_of(gateway: &Gateway, owner: Owner) -> Vec<String> {
+    let prefix = owner_prefix(owner);
+    gateway.member.node.replica().with_state(|state| {
+        let jobs = state.quota().jobs();
+        let own = jobs
+            .open
+            .values()
+            .map(|job| &job.task)
+            .chain(jobs.settled.values())
+            .filter(|text| text.starts_with(&prefix));
+        own.filter_map(|text| serde_json::from_str::<Receipt>(text).ok()?.id).collect()
+    })
+}
+
+impl Job {
+    fn stored(gateway: &Arc<Gateway>, id: JobId, task: &str) -> Option<Self> {
+        Some(Self { gateway: Arc::clone(gateway), id, task: serde_json::from_str(task).ok()? })
+    }
+}
+
+fn owner_prefix(owner: Owner) -> String {
+    format!(r#"{{"owner":"{}""#, owner.to_hex())
+}
+
+fn encode(value: &impl Serialize) -> String {
+    serde_json::to_string(value).expect("tasks and receipts have only string keys")
+}

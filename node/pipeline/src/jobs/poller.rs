@@ -1,0 +1,91 @@
+//! The leader's task that settles jobs, whether or not their clients poll.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+use std::time::{Duration, Instant};
+
+use futures_util::StreamExt as _;
+use futures_util::stream::FuturesUnordered;
+use http::StatusCode;
+use tollgate_ratelimit::ledger::jobs::JobId;
+
+use super::results::Polled;
+use super::{Job, JobKind, background};
+use crate::gateway::Gateway;
+use crate::refusal::Refusal;
+
+/// A job is polled again after a quarter of its age, within these limits.
+const MIN_INTERVAL: Duration = Duration::from_millis(250);
+const MAX_INTERVAL: Duration = Duration::from_secs(30);
+const MAX_CONCURRENT_POLLS: usize = 32;
+/// A job without an ID is given up after this time, which is longer than the timeout of its creation.
+const START_TIMEOUT: Duration = Duration::from_mins(5);
+/// A provider may not find an object that it has just created.
+const MIN_MISSING_AGE: Duration = Duration::from_mins(1);
+/// Batches expire after 24 hours, and Gemini's after 48. The rest is time for an operator to repair a backend.
+const MAX_BATCH_AGE: Duration = Duration::from_hours(7 * 24);
+
+/// Runs until the node stops.
+pub async fn run(gateway: Arc<Gateway>) {
+    // When each job is due. `None` while it is being polled.
+    let mut schedule: BTreeMap<JobId, Option<Instant>> = BTreeMap::new();
+    let (mut polls, mut ticks) = (FuturesUnordered::new(), tokio::time::interval(MIN_INTERVAL));
+    ticks.set_missed_tick_behavior(tokio::time::MissedTickBehavior::Delay);
+    loop {
+        tokio::select! {
+            Some((id, next)) = polls.next() => drop(schedule.insert(id, Some(next))),
+            _ = ticks.tick() => if gateway.member.node.is_leader() {
+                let due = take_due(&gateway, &mut schedule, MAX_CONCURRENT_POLLS - polls.len());
+                polls.extend(due.into_iter().map(|(job, age)| poll(job, age)));
+            }
+        }
+    }
+}
+
+/// Returns up to `max` jobs with their ages. Those that have been due longest come first, so that none starves.
+fn take_due(
+    gateway: &Arc<Gateway>,
+    schedule: &mut BTreeMap<JobId, Option<Instant>>,
+    max: usize,
+) -> Vec<(Job, Duration)> {
+    gateway.member.node.replica().with_state(|state| {
+        let (ledger, now) = (state.quota(), Instant::now());
+        let open = &ledger.jobs().open;
+        schedule.retain(|id, due| due.is_none() || open.contains_key(id));
+        let due = open
+            .iter()
+            .filter_map(|(id, job)| Some(((*schedule.entry(*id).or_insert(Some(now)))?, *id, job)));
+        let mut due: Vec<_> = due.filter(|(at, ..)| *at <= now).collect();
+        due.sort_unstable_by_key(|(at, id, _)| (*at, *id));
+        let started = due.into_iter().take(max).filter_map(|(_, id, job)| {
+            schedule.insert(id, None);
+            Some((Job::stored(gateway, id, &job.task)?, Duration::from_millis(ledger.now().since(job.at))))
+        });
+        started.collect()
+    })
+}
+
+/// Returns when the job is due again.
+async fn poll(job: Job, age: Duration) -> (JobId, Instant) {
+    let max_age = if job.task.kind == JobKind::Batch { MAX_BATCH_AGE } else { background::MAX_DURATION };
+    let reason = match job.settle_if_ended().await {
+        Ok(Polled::Settled) => None,
+        Ok(Polled::Running) if job.task.id.is_none() => {
+            (age > START_TIMEOUT).then(|| "its node did not record the provider's ID".to_owned())
+        }
+        Ok(Polled::Running) => (age > max_age).then(|| "it has not ended".to_owned()),
+        Err(Refusal::Upstream { status: StatusCode::NOT_FOUND, .. }) if age > MIN_MISSING_AGE => {
+            Some("the provider no longer has it".to_owned())
+        }
+        Err(error) => {
+            if age > MIN_MISSING_AGE {
+                tracing::warn!(consumer = %job.task.consumer, "cannot poll a batch or a background response: {error}");
+            }
+            (age > max_age).then(|| error.to_string())
+        }
+    };
+    if let Some(reason) = reason {
+        let _retried_at_the_next_poll = job.give_up(&reason).await;
+    }
+    (job.id, Instant::now() + (age / 4).clamp(MIN_INTERVAL, MAX_INTERVAL))
+}

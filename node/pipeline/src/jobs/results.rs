@@ -1,0 +1,188 @@
+//! Asks the provider how a job ended, and settles it. Any node may do so, because the ledger takes only the first
+//! settlement.
+
+use std::net::{Ipv4Addr, SocketAddr};
+use std::sync::Arc;
+use std::time::Duration;
+
+use bytes::Bytes;
+use http::{HeaderMap, Method, Request, StatusCode};
+use tollgate_api::endpoint::Endpoint;
+use tollgate_api::exchange;
+use tollgate_api::objects::batches::{self, Progress};
+use tollgate_identity::consumer::Consumer;
+use tollgate_ratelimit::Certainty;
+use tollgate_telemetry::context::{EndReason, RequestContext};
+use tollgate_telemetry::timing::OutputTiming;
+
+use super::lines::Lines;
+use super::{Job, JobKind, no_quorum};
+use crate::billing::job::{JobMeter, JobUsage};
+use crate::objects;
+use crate::refusal::Refusal;
+use crate::send::account::{AccountClient, AccountRequest, OVERSIZED_BATCH, Payload};
+
+const MAX_RESULT_BYTES: usize = 64 * 1024 * 1024;
+const ENDPOINTS: [Endpoint; 7] = [
+    Endpoint::ChatCompletions,
+    Endpoint::Responses,
+    Endpoint::Embeddings,
+    Endpoint::Completions,
+    Endpoint::Moderations,
+    Endpoint::Messages,
+    Endpoint::GenerateContent,
+];
+
+/// The state of a job after a poll.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Polled {
+    Running,
+    Settled,
+}
+
+/// What a provider says about a job.
+enum Reading {
+    Running,
+    Ended(JobUsage),
+    /// It has ended, but a result cannot be read.
+    Unreadable,
+}
+
+impl Job {
+    pub(crate) async fn settle_if_ended(&self) -> Result<Polled, Refusal> {
+        let Some(id) = &self.task.id else { return Ok(Polled::Running) };
+        let found = self.account(id);
+        let (account, provider_id) =
+            found.ok_or_else(|| Refusal::NoBackend { route: self.task.route.clone() })?;
+        match self.read(&account, &provider_id).await? {
+            Reading::Running => return Ok(Polled::Running),
+            Reading::Ended(usage) => self.settle(&usage, Some(&account)).await?,
+            Reading::Unreadable => self.give_up("its results are too large or cannot be read").await?,
+        }
+        Ok(Polled::Settled)
+    }
+
+    /// Charges the whole reservation, as unknown usage.
+    pub(crate) async fn give_up(&self, reason: &str) -> Result<(), Refusal> {
+        tracing::warn!(consumer = %self.task.consumer, "charging the whole reservation of a batch or a background response: {reason}");
+        let account = self.task.id.as_ref().and_then(|id| self.account(id));
+        self.settle(&self.task.charges.everything(), account.as_ref().map(|(account, _)| account)).await
+    }
+
+    /// The job's account in the latest configuration, and the provider's ID. Another route will do if the job's is gone.
+    fn account(&self, id: &str) -> Option<(AccountClient, String)> {
+        let (gateway, config) = (Arc::clone(&self.gateway), self.gateway.config.latest());
+        let (origin, provider_id) = gateway.cipher().decrypt(id)?;
+        let rules = config.snapshot.routes.rules().iter();
+        let places =
+            rules.filter_map(|rule| Some((rule, objects::candidate_of(&gateway, rule, origin.account)?)));
+        let (rule, candidate) = places.min_by_key(|(rule, _)| rule.route.to_string() != self.task.route)?;
+        let (rule, key, headers) = (Arc::clone(rule), origin.account.key, HeaderMap::new());
+        Some((AccountClient { gateway, config, rule, candidate, key, headers }, provider_id))
+    }
+
+    fn endpoint(&self) -> Endpoint {
+        ENDPOINTS.into_iter().find(|known| known.path() == self.task.endpoint).unwrap_or(Endpoint::Responses)
+    }
+
+    async fn read(&self, account: &AccountClient, id: &str) -> Result<Reading, Refusal> {
+        let (charges, is_batch, endpoint) =
+            (&self.task.charges, self.task.kind == JobKind::Batch, self.endpoint());
+        let served_by = (&*account.rule, account.candidate);
+        let meter =
+            JobMeter { member: &self.gateway.member, config: &account.config, served_by, charges, is_batch };
+        let (mut usage, dialect) = (charges.nothing(), endpoint.dialect());
+        if !is_batch {
+            let stats = exchange::stored_response_stats(&account.get(&["responses", id], &[]).await?);
+            let stats = stats.ok_or_else(|| account.invalid("it is not a response"))?;
+            if stats.in_background {
+                return Ok(Reading::Running);
+            }
+            let running_ms = self.age_ms().saturating_sub(self.task.queued_ms.unwrap_or(0));
+            return Ok(Reading::Ended(meter.background_usage(&stats, Duration::from_millis(running_ms))));
+        }
+        let mut add = |response: Bytes| {
+            let stats = exchange::whole_response_stats(endpoint, &response);
+            stats.inspect(|stats| meter.add(stats, &mut usage)).is_some()
+        };
+        let (path, payload) = (batches::path(dialect, id), Payload::Json(Bytes::new()));
+        let request = AccountRequest { method: Method::GET, segments: &as_strs(&path), query: &[], payload };
+        let batch = match account.collect_batch(account.send(request).await?.into_body()).await {
+            Err(Refusal::InvalidResponse { reason, .. }) if reason == OVERSIZED_BATCH => {
+                return Ok(Reading::Unreadable);
+            }
+            batch => batch?,
+        };
+        let is_readable = match batches::progress(dialect, &batch)
+            .ok_or_else(|| account.invalid("it is not a batch"))?
+        {
+            Progress::Running => return Ok(Reading::Running),
+            Progress::Inline(responses) => responses.into_iter().all(|response| add(batch.slice(response))),
+            Progress::Download(path) => {
+                let (mut lines, mut is_readable) =
+                    (Lines::open(account, &as_strs(&path), MAX_RESULT_BYTES).await?, true);
+                while is_readable && let Some(line) = lines.next().await? {
+                    let response = batches::response_of_line(dialect, &line);
+                    is_readable = response
+                        .is_ok_and(|response| response.is_none_or(|response| add(line.slice(response))));
+                }
+                is_readable
+            }
+        };
+        Ok(if is_readable { Reading::Ended(usage) } else { Reading::Unreadable })
+    }
+
+    async fn settle(&self, usage: &JobUsage, account: Option<&AccountClient>) -> Result<(), Refusal> {
+        let is_open = || {
+            self.gateway
+                .member
+                .node
+                .replica()
+                .with_state(|state| state.quota().jobs().open.contains_key(&self.id))
+        };
+        if is_open() {
+            let written = self.write(self.settlement(usage)).await.and_then(Result::ok);
+            written.ok_or(no_quorum("the cluster did not respond in time"))?;
+            self.log(usage, account);
+        }
+        Ok(())
+    }
+
+    /// Writes one access log line per model, which also updates the metrics.
+    fn log(&self, usage: &JobUsage, account: Option<&AccountClient>) {
+        let (config, peer) = (self.gateway.config.latest(), SocketAddr::from((Ipv4Addr::UNSPECIFIED, 0)));
+        let consumer =
+            config.snapshot.quota.consumers.all().iter().find(|known| known.full_name == self.task.consumer);
+        let used = self.task.charges.models.iter().zip(&usage.rows).filter(|(_, (_, row))| row.requests > 0);
+        for (model, (_, row)) in used {
+            let mut context = RequestContext::new(
+                &self.gateway.telemetry,
+                &Request::new(()),
+                peer,
+                self.endpoint().dialect(),
+            );
+            context.operation =
+                if self.task.kind == JobKind::Batch { "batch" } else { "responses_background" };
+            context.path.clone_from(&self.task.endpoint);
+            context.original_model.clone_from(&model.requested);
+            context.consumer = consumer.cloned().map(Consumer::Authenticated);
+            context.api_key = self.task.api_key.as_deref().map(Arc::from);
+            if let Some(AccountClient { rule, candidate, .. }) = account {
+                context.set_rule(rule);
+                context.begin_attempt(rule, *candidate, &model.requested);
+            }
+            (context.status, context.end) = (StatusCode::OK, EndReason::Complete);
+            context.cost_nano_usd = (row.prices != 0).then_some(row.cost_nano_usd);
+            let certainty = match (row.unknown_requests, row.estimated_requests) {
+                (0, 0) => Certainty::Reported,
+                (0, _) => Certainty::Estimated,
+                _ => Certainty::Unknown,
+            };
+            context.record_usage(row.usage, certainty, OutputTiming::default());
+        }
+    }
+}
+
+fn as_strs(segments: &[String]) -> Vec<&str> {
+    segments.iter().map(String::as_str).collect()
+}

@@ -1,0 +1,61 @@
+//! Charges usage that a provider began by itself and that no reservation covers. It is a job that reserves nothing, so
+//! what its budgets cannot pay becomes a debt.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use tollgate_api::endpoint::Endpoint;
+use tollgate_api::exchange::ResponseStats;
+use tollgate_crds::Rule;
+use tollgate_telemetry::context::RequestContext;
+
+use super::{Job, JobKind, ReserveError, are_supported};
+use crate::billing::Admission;
+use crate::billing::job::{JobCost, JobMeter};
+use crate::detach::detach;
+use crate::gateway::Gateway;
+
+/// The budgets and the ledger row of an earlier request.
+#[derive(Clone)]
+pub(crate) struct Payer {
+    job: Job,
+    cost: JobCost,
+    served_by: (Arc<Rule>, usize),
+}
+
+impl Payer {
+    pub(crate) fn of(
+        gateway: &Arc<Gateway>,
+        admission: &Admission,
+        request: &RequestContext,
+    ) -> Option<Self> {
+        let cost = admission.job_cost(&request.original_model).filter(|_| are_supported(gateway))?.emptied();
+        let job = Job::new(gateway, (JobKind::Response, Endpoint::Responses, None), &cost, request);
+        Some(Self { job, cost, served_by: (request.rule.clone()?, admission.candidate) })
+    }
+
+    /// Charges one response in the background. A draining node waits for it.
+    pub(crate) fn charge(self, stats: ResponseStats) {
+        let Self { mut job, mut cost, served_by: (rule, candidate) } = self;
+        job.id = super::JobId(rand::random());
+        let slot = job.gateway.slots.reserve();
+        detach(async move {
+            while matches!(job.reserve(&mut cost, Duration::ZERO).await, Err(ReserveError::Unknown)) {
+                tokio::time::sleep(super::RETRY_INTERVAL).await;
+            }
+            let (gateway, charges) = (&job.gateway, &job.task.charges);
+            let (config, mut usage) = (gateway.config.latest(), charges.nothing());
+            let meter = JobMeter {
+                member: &gateway.member,
+                config: &config,
+                served_by: (&rule, candidate),
+                charges,
+                is_batch: false,
+            };
+            meter.add(&stats, &mut usage);
+            let settlement = job.settlement(&usage);
+            job.commit(settlement).await;
+            drop(slot);
+        });
+    }
+}

@@ -1,0 +1,86 @@
+//! Google's resumable uploads. An authenticated request starts one and gets a URL for the content. The SDKs send no key
+//! to that URL, so its ID authorizes the upload, as it does at Google.
+
+use std::sync::Arc;
+
+use http::uri::Authority;
+use http::{HeaderMap, HeaderName, HeaderValue, Method, Response, header};
+use tollgate_crds::{ObjectPolicy, Protocol, Rule};
+use tollgate_identity::consumer::Consumer;
+use tollgate_telemetry::context::RequestContext;
+
+use super::upload::Upload;
+use crate::call::{Call, Ingress};
+use crate::gateway::Gateway;
+use crate::headers::hop;
+use crate::objects;
+use crate::objects::ids::Origin;
+use crate::objects::scope::{OwnIds, Scope};
+use crate::refusal::Refusal;
+use crate::relay::{ResponseBody, filter};
+use crate::send::account::{AccountClient, AccountRequest};
+
+const UPLOAD_URL: HeaderName = HeaderName::from_static("x-goog-upload-url");
+
+/// Points the upload URL in a provider's response at the gateway. Its ID is the encrypted query string.
+pub(super) fn rewrite_url(headers: &mut HeaderMap, (gateway, call): (&Gateway, &Call), origin: Origin) {
+    headers.remove("x-goog-upload-control-url");
+    headers.remove("x-guploader-uploadid");
+    let url = headers.remove(UPLOAD_URL).and_then(|url| {
+        let id = gateway.cipher().encrypt(origin, url.to_str().ok()?.split_once('?')?.1);
+        HeaderValue::try_from(format!("{}/upload/v1beta/files/{id}", base_url(call))).ok()
+    });
+    headers.extend(url.map(|url| (UPLOAD_URL, url)));
+}
+
+/// The scheme and authority by which the client reached the gateway.
+pub(super) fn base_url(call: &Call) -> String {
+    let is_tls = call.inbound_port.protocol == Protocol::Https
+        || call.headers.get("x-forwarded-proto").is_some_and(|scheme| scheme == "https");
+    let authority = call.uri.authority().map(Authority::as_str);
+    let host = authority.or_else(|| call.headers.get(header::HOST)?.to_str().ok()).unwrap_or_default();
+    format!("{}://{host}", if is_tls { "https" } else { "http" })
+}
+
+/// Forwards a part of the upload `id`. `rules` have its backend.
+pub(super) async fn proceed(
+    Ingress { gateway, config, .. }: Ingress<'_>,
+    (id, rules): (&str, &[Arc<Rule>]),
+    mut call: Call,
+    context: &mut RequestContext,
+) -> Result<Response<ResponseBody>, Refusal> {
+    let unknown = || Refusal::unknown_object(id, None);
+    let opened = gateway.cipher().decrypt(id).filter(|(_, query)| query.contains("upload_id="));
+    let ((origin, query), rule) = opened.zip(rules.first()).ok_or_else(unknown)?;
+    let candidate = objects::candidate_of(gateway, rule, origin.account).ok_or_else(unknown)?;
+    let upload = Upload::unchanged(gateway, call.unread_body.take().ok_or_else(unknown)?.body);
+    "/upload/v1beta/files".clone_into(&mut context.path); // The ID is a credential, so it must not be logged.
+    context.set_rule(rule);
+    context.begin_attempt(rule, candidate, "");
+    let is_forwarded =
+        |name: &HeaderName| name.as_str().starts_with("x-goog-upload-") || name == header::CONTENT_TYPE;
+    let headers = call.headers.iter().filter(|(name, _)| is_forwarded(name));
+    let account = AccountClient {
+        gateway: Arc::clone(gateway),
+        config: Arc::clone(config),
+        rule: Arc::clone(rule),
+        candidate,
+        key: origin.account.key,
+        headers: headers.map(|(name, value)| (name.clone(), value.clone())).collect(),
+    };
+    let query: Vec<_> = form_urlencoded::parse(query.as_bytes()).into_owned().collect();
+    let request = |payload| AccountRequest {
+        method: Method::POST,
+        segments: &["upload", "files"],
+        query: &query,
+        payload,
+    };
+    let (head, body) = upload.send("", |payload| account.send(request(payload))).await?.into_parts();
+    let mut response = Response::new(ResponseBody::from_bytes(account.collect(body).await?));
+    response
+        .headers_mut()
+        .extend(hop::client_visible(&head.headers).map(|(name, value)| (name.clone(), value.clone())));
+    rewrite_url(response.headers_mut(), (gateway, &call), origin);
+    let scope = Scope::new(gateway.cipher(), &Consumer::Anonymous, ObjectPolicy::default());
+    Ok(filter::with_ids(response, scope.into_rewriter(origin, OwnIds::Stored)))
+}

@@ -1,0 +1,32 @@
+//! Remembers the scarce budgets on which this node has recently reserved far more than a request is likely to use.
+
+use std::collections::HashMap;
+use std::sync::{Mutex, PoisonError};
+use std::time::{Duration, Instant};
+
+use tollgate_crds::CompiledBudget;
+
+/// How long a large reservation is remembered. Most responses take less time.
+const LIFETIME: Duration = Duration::from_mins(10);
+
+/// The time of the latest large reservation, by budget name.
+#[derive(Debug, Default)]
+pub struct LargeReservations(Mutex<HashMap<String, Instant>>);
+
+impl LargeReservations {
+    /// Records a request for a large reservation.
+    pub(crate) fn record<'a>(&self, budgets: impl Iterator<Item = &'a CompiledBudget>) {
+        let mut latest = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        for budget in budgets {
+            if latest.insert(budget.budget.name.clone(), Instant::now()).is_none() {
+                latest.retain(|_, at| at.elapsed() < LIFETIME);
+            }
+        }
+    }
+
+    /// Whether any of these budgets has had a large reservation recently.
+    pub(crate) fn has_recent<'a>(&self, mut budgets: impl Iterator<Item = &'a CompiledBudget>) -> bool {
+        let latest = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        budgets.any(|budget| latest.get(&budget.budget.name).is_some_and(|at| at.elapsed() < LIFETIME))
+    }
+}

@@ -1,0 +1,111 @@
+//! Builds the client's response. Its body owns the settlement.
+
+use http::{HeaderMap, HeaderName, HeaderValue, Response};
+use tollgate_ratelimit::money::format_dollars;
+use tollgate_telemetry::context::{EndReason, RequestContext};
+
+use super::unmetered::{Relay, Source, Unmetered};
+use super::{ModelStream, ResponseBody};
+use crate::billing::{Admission, AttemptState, Charged};
+use crate::call::response::Content;
+use crate::gateway::Gateway;
+use crate::headers::response_headers;
+use crate::jobs::background::Poller;
+use crate::refusal::Refusal;
+use crate::settle::{Charge, Metered, SettlementGuard};
+
+/// The cost of the request, in US dollars.
+const COST_HEADER: HeaderName = HeaderName::from_static("x-tollgate-cost-usd");
+
+/// The budget that truncated the response.
+const ENDED_BY_HEADER: HeaderName = HeaderName::from_static("x-tollgate-ended-by");
+
+/// Builds the client's response to a model call. The request is settled when the body is complete.
+pub(crate) fn when_done(
+    gateway: &Gateway,
+    mut metered: Metered,
+    (admission, poller): (Admission, Option<Box<Poller>>),
+    context: &mut RequestContext,
+) -> Response<ResponseBody> {
+    let status = metered.response.status;
+    // Drop the upstream's headers early: each value keeps the whole read buffer alive.
+    let upstream = std::mem::take(&mut metered.response.headers);
+    let mut headers = response_headers(&upstream, metered.response.processor.mode());
+    let (report, dialect, mut charged) = (admission.budget_report(), context.dialect(), Charged::No);
+    drop(upstream);
+    context.status = status;
+    let mut settlement = SettlementGuard { admission: Some(admission), poller, context: context.take() };
+
+    let body = match std::mem::replace(&mut metered.response.content, Content::Complete(Vec::new())) {
+        Content::Complete(chunks) => {
+            settlement.context.end = EndReason::Complete;
+            if let Some(exhausted) = metered.response.truncated_by.take() {
+                settlement.context.record_truncation(exhausted);
+            }
+            settlement.context.reply_bytes = chunks.iter().map(|chunk| chunk.len() as u64).sum();
+            settlement.finish(&metered);
+            write_cost_headers(&settlement.context, &mut headers);
+            charged = Charged::Yes;
+            ResponseBody::from_chunks(chunks)
+        }
+        Content::Streaming(chunks, upstream) => {
+            ResponseBody::streaming(ModelStream::new(chunks, upstream, metered, settlement))
+        }
+    };
+    if let Some(report) = report {
+        report.write(&gateway.member, dialect, charged, &mut headers);
+    }
+    let mut response = Response::new(body);
+    *response.status_mut() = status;
+    *response.headers_mut() = headers;
+    response
+}
+
+/// Like `when_done`, for an HTTPRoute request or an MCP message, which counts as one request without tokens.
+pub(crate) fn unmetered(
+    forwarded: Result<Response<Unmetered>, Refusal>,
+    mut admission: Admission,
+    context: &mut RequestContext,
+) -> Result<Response<ResponseBody>, Refusal> {
+    let response = forwarded.inspect_err(|refusal| {
+        // A request that the upstream may have run is charged. Any other counts only toward request limits.
+        let never_ran = matches!(
+            refusal,
+            Refusal::Unreachable { .. } | Refusal::NoEndpoint { .. } | Refusal::CredentialRejected { .. }
+        );
+        if never_ran || !admission.was_received() {
+            admission.fail_attempt(AttemptState::Rejected);
+        }
+    })?;
+    context.status = response.status();
+    let mut settlement =
+        SettlementGuard { admission: Some(admission), poller: None, context: context.take() };
+    // An MCP stream decides later whether its call ran.
+    if !matches!(response.body(), Unmetered::Stream(Source::Mcp(_))) {
+        settlement.decide(Charge::Due);
+    }
+    Ok(response.map(|body| match body {
+        Unmetered::Complete(body) => {
+            let context = settlement.context();
+            (context.end, context.reply_bytes) = (EndReason::Complete, body.len() as u64);
+            ResponseBody::from_bytes(body)
+        }
+        Unmetered::Stream(source) => ResponseBody::Relay(Box::new(Relay::new(source, settlement))),
+        Unmetered::Tunnel(tunnel) => {
+            tokio::spawn(tunnel.run(settlement));
+            ResponseBody::from_chunks(Vec::new())
+        }
+    }))
+}
+
+/// Adds the cost, and the budget that truncated the response, if any. These are known before the headers are sent only
+/// if the response is buffered.
+fn write_cost_headers(context: &RequestContext, headers: &mut HeaderMap) {
+    let cost = context.cost_nano_usd.map(|nano_usd| HeaderValue::try_from(format_dollars(nano_usd)));
+    let ended_by = context.budget.as_deref().map(HeaderValue::try_from);
+    for (name, value) in [(COST_HEADER, cost), (ENDED_BY_HEADER, ended_by)] {
+        if let Some(Ok(value)) = value {
+            headers.insert(name, value);
+        }
+    }
+}

@@ -1,0 +1,97 @@
+//! A streamed response that starts before any backend has produced output.
+//!
+//! Keep-alives can be sent only after the response headers, but failover must remain possible after that. So for a slow
+//! request, the response body drives the forward step, and a final failure becomes an error event instead of an HTTP
+//! status.
+
+use std::pin::Pin;
+use std::sync::Arc;
+use std::task::{Context, Poll};
+use std::time::Duration;
+
+use bytes::Bytes;
+use http::{HeaderMap, HeaderValue, Response, StatusCode, header};
+use tollgate_api::error::ApiError;
+use tollgate_api::exchange::ClientStream;
+use tollgate_telemetry::context::RequestContext;
+
+use super::forwarding::Forwarding;
+use super::keep_alive::KeepAlive;
+use super::{ResponseBody, read_error};
+use crate::refusal::Refusal;
+
+/// How long the response headers are delayed for a backend that has sent nothing. A long delay lets errors keep their
+/// HTTP status, but it must stay below the common idle timeout of 30 s.
+const MAX_HEADER_DELAY: Duration = Duration::from_secs(25);
+
+/// The body of a response whose backend is not decided yet.
+pub struct Waiting {
+    forwarding: Forwarding,
+    stream: ClientStream,
+    keep_alive: KeepAlive,
+    /// A keep-alive to send immediately.
+    first: Option<Bytes>,
+}
+
+/// Waits for the first output of a streamed call, or responds earlier if the backend is slow.
+pub(crate) async fn respond(
+    mut forwarding: Forwarding,
+    stream: ClientStream,
+    may_send_headers_early: bool,
+    context: &mut RequestContext,
+) -> Result<Response<ResponseBody>, Refusal> {
+    let client = Arc::clone(&forwarding.client);
+    let early_headers = &client.early_headers;
+    let mut headers = tokio::select! {
+        biased;
+        (response, returned) = &mut forwarding => {
+            *context = returned;
+            return response;
+        }
+        headers = early_headers.wait() => headers.clone(),
+        () = tokio::time::sleep(MAX_HEADER_DELAY), if may_send_headers_early => HeaderMap::new(),
+    };
+    headers.insert(header::CONTENT_TYPE, HeaderValue::from_static(stream.content_type()));
+    let waiting = Waiting {
+        forwarding,
+        stream,
+        keep_alive: KeepAlive::new(stream),
+        first: (!early_headers.initialized()).then(|| stream.keep_alive()),
+    };
+    let mut response = Response::new(ResponseBody::Waiting(Box::new(waiting)));
+    *response.headers_mut() = headers;
+    Ok(response)
+}
+
+impl Waiting {
+    /// Ready with the body that replaces this one.
+    pub(crate) fn poll_body(&mut self, cx: &mut Context<'_>) -> Poll<ResponseBody> {
+        Pin::new(&mut self.forwarding).poll(cx).map(|(response, mut context)| {
+            let error = match response {
+                Ok(response) if self.is_stream(response.headers()) => return response.into_body(),
+                Ok(_) => read_error("it does not have the content type of a stream"),
+                Err(refusal) => {
+                    context.status = StatusCode::OK;
+                    refusal.record(&mut context);
+                    to_stream_error(refusal)
+                }
+            };
+            ResponseBody::from_chunks(self.stream.error(&error, context.request_id()))
+        })
+    }
+
+    pub(crate) fn poll_keep_alive(&mut self, cx: &mut Context<'_>) -> Poll<Bytes> {
+        self.first.take().map_or_else(|| self.keep_alive.poll(cx), Poll::Ready)
+    }
+
+    fn is_stream(&self, headers: &HeaderMap) -> bool {
+        let expected = self.stream.content_type().as_bytes();
+        headers.get(header::CONTENT_TYPE).is_some_and(|value| value.as_bytes().starts_with(expected))
+    }
+}
+
+/// Converts a refusal to an error event, keeping the backend's own message and code.
+fn to_stream_error(refusal: Refusal) -> ApiError {
+    let Refusal::Upstream { status, body, .. } = &refusal else { return refusal.into_error() };
+    ApiError::from_response(*status, body)
+}

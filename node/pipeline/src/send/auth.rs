@@ -1,0 +1,212 @@
+//! Authenticates the gateway to a backend, and handles rejected credentials. A rejected gateway credential is not the
+//! client's fault, and another key or backend may succeed.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use bytes::Bytes;
+use http::{HeaderMap, Method, StatusCode, Uri};
+use tollgate_api::error::{ApiError, ErrorKind};
+use tollgate_crds::{AwsKeys, Backend};
+use tollgate_runtime::clock;
+use tollgate_upstream::aws::{Signer, UnsignedRequest};
+use tollgate_upstream::credentials::{self, NoCredential};
+use tollgate_upstream::keys::KeyGuard;
+use tollgate_upstream::tokens::{Token, Tokens};
+use tollgate_upstream::{Endpoint, Upstream};
+
+use super::error::{AttemptError, RetryDecision};
+use super::{Attempt, milliseconds, with_timeout};
+use crate::call::upstream_request::OutgoingRequest;
+use crate::refusal::Refusal;
+
+/// How long a key that is invalid or out of credit is skipped while other keys are available.
+const REJECTED_KEY_PAUSE: Duration = Duration::from_secs(30);
+
+/// Replaces a secret in an error body.
+const REDACTED: &str = "REDACTED";
+
+/// The target and credential of one upstream call.
+pub(crate) struct UpstreamCall<'u> {
+    pub(crate) upstream: &'u Upstream,
+    pub(crate) endpoint: &'u Endpoint,
+    pub(crate) credential: Credential,
+}
+
+/// The credential that is sent to the backend.
+pub(crate) enum Credential {
+    /// No credential, or one that the client supplied.
+    ClientOrNone,
+    Key(KeyGuard),
+    Token(Token),
+    Signature(Arc<AwsKeys>),
+}
+
+impl Credential {
+    /// Sets the headers for an access token.
+    pub(crate) fn from_token(token: Token, backend: &Backend, headers: &mut HeaderMap) -> Self {
+        token.set_headers(headers);
+        for (name, value) in backend.openai.iter().flat_map(|account| &account.headers) {
+            headers.insert(name, value.clone());
+        }
+        Self::Token(token)
+    }
+
+    /// Sets the header for an API key, if the backend has one.
+    pub(crate) fn from_key(
+        key: Option<KeyGuard>,
+        backend: &Backend,
+        headers: &mut HeaderMap,
+    ) -> Result<Self, NoCredential> {
+        let Some(key) = key else { return Ok(Self::ClientOrNone) };
+        credentials::set_key_header(backend, key.expose(), headers)?;
+        Ok(Self::Key(key))
+    }
+
+    pub(crate) fn is_gateway_owned(&self) -> bool {
+        !matches!(self, Self::ClientOrNone)
+    }
+
+    /// Removes the secret from an error body. Some backends quote the key that they reject.
+    pub(crate) fn redact(&self, body: Bytes) -> Bytes {
+        let secret = match self {
+            Self::Key(key) => key.expose(),
+            Self::Token(token) => token.expose(),
+            Self::ClientOrNone | Self::Signature(_) => return body,
+        };
+        match std::str::from_utf8(&body) {
+            Ok(text) if !secret.is_empty() && text.contains(secret) => text.replace(secret, REDACTED).into(),
+            Ok(_) | Err(_) => body,
+        }
+    }
+
+    pub(crate) fn key(&self) -> Option<&KeyGuard> {
+        if let Self::Key(key) = self { Some(key) } else { None }
+    }
+
+    pub(crate) fn into_key(self) -> Option<KeyGuard> {
+        if let Self::Key(key) = self { Some(key) } else { None }
+    }
+}
+
+/// Skips a key that the provider has rejected, while other keys are available.
+pub(crate) fn pause_rejected(key: &KeyGuard, now_ms: u64) {
+    key.record_rejection(now_ms, milliseconds(REJECTED_KEY_PAUSE));
+}
+
+impl Attempt<'_> {
+    /// Adds the backend's credential to the request. The request must be otherwise complete, because it may be signed.
+    pub(crate) async fn authenticate(
+        &self,
+        (upstream, endpoint): (&Upstream, &Endpoint),
+        uri: &Uri,
+        outgoing: &mut OutgoingRequest<'_>,
+    ) -> Result<Credential, AttemptError> {
+        if let Some(signer) = &upstream.auth.signer {
+            return Box::pin(self.sign(signer, uri, outgoing)).await;
+        }
+        let backend = &self.candidate().backend;
+        if credentials::client_key(backend, &self.call.headers).is_some() {
+            return Ok(Credential::ClientOrNone);
+        }
+        if let Some(tokens) = &upstream.auth.tokens {
+            let token = Box::pin(self.access_token(tokens, endpoint)).await?;
+            return Ok(Credential::from_token(token, backend, &mut outgoing.headers));
+        }
+        let (affinity, now_ms) = (self.plan.affinity.key(self.index), self.gateway.elapsed_ms());
+        let key =
+            upstream.auth.keys.as_ref().and_then(|keys| keys.choose_with(affinity, &self.model, now_ms));
+        Credential::from_key(key, backend, &mut outgoing.headers)
+            .map_err(|_| self.unreachable("its API key is not a valid header value"))
+    }
+
+    /// Returns the current access token for the backend.
+    async fn access_token(&self, tokens: &Tokens, endpoint: &Endpoint) -> Result<Token, AttemptError> {
+        let token = with_timeout(self.read_timeout(), tokens.current())
+            .await
+            .ok_or_else(|| self.timed_out(endpoint))?;
+        token.map_err(|reason| {
+            let backend = self.backend_name();
+            tracing::warn!(%backend, %reason, "cannot get an access token for the backend");
+            let refusal = Refusal::Unreachable { backend, reason: "no valid access token is available" };
+            AttemptError::new(refusal, RetryDecision::OtherBackend)
+        })
+    }
+
+    async fn sign(
+        &self,
+        signer: &Signer,
+        uri: &Uri,
+        outgoing: &mut OutgoingRequest<'_>,
+    ) -> Result<Credential, AttemptError> {
+        let OutgoingRequest { headers, body, client_aws_keys, .. } = outgoing;
+        let unsigned = UnsignedRequest { method: &Method::POST, uri, body, at: clock::now() };
+        let keys = signer.sign(&unsigned, *client_aws_keys, headers).await.map_err(|error| {
+            tracing::debug!(backend = %self.candidate().backend.name, %error, "cannot sign the request");
+            let reason = "AWS request signing failed";
+            let refusal = Refusal::Unreachable { backend: self.backend_name(), reason };
+            AttemptError::new(refusal, RetryDecision::OtherBackend)
+        })?;
+        Ok(keys.map_or(Credential::ClientOrNone, Credential::Signature))
+    }
+
+    /// Converts an error response into the client's error. A 401 for a gateway credential is not passed through,
+    /// because the client would conclude that its own key is invalid.
+    pub(crate) fn client_refusal(
+        &self,
+        call: &UpstreamCall<'_>,
+        (status, effective_status): (StatusCode, StatusCode),
+        (headers, body): (HeaderMap, Bytes),
+    ) -> Refusal {
+        if effective_status == StatusCode::UNAUTHORIZED && call.credential.is_gateway_owned() {
+            return Refusal::CredentialRejected { backend: self.backend_name() };
+        }
+        Refusal::Upstream { status, headers: Box::new(headers), body }
+    }
+
+    /// Like `client_refusal`, for an error inside a 200 response.
+    pub(crate) fn event_refusal(&self, key: Option<&KeyGuard>, error: &ApiError) -> Refusal {
+        if key.is_some() && error.kind == ErrorKind::Authentication {
+            return Refusal::CredentialRejected { backend: self.backend_name() };
+        }
+        let mut error = error.clone().for_dialect(self.endpoint.dialect());
+        if let Some(secret) = key.map(KeyGuard::expose).filter(|secret| !secret.is_empty()) {
+            error.message = error.message.replace(secret, REDACTED);
+        }
+        Refusal::EarlyStreamError(error)
+    }
+
+    /// If `status` means that the credential was rejected, records that and returns the retry decision.
+    pub(crate) fn record_rejection(
+        &self,
+        call: &UpstreamCall<'_>,
+        status: StatusCode,
+        retry_after: Option<Duration>,
+    ) -> Option<RetryDecision> {
+        let is_unauthorized = status == StatusCode::UNAUTHORIZED;
+        let is_rejected = is_unauthorized || status == StatusCode::PAYMENT_REQUIRED;
+        match &call.credential {
+            Credential::Key(key) => {
+                let keys = call.upstream.auth.keys.as_ref().filter(|_| is_rejected)?;
+                let (backend, number) = (self.backend_name(), key.number());
+                tracing::warn!(%backend, key = number, %status, "the backend rejected an API key");
+                let now_ms = self.gateway.elapsed_ms();
+                key.record_rejection(now_ms, milliseconds(retry_after.unwrap_or(REJECTED_KEY_PAUSE)));
+                Some(if keys.all_paused(&self.model, now_ms) {
+                    RetryDecision::OtherBackend
+                } else {
+                    RetryDecision::WithAnotherKey
+                })
+            }
+            Credential::Token(token) => is_unauthorized.then(|| {
+                call.upstream.auth.tokens.iter().for_each(|tokens| tokens.report_rejected(token));
+                RetryDecision::OtherBackend
+            }),
+            Credential::Signature(keys) => (is_unauthorized || status == StatusCode::FORBIDDEN).then(|| {
+                call.upstream.auth.signer.iter().for_each(|signer| signer.report_rejected(keys));
+                RetryDecision::OtherBackend
+            }),
+            Credential::ClientOrNone => None,
+        }
+    }
+}

@@ -1,0 +1,85 @@
+//! Assembles a non-streaming response from an upstream stream.
+//!
+//! The backend is asked to stream so that the reservation can grow with the output. The client receives nothing until
+//! the stream ends, so failover remains possible.
+
+use std::future::poll_fn;
+use std::pin::Pin;
+use std::task::{Context, Poll, ready};
+
+use bytes::Bytes;
+use http::header;
+use hyper::body::{Body, Frame};
+use tollgate_api::exchange::ResponseStats;
+use tollgate_upstream::response::{ResponseBodyError, UpstreamResponse};
+
+use super::error::AttemptError;
+use super::{Attempt, with_timeout};
+use crate::billing::{Admission, Funds, meter};
+use crate::call::response::{Content, ModelResponse};
+
+/// The result of polling a response body whose output is limited by budgets.
+pub(crate) enum BodyEvent {
+    Frame(Option<Result<Frame<Bytes>, ResponseBodyError>>),
+    /// A budget cannot pay for more output.
+    BudgetExhausted,
+}
+
+/// Polls the body for its next frame, once the reservation is large enough.
+pub(crate) fn poll_next(
+    cx: &mut Context<'_>,
+    body: &mut UpstreamResponse,
+    admission: &mut Admission,
+    stats: &ResponseStats,
+) -> Poll<BodyEvent> {
+    match ready!(admission.poll_funds(cx, stats)) {
+        Funds::Available => Pin::new(body).poll_frame(cx).map(BodyEvent::Frame),
+        Funds::Exhausted => Poll::Ready(BodyEvent::BudgetExhausted),
+    }
+}
+
+impl Attempt<'_> {
+    pub(crate) async fn gather(
+        &self,
+        mut response: ModelResponse,
+        admission: &mut Admission,
+    ) -> Result<ModelResponse, AttemptError> {
+        let ModelResponse {
+            content: Content::Streaming(_, body),
+            processor,
+            truncated_by,
+            guards: Some(guards),
+            ..
+        } = &mut response
+        else {
+            return Ok(response);
+        };
+        let breaker = &guards.breaker;
+        let mut chunks = Vec::new();
+        let read = async {
+            loop {
+                let stats = processor.stats();
+                let BodyEvent::Frame(frame) = poll_fn(|cx| poll_next(cx, body, admission, stats)).await
+                else {
+                    let counted = admission.count(processor.stats());
+                    processor.truncate(&meter::to_api_usage(counted.usage), &mut chunks);
+                    *truncated_by = Some(admission.exhausted_budget());
+                    return Ok(());
+                };
+                if !self.feed(breaker, frame, processor, &mut chunks)? || processor.stats().failed {
+                    return Ok::<_, AttemptError>(());
+                }
+            }
+        };
+        let timeout = self.read_timeout();
+        with_timeout(timeout, read)
+            .await
+            .ok_or_else(|| self.timed_out_after(breaker, timeout).mid_response())??;
+        if !processor.stats().failed {
+            self.record_success(breaker);
+        }
+        response.headers.remove(header::CONTENT_LENGTH);
+        response.content = Content::Complete(chunks);
+        Ok(response)
+    }
+}

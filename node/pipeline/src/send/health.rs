@@ -1,0 +1,147 @@
+//! Updates a backend's health from its response, and decides where the request may be retried.
+//!
+//! Rate limits and overloads are recorded per model. All other failures are recorded per endpoint.
+
+use std::time::Duration;
+
+use http::StatusCode;
+use tollgate_api::error::{ApiError, ErrorKind};
+use tollgate_upstream::breaker::Breaker;
+use tollgate_upstream::credentials;
+use tollgate_upstream::keys::KeyGuard;
+
+use super::auth::UpstreamCall;
+use super::error::{AttemptError, AttemptProgress, RetryDecision};
+use super::{Attempt, milliseconds};
+
+/// How long a model is avoided after a 429 without `Retry-After`.
+const DEFAULT_PAUSE: Duration = Duration::from_secs(1);
+/// How long a model is avoided after an account limit at a backend that has no API key to pause.
+const KEYLESS_ACCOUNT_PAUSE: Duration = Duration::from_mins(1);
+
+impl Attempt<'_> {
+    pub(crate) fn record_success(&self, breaker: &Breaker) {
+        breaker.record_success();
+        breaker.models.record_success(&self.model, self.gateway.elapsed_ms());
+    }
+
+    /// Records an error status in the circuit breaker and returns the retry decision.
+    pub(crate) fn record_error_status(
+        &self,
+        call: &UpstreamCall<'_>,
+        status: StatusCode,
+        retry_after: Option<Duration>,
+    ) -> RetryDecision {
+        let breaker = &call.endpoint.breaker;
+        let retry = match status.as_u16() {
+            _ if let Some(retry) = self.record_rejection(call, status, retry_after) => retry,
+            429 => return self.record_rate_limit(breaker, call.credential.key(), retry_after),
+            503 | 529 => return self.record_overload(breaker),
+            // Not Implemented and HTTP Version Not Supported: retrying the same backend cannot help.
+            501 | 505 => return RetryDecision::OtherBackend,
+            408 | 500..=599 => return self.record_failure(breaker),
+            status if self.plan.rule.retry_policy.statuses.contains(&status) => RetryDecision::AnyBackend,
+            // Another backend may have the credit or the model that this one lacks.
+            402..=404 => RetryDecision::OtherBackend,
+            // Bedrock returns 424 when the model failed but the service is healthy.
+            424 => RetryDecision::AnyBackend,
+            _ => RetryDecision::Never,
+        };
+        self.record_success(breaker);
+        retry
+    }
+
+    /// Records an error event that arrived before any output was sent to the client.
+    pub(crate) fn record_error_event(
+        &self,
+        breaker: &Breaker,
+        key: Option<&KeyGuard>,
+        error: &ApiError,
+    ) -> AttemptError {
+        let retry = match error.kind {
+            ErrorKind::InvalidRequest | ErrorKind::TooLarge if error.is_context_overflow() => {
+                self.record_success(breaker);
+                RetryDecision::WithLargerContext
+            }
+            // One caller's prompts must not open the circuit breaker for everybody.
+            ErrorKind::Upstream if error.is_generation_failure() => RetryDecision::AnyBackend,
+            ErrorKind::InvalidRequest | ErrorKind::TooLarge => {
+                self.record_success(breaker);
+                RetryDecision::Never
+            }
+            ErrorKind::Authentication | ErrorKind::Permission | ErrorKind::NotFound => {
+                self.record_success(breaker);
+                RetryDecision::OtherBackend
+            }
+            ErrorKind::QuotaExhausted if error.is_account_limit() => self.record_account_limit(breaker, key),
+            ErrorKind::RateLimited | ErrorKind::QuotaExhausted => self.record_rate_limit(breaker, key, None),
+            ErrorKind::Overloaded => self.record_overload(breaker),
+            ErrorKind::Timeout | ErrorKind::Upstream | ErrorKind::Internal => self.record_failure(breaker),
+        };
+        let refusal = self.event_refusal(key, error);
+        AttemptError { progress: AttemptProgress::Rejected, ..AttemptError::new(refusal, retry) }
+    }
+
+    /// The retry decision for a prompt that exceeds the context window. If the rule has no context window fallback, a
+    /// policy that retries this status still applies.
+    pub(crate) fn retry_on_overflow(&self, status_retry: RetryDecision) -> RetryDecision {
+        if status_retry == RetryDecision::Never || self.failover.has_context_fallback() {
+            RetryDecision::WithLargerContext
+        } else {
+            status_retry
+        }
+    }
+
+    /// Avoids a provider account that has no credit or has reached a spend limit.
+    pub(crate) fn record_account_limit(&self, breaker: &Breaker, key: Option<&KeyGuard>) -> RetryDecision {
+        let (candidate, now_ms) = (self.candidate(), self.gateway.elapsed_ms());
+        breaker.record_success();
+        if credentials::client_key(&candidate.backend, &self.call.headers).is_some() {
+            return RetryDecision::OtherBackend; // The account is the client's own.
+        }
+        tracing::warn!(backend = %candidate.backend.name, "the provider account has no credit or has reached a spend limit");
+        let keys = self.plan.config.upstream(candidate).and_then(|upstream| upstream.auth.keys.as_ref());
+        let Some((key, keys)) = key.zip(keys) else {
+            return self.record_rate_limit(breaker, None, Some(KEYLESS_ACCOUNT_PAUSE));
+        };
+        key.record_account_limit(now_ms);
+        if keys.all_paused(&self.model, now_ms) {
+            RetryDecision::OtherBackend
+        } else {
+            RetryDecision::WithAnotherKey
+        }
+    }
+
+    fn record_rate_limit(
+        &self,
+        breaker: &Breaker,
+        key: Option<&KeyGuard>,
+        retry_after: Option<Duration>,
+    ) -> RetryDecision {
+        let (now_ms, pause_ms) =
+            (self.gateway.elapsed_ms(), milliseconds(retry_after.unwrap_or(DEFAULT_PAUSE)));
+        breaker.record_success();
+        let keys =
+            self.plan.config.upstream(self.candidate()).and_then(|upstream| upstream.auth.keys.as_ref());
+        let Some((key, keys)) = key.zip(keys.filter(|keys| keys.has_multiple())) else {
+            breaker.models.entry(&self.model, now_ms).pause(now_ms, pause_ms);
+            return RetryDecision::OtherBackend;
+        };
+        key.record_rate_limit(&self.model, now_ms, pause_ms);
+        if keys.all_paused(&self.model, now_ms) {
+            RetryDecision::OtherBackend
+        } else {
+            RetryDecision::WithAnotherKey
+        }
+    }
+
+    fn record_overload(&self, breaker: &Breaker) -> RetryDecision {
+        breaker.record_success();
+        self.record_failure(&breaker.models.entry(&self.model, self.gateway.elapsed_ms()))
+    }
+
+    fn record_failure(&self, breaker: &Breaker) -> RetryDecision {
+        breaker.record_failure(self.gateway.elapsed_ms());
+        RetryDecision::AnyBackend
+    }
+}

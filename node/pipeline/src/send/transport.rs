@@ -1,0 +1,92 @@
+//! Sends an upstream request, for all request kinds. The response body owns the stream permit, so that an HTTP/2
+//! connection never gets more streams than its server allows.
+
+use std::sync::Arc;
+use std::sync::atomic::Ordering;
+use std::time::Duration;
+
+use http::{Request, Response, header};
+use hyper_util::client::legacy::Error as ClientError;
+use hyper_util::client::legacy::connect::capture_connection;
+use tollgate_upstream::body::UpstreamBody;
+use tollgate_upstream::{Endpoint, connect};
+
+use super::{tls_error, with_timeout};
+use crate::call::response::PermitBody;
+use crate::gateway::Gateway;
+use crate::refusal::Refusal;
+
+/// The reason of a failure after which the upstream may have run the request.
+pub(crate) const CLOSED: &str = "the connection closed before a response";
+
+/// Why no response headers arrived.
+pub(crate) enum SendError {
+    Connection(ClientError),
+    /// The server closed a pooled connection without reading the request.
+    StaleConnection(ClientError),
+    Timeout(Duration),
+}
+
+/// Sends a request and waits for the response headers. Any failure but a stale connection counts against the endpoint's
+/// circuit breaker.
+pub(crate) async fn send(
+    gateway: &Gateway,
+    endpoint: &Endpoint,
+    request: Request<UpstreamBody>,
+    timeout: Option<Duration>,
+) -> Result<Response<PermitBody>, SendError> {
+    let error = match with_timeout(timeout, start(endpoint, request)).await {
+        Some(Ok(response)) => return Ok(response),
+        Some(Err(error)) if connect::is_stale(&error) => return Err(SendError::StaleConnection(error)),
+        Some(Err(error)) => SendError::Connection(error),
+        None => SendError::Timeout(timeout.unwrap_or_default()),
+    };
+    endpoint.breaker.record_failure(gateway.elapsed_ms());
+    Err(error)
+}
+
+/// Sends a request without a timeout or health tracking.
+pub(crate) fn start(
+    endpoint: &Endpoint,
+    mut request: Request<UpstreamBody>,
+) -> impl Future<Output = Result<Response<PermitBody>, ClientError>> + use<> {
+    let (client, permit) = endpoint.client();
+    // Capturing allocates, so it is skipped for servers that are known not to need it.
+    let keeps_connections = Arc::clone(&endpoint.keeps_connections);
+    let connection = (!keeps_connections.load(Ordering::Relaxed)).then(|| capture_connection(&mut request));
+    let response = client.request(request);
+    async move {
+        let response = response.await?;
+        // llama.cpp closes the connection after every stream, without saying so. It discards a request that arrives
+        // meanwhile without a reset, so the failure would be charged.
+        let is_llama_cpp = response.headers().get(header::SERVER).is_some_and(|server| server == "llama.cpp");
+        if is_llama_cpp == connection.is_none() {
+            keeps_connections.store(!is_llama_cpp, Ordering::Relaxed);
+        }
+        if is_llama_cpp
+            && response.headers().contains_key(header::TRANSFER_ENCODING)
+            && let Some(connection) = connection
+            && let Some(connection) = &*connection.connection_metadata()
+        {
+            connection.poison();
+        }
+        Ok(response.map(|body| PermitBody { body, permit }))
+    }
+}
+
+impl SendError {
+    /// Returns the error for the client. The underlying cause is only logged, because it can contain addresses.
+    pub(crate) fn into_refusal(self, backend: String) -> Refusal {
+        let error = match self {
+            Self::Connection(error) | Self::StaleConnection(error) => error,
+            Self::Timeout(timeout) => return Refusal::UpstreamTimeout { backend, timeout },
+        };
+        tracing::debug!(%backend, %error, source = ?std::error::Error::source(&error), "upstream request failed");
+        let reason = if error.is_connect() {
+            tls_error::describe(&error).unwrap_or("the connection failed")
+        } else {
+            CLOSED
+        };
+        Refusal::Unreachable { backend, reason }
+    }
+}

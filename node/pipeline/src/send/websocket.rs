@@ -1,0 +1,104 @@
+//! Opens a WebSocket connection to a provider account. It is not pooled, and always uses HTTP/1.1.
+
+use std::time::Duration;
+
+use bytes::Bytes;
+use http::{Method, StatusCode, Uri, header};
+use tokio_tungstenite::tungstenite::Error;
+use tokio_tungstenite::tungstenite::client::IntoClientRequest as _;
+use tokio_tungstenite::tungstenite::protocol::WebSocketConfig;
+use tokio_tungstenite::{WebSocketStream, client_async_with_config};
+use tollgate_crds::Backend;
+use tollgate_upstream::connect::{Connector, Stream, TransportConfig};
+use tollgate_upstream::keys::KeyGuard;
+use tower_service::Service as _;
+
+use super::account::AccountClient;
+use super::auth::{self, Credential};
+use super::with_timeout;
+use crate::headers::{self, hop};
+use crate::objects::api;
+use crate::refusal::Refusal;
+
+const HANDSHAKE_TIMEOUT: Duration = Duration::from_secs(15);
+const MAX_MESSAGE_BYTES: usize = 16 * 1024 * 1024;
+const READ_BUFFER_BYTES: usize = 16 * 1024;
+
+/// An open connection to a provider.
+pub(crate) struct ProviderSocket {
+    pub stream: WebSocketStream<Box<dyn Stream>>,
+    /// Counts the connection toward the load of its key.
+    _key: Option<KeyGuard>,
+}
+
+impl AccountClient {
+    /// Connects to `path`, which includes the query.
+    pub(crate) async fn open_websocket(&self, path: &str) -> Result<ProviderSocket, Refusal> {
+        let (candidate, backend) = (self.candidate(), &self.candidate().backend);
+        let upstream = self
+            .config
+            .upstream(candidate)
+            .ok_or_else(|| self.unreachable("its configuration is invalid"))?;
+        let endpoint = upstream.sticky_endpoint(None, self.gateway.elapsed_ms());
+        let endpoint = endpoint.ok_or_else(|| self.unreachable("it has no address"))?;
+        let uri = endpoint.uri(path).map_err(|_| self.unreachable("its URI is invalid"))?;
+        let required = api(backend).headers(&self.headers);
+        let mut headers = headers::untranslated_headers(&self.headers, (&self.rule, candidate), required)?;
+        headers.remove(header::CONTENT_TYPE);
+        let signed = (&Method::GET, &uri, Some(Bytes::new().into()));
+        let credential = self.authenticate(upstream, signed, &mut headers).await?;
+
+        let request = uri.to_string().replacen("http", "ws", 1).into_client_request();
+        let mut request = request.map_err(|_| self.unreachable("its URI is invalid"))?;
+        request.headers_mut().extend(headers);
+        let config = WebSocketConfig::default()
+            .read_buffer_size(READ_BUFFER_BYTES)
+            .max_message_size(Some(MAX_MESSAGE_BYTES));
+        let handshake =
+            async { client_async_with_config(request, connect(backend, uri).await?, Some(config)).await };
+        // A backend may serve HTTP but no WebSocket, so a failure does not count against the circuit breaker.
+        let refusal = match with_timeout(Some(HANDSHAKE_TIMEOUT), handshake).await {
+            Some(Ok((stream, _))) => return Ok(ProviderSocket { stream, _key: credential.into_key() }),
+            Some(Err(Error::Http(response))) => self.refused_handshake(*response, &credential),
+            Some(Err(error)) => {
+                tracing::debug!(backend = %backend.name, %error, "WebSocket handshake failed");
+                self.unreachable("the connection failed")
+            }
+            None => {
+                Refusal::UpstreamTimeout { backend: backend.name.to_string(), timeout: HANDSHAKE_TIMEOUT }
+            }
+        };
+        Err(refusal)
+    }
+
+    fn refused_handshake(
+        &self,
+        response: http::Response<Option<Vec<u8>>>,
+        credential: &Credential,
+    ) -> Refusal {
+        let status = response.status();
+        if status == StatusCode::UNAUTHORIZED && credential.is_gateway_owned() {
+            credential.key().inspect(|key| auth::pause_rejected(key, self.gateway.elapsed_ms()));
+            Refusal::CredentialRejected { backend: self.candidate().backend.name.to_string() }
+        } else if status.is_client_error() || status.is_server_error() {
+            let headers = Box::new(hop::error_headers(response.headers()));
+            // Only the part of the body that arrived with the headers is known.
+            let body =
+                response.into_body().filter(|body| serde_json::from_slice::<serde_json::Value>(body).is_ok());
+            let fallback = r#"{"error":{"message":"the backend refused the WebSocket handshake"}}"#;
+            let body = credential.redact(body.unwrap_or_else(|| fallback.into()).into());
+            Refusal::Upstream { status, headers, body }
+        } else {
+            self.invalid(&format!("status {status} instead of a WebSocket handshake"))
+        }
+    }
+}
+
+async fn connect(backend: &Backend, uri: Uri) -> std::io::Result<Box<dyn Stream>> {
+    let transport = match &backend.endpoints[..] {
+        [only] => TransportConfig::for_endpoint(backend, only),
+        _ => TransportConfig::for_any_host(backend),
+    };
+    let mut connector = Connector::new(&transport.http1_only()).map_err(std::io::Error::other)?;
+    Ok(connector.call(uri).await?.into_inner())
+}

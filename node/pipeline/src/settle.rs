@@ -1,0 +1,154 @@
+//! Settle: returns the response to the client, and settles the reservation when the response ends for any reason.
+
+use std::task::{Context, Poll};
+use std::time::Instant;
+
+use futures_util::future::FutureExt as _;
+use futures_util::stream::StreamExt as _;
+use http_body_util::BodyExt as _;
+use tollgate_crds::{Cost, CostInputs};
+use tollgate_ratelimit::Certainty;
+use tollgate_telemetry::context::{EndReason, RequestContext};
+use tollgate_telemetry::timing::OutputTiming;
+
+use crate::billing::{Admission, AttemptState, Funds};
+use crate::call::MAX_MODEL_BYTES;
+use crate::call::plan::Plan;
+use crate::call::response::ModelResponse;
+use crate::jobs::background::Poller;
+
+/// Settles a request when its response ends. It also settles on drop, so a client that disconnects is charged for the
+/// usage so far.
+pub(crate) struct SettlementGuard {
+    pub(crate) admission: Option<Admission>,
+    /// Takes over the reservation if the provider continues the response in the background.
+    pub(crate) poller: Option<Box<Poller>>,
+    pub(crate) context: RequestContext,
+}
+
+impl Drop for SettlementGuard {
+    /// A metered response is already settled at this point.
+    fn drop(&mut self) {
+        self.finish_unmetered();
+    }
+}
+
+impl SettlementGuard {
+    /// Settles a request that has no tokens. Later calls do nothing.
+    pub(crate) fn finish_unmetered(&mut self) {
+        if let Some(mut admission) = self.admission.take() {
+            self.context.cost_nano_usd = admission.settle_unmetered().or(self.context.cost_nano_usd);
+        }
+    }
+
+    /// Charges a request without tokens as soon as its cost is final, so that other requests do not wait for its stream
+    /// to release quota before an exhausted budget refuses them.
+    pub(crate) fn decide(&mut self, charge: Charge) {
+        let Some(admission) = &mut self.admission else { return };
+        if let Charge::Waived(state) = charge {
+            admission.fail_attempt(state);
+        }
+        if !admission.limits_concurrency() {
+            self.context.cost_nano_usd = admission.settle_unmetered().or(self.context.cost_nano_usd);
+        }
+    }
+
+    /// The request context, for recording the rest of the response.
+    pub(crate) fn context(&mut self) -> &mut RequestContext {
+        &mut self.context
+    }
+
+    /// The reservation, unless the request is settled.
+    pub(crate) const fn admission(&self) -> Option<&Admission> {
+        self.admission.as_ref()
+    }
+
+    /// Polls whether more of the response may be read. Returns `Pending` while reading must wait for an extension.
+    pub(crate) fn poll_funds(&mut self, cx: &mut Context<'_>, metered: &Metered) -> Poll<Funds> {
+        let Some(admission) = &mut self.admission else { return Poll::Ready(Funds::Available) };
+        let funds = admission.poll_funds(cx, metered.response.processor.stats());
+        if funds == Poll::Ready(Funds::Exhausted) {
+            self.context.record_truncation(admission.exhausted_budget());
+        }
+        funds
+    }
+
+    /// Settles the reservation with the metered usage. Later calls do nothing.
+    pub(crate) fn finish(&mut self, metered: &Metered) {
+        let Some(mut admission) = self.admission.take() else { return };
+        let stats = metered.response.processor.stats();
+        if let Some(poller) = self.poller.take().filter(|_| stats.in_background) {
+            self.context.cost_nano_usd = admission.take_cost();
+            return poller.spawn(admission, stats.clone(), &self.context);
+        }
+        let (mut counted, rule) = (admission.count(stats), &metered.plan.rule);
+        let capped_by = admission.capped_by(&counted).filter(|_| self.context.end == EndReason::Complete);
+        self.context.cost_nano_usd = admission.settle(&mut counted, stats, metered.timing);
+        drop(admission);
+        if let Some(exhausted) = capped_by {
+            self.context.record_truncation(exhausted);
+        }
+        if stats.failed && self.context.end == EndReason::Complete {
+            self.context.end = EndReason::UpstreamClosed;
+        }
+        if self.context.is_abandoned {
+            self.context.end = EndReason::ClientGone;
+        }
+
+        let response_model = stats.response_model.as_ref().filter(|model| model.len() <= MAX_MODEL_BYTES);
+        self.context.response_model = response_model.cloned();
+        self.context.record_usage(counted.usage, counted.certainty, metered.timing);
+        if stats.complete && !stats.failed && counted.certainty == Certainty::Reported {
+            self.context.costs = costs(&rule.costs, metered, &self.context);
+        }
+    }
+}
+
+/// Evaluates `llmRequestCosts`, once, at the end of a successful response.
+fn costs(costs: &[Cost], metered: &Metered, context: &RequestContext) -> Vec<(String, Result<u64, String>)> {
+    if costs.is_empty() {
+        return Vec::new();
+    }
+    let rule = &metered.plan.rule;
+    let backend = &rule.candidates[context.candidate].backend.name;
+    let backend = format!("{}.{}", backend.name, backend.namespace);
+    let facts = CostInputs {
+        model: context.request_model(),
+        backend: &backend,
+        route_name: &rule.route.name,
+        usage: metered.response.processor.stats().usage.unwrap_or_default(),
+    };
+    costs.iter().map(|cost| (cost.metadata_key.clone(), cost.evaluate(&facts))).collect()
+}
+
+/// A response that is being metered.
+pub(crate) struct Metered {
+    pub response: ModelResponse,
+    pub(crate) plan: Plan,
+    pub(crate) timing: OutputTiming,
+}
+
+/// Starts metering a response.
+pub(crate) fn observe(response: ModelResponse, plan: Plan) -> Metered {
+    let mut metered = Metered { response, plan, timing: OutputTiming::default() };
+    metered.tick(Instant::now());
+    metered
+}
+
+impl Metered {
+    /// Records the output timing. Call this after each chunk.
+    pub(crate) fn tick(&mut self, now: Instant) {
+        if self.response.processor.stats().output_events > 0 {
+            self.timing.record(now);
+        }
+    }
+}
+
+/// Whether a tool call is charged. A call that ends undecided is.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Charge {
+    Due,
+    /// Due after `REJECTION_TIME`, unless it is waived first.
+    DueSoon,
+    Waived(AttemptState),
+}
