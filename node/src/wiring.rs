@@ -12,25 +12,20 @@ use std::time::{Duration, Instant};
 
 use tokio::net::TcpListener;
 use tokio::signal::unix::{SignalKind, signal};
-use tokio::sync::{Semaphore, watch};
+use tokio::sync::watch;
 use tollgate_admin::starting::StartupServer;
 use tollgate_admin::{self as admin, Admin};
 use tollgate_cluster::run::InquiryHandler;
 use tollgate_config::{self as config, Config, ConfigSources, Reloader, Store, environment};
 use tollgate_crds::Locality;
-use tollgate_identity::key_sets::KeySetCache;
 use tollgate_kubernetes::{self as kubernetes, DifferenceRequests, JoinSecret};
 use tollgate_member::Member;
-use tollgate_pipeline::body_memory::BodyMemory;
-use tollgate_pipeline::gateway::{Gateway, Limits};
+use tollgate_pipeline::gateway::{Gateway, GatewaySetup, Limits};
 use tollgate_pipeline::history::History;
-use tollgate_pipeline::mcp::{self, McpState};
-use tollgate_pipeline::objects::ItemStore;
+use tollgate_pipeline::mcp::{self, McpGateway, McpState};
 use tollgate_pipeline::peer::PeerRequest;
-use tollgate_pipeline::quota::large_reservations::LargeReservations;
 use tollgate_pipeline::route::items;
 use tollgate_pipeline::{jobs, shared_health};
-use tollgate_ratelimit::Slots;
 use tollgate_runtime::files;
 use tollgate_runtime::stop::shutdown_signal;
 use tollgate_runtime::tasks::{Spawner, Tasks};
@@ -38,7 +33,6 @@ use tollgate_runtime::workers::Workers;
 use tollgate_telemetry::metrics::{Gauges, Metrics};
 use tollgate_telemetry::{AccessLog, Sink, Telemetry};
 use tollgate_upstream::Upstreams;
-use tollgate_upstream::retry::RetryBudget;
 
 use crate::listen::{self, Address, ListenerContext};
 use crate::settings::Run;
@@ -113,9 +107,6 @@ const SIGXFSZ: i32 = 25;
 const DRAIN_POLL_INTERVAL: Duration = Duration::from_millis(20);
 /// Time allowed for reporting usage to the cluster after draining.
 const STOP_TIMEOUT: Duration = Duration::from_secs(10);
-/// `--max-running` divided by this is the number of requests that may wait a long time for budget that other requests
-/// have reserved.
-const LONG_WAIT_DIVISOR: u64 = 4;
 
 /// The client and admin listeners. They are bound first, so that a wrong address fails immediately.
 struct BoundListeners {
@@ -143,7 +134,7 @@ impl BoundListeners {
 /// A running node.
 struct Node {
     tasks: Tasks,
-    gateway: Arc<Gateway>,
+    gateway: Arc<McpGateway>,
     workers: Workers,
     telemetry: Arc<Telemetry>,
     drain: watch::Sender<bool>,
@@ -195,24 +186,20 @@ impl Node {
         let history = Arc::new(History::start(settings.history_setup()?, &member, config.clone())?);
         let telemetry =
             Telemetry::new(metrics, access_log(settings, &gauges)?, Arc::clone(&history.incidents))?;
-        let gateway = Arc::new(Gateway {
+        let (limits, mcp) = (limits(settings)?, McpState::new(&member, settings.files()));
+        let parts = GatewaySetup {
             config: config.clone(),
-            mcp: McpState::new(&member, settings.files()),
-            objects: std::sync::OnceLock::new(),
-            items: ItemStore::default(),
             member,
             history,
-            slots: Slots::new(settings.max_running),
             telemetry: Arc::clone(&telemetry),
-            retries: RetryBudget::default(),
-            limits: limits(settings)?,
-            key_sets: KeySetCache::default(),
+            limits,
             started,
-        });
-        spawn_background_tasks((&gateway, &workers), breakers, differences.clone());
+        };
+        let gateway = Arc::new(McpGateway { pipeline: Arc::new(Gateway::new(parts)), mcp });
+        spawn_background_tasks(&gateway, &workers, breakers, differences.clone());
         let ((drain, draining), (serving, is_serving)) = (watch::channel(false), watch::channel(false));
         let admin_state = Admin {
-            gateway: Arc::clone(&gateway),
+            gateway: Arc::clone(&gateway.pipeline),
             prometheus,
             gauges,
             is_serving,
@@ -245,7 +232,7 @@ impl Node {
         let finished = async {
             self.tasks.wait_for_all().await;
             // A request can outlive its connection, for example to read the usage of an abandoned response.
-            while self.gateway.slots.held() > 0 || self.gateway.mcp.pool.serves_peers() {
+            while self.gateway.slots.used() > 0 || self.gateway.mcp.pool.serves_peers() {
                 tokio::time::sleep(DRAIN_POLL_INTERVAL).await;
             }
         };
@@ -259,18 +246,19 @@ impl Node {
 }
 
 fn spawn_background_tasks(
-    (gateway, workers): (&Arc<Gateway>, &Workers),
+    gateway: &Arc<McpGateway>,
+    workers: &Workers,
     breakers: tollgate_upstream::Breakers,
     differences: DifferenceRequests,
 ) {
-    let Gateway { config, member, .. } = &**gateway;
+    let Gateway { config, member, .. } = &*gateway.pipeline;
     member.runtime().spawn(config::budgets::reconcile(config.clone(), Arc::clone(member)));
     member.runtime().spawn(config::expiry::log_warnings(config.clone()));
     member.runtime().spawn(mcp::connection::maintain(Arc::clone(gateway)));
     member.node.inquiry().set_relay_handler(mcp::connection::relay_handler(Arc::clone(gateway)));
-    member.runtime().spawn(shared_health::run(Arc::clone(gateway), breakers));
+    member.runtime().spawn(shared_health::run(Arc::clone(&gateway.pipeline), breakers));
     // Reading the results of a batch takes CPU, which must not delay consensus.
-    workers.next().spawn(jobs::poller::run(Arc::clone(gateway)));
+    workers.next().spawn(jobs::poller::run(Arc::clone(&gateway.pipeline)));
     member.node.inquiry().set_handler(peer_handler(gateway, differences));
 }
 
@@ -311,7 +299,7 @@ fn serve_clients(
     serving: &watch::Sender<bool>,
 ) -> Result<(), String> {
     let address = listener.local_addr().map_err(|error| error.to_string())?;
-    admin::revocation::peers::fetch_at_startup(&context.gateway);
+    admin::revocation::peers::fetch_at_startup(&context.gateway.pipeline);
     let (_never, closed) = watch::channel(false);
     let spawner = context.spawner.clone();
     let node_address = Address { port: address.port(), is_node_address: true };
@@ -343,7 +331,7 @@ fn require_usable_config(settings: &Run, config: &Config) -> Result<(), String> 
 }
 
 /// Handles the requests of other nodes.
-fn peer_handler(gateway: &Arc<Gateway>, differences: DifferenceRequests) -> InquiryHandler {
+fn peer_handler(gateway: &Arc<McpGateway>, differences: DifferenceRequests) -> InquiryHandler {
     let (history, config, gateway) =
         (Arc::clone(&gateway.history), gateway.config.clone(), Arc::clone(gateway));
     Arc::new(move |request: &[u8]| match PeerRequest::decode(request) {
@@ -398,15 +386,13 @@ fn limits(settings: &Run) -> Result<Limits, String> {
             "--body-memory {body_memory} is less than --max-body {max_body}: a body of that size could never be buffered"
         ));
     }
-    let long_wait_slots = usize::try_from(settings.max_running / LONG_WAIT_DIVISOR).unwrap_or(usize::MAX);
     Ok(Limits {
         body_bytes: max_body,
-        body_memory: BodyMemory::new(body_memory),
+        body_memory,
+        requests: usize::try_from(settings.max_running).unwrap_or(usize::MAX),
         client_timeout: settings.client_timeout,
         admission_wait: settings.admission_wait,
         contention_wait: settings.reserved_budget_wait(),
-        large_reservations: LargeReservations::default(),
-        long_waiters: Semaphore::new(long_wait_slots.min(Semaphore::MAX_PERMITS)),
     })
 }
 

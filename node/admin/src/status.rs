@@ -96,7 +96,7 @@ pub(super) async fn ready(Call { admin, .. }: Call) -> Result<String, ApiError> 
         "no configuration yet"
     } else if !*admin.is_serving.borrow() {
         "starting: this node does not accept clients yet"
-    } else if slots.held() >= slots.limit() {
+    } else if slots.used() >= slots.limit() {
         "at the limit of concurrent requests"
     } else if let Some(failure) = admin.gateway.member.failure() {
         return Err(ApiError::unavailable(failure));
@@ -156,7 +156,7 @@ fn warnings(config: &ActiveConfig) -> String {
 
 #[expect(clippy::cast_precision_loss, reason = "running requests are far below 2^52")]
 pub(super) async fn metrics(Call { admin, .. }: Call) -> Metrics {
-    admin.gauges.in_flight.set(admin.gateway.slots.held() as f64);
+    admin.gauges.in_flight.set(admin.gateway.slots.used() as f64);
     let member = &admin.gateway.member;
     cluster_metrics::observe(&member.node, &member.wallet);
     Metrics(admin.prometheus.render() + &super::budget_metrics::render(&admin.gateway.history))
@@ -187,8 +187,8 @@ pub(super) async fn status(Call { admin, .. }: Call) -> Json<Status> {
         version: env!("CARGO_PKG_VERSION"),
         uptime_s: now_ms / 1_000,
         draining: *admin.draining.borrow(),
-        running_requests: admin.gateway.slots.held(),
-        most_running_requests: admin.gateway.slots.limit(),
+        running_requests: admin.gateway.slots.used() as u64,
+        most_running_requests: admin.gateway.slots.limit() as u64,
         config: ConfigStatus {
             revision: config.revision,
             problems: config.problems.iter().map(ConfigProblem::from).collect(),

@@ -3,47 +3,42 @@
 use std::sync::{Arc, OnceLock};
 use std::time::{Duration, Instant};
 
-use tokio::sync::Semaphore;
 use tollgate_config::Config;
 use tollgate_identity::key_sets::KeySetCache;
 use tollgate_member::Member;
-use tollgate_ratelimit::Slots;
 use tollgate_telemetry::Telemetry;
 use tollgate_upstream::retry::RetryBudget;
 
-use super::mcp::McpState;
 use super::objects::{ItemStore, ObjectCipher};
-use crate::body_memory::BodyMemory;
 use crate::history::History;
+use crate::pools::{Pool, Principals, Resource};
 use crate::quota::large_reservations::LargeReservations;
 
-/// Limits on the resources that clients can occupy on this node.
-#[derive(Debug)]
+/// The limits that a node is started with.
+#[derive(Clone, Copy, Debug)]
 pub struct Limits {
     /// The max size of a request body, unless the listener sets another.
     pub body_bytes: usize,
-    /// Limits the total size of all request bodies.
-    pub body_memory: Arc<BodyMemory>,
+    /// The max memory of all request bodies and their copies.
+    pub body_memory: usize,
+    /// The max number of in-flight requests.
+    pub requests: usize,
     /// How long a client may stay idle, or stop reading its response.
     pub client_timeout: Duration,
     /// How long a request may wait for the cluster to grant a lease. None derives it from the round-trip time.
     pub admission_wait: Option<Duration>,
     /// How long a request may wait for quota that other requests have reserved.
     pub contention_wait: Duration,
-    /// Limits how many requests wait longer than `admission_wait`, so that waiting requests do not fill
-    /// `Gateway::slots`.
-    pub long_waiters: Semaphore,
-    /// The budgets that recently had a large reservation, which could take the quota that a small reservation needs to
-    /// grow.
-    pub large_reservations: LargeReservations,
 }
 
-impl Limits {
-    /// The max body size on a listener with the given limit. It never exceeds the total body memory.
-    pub fn body_bytes(&self, listener_limit: Option<u64>) -> usize {
-        let wanted = listener_limit.map(|bytes| usize::try_from(bytes).unwrap_or(usize::MAX));
-        wanted.unwrap_or(self.body_bytes).min(self.body_memory.limit())
-    }
+/// The node's components that the pipeline uses.
+pub struct GatewaySetup {
+    pub config: Config,
+    pub member: Arc<Member>,
+    pub history: Arc<History>,
+    pub telemetry: Arc<Telemetry>,
+    pub limits: Limits,
+    pub started: Instant,
 }
 
 /// The shared state of one node's request pipeline.
@@ -52,24 +47,52 @@ pub struct Gateway {
     /// This node's cluster membership and wallet.
     pub member: Arc<Member>,
     pub history: Arc<History>,
-    /// Limits the number of in-flight requests.
-    pub slots: Arc<Slots>,
     pub telemetry: Arc<Telemetry>,
-    pub retries: RetryBudget,
     pub limits: Limits,
+    /// In-flight requests.
+    pub slots: Arc<Pool>,
+    pub body_memory: Arc<Pool>,
+    /// Requests that wait longer than the admission wait. They are limited, so that they do not fill `slots`.
+    pub(crate) long_waiters: Arc<Pool>,
+    pub(crate) principals: Principals,
+    /// The budgets that recently had a large reservation, which could take the quota that a small one needs to grow.
+    pub(crate) large_reservations: LargeReservations,
+    pub(crate) retries: RetryBudget,
     pub key_sets: KeySetCache,
-    pub mcp: McpState,
     /// Created at its first use, because its key may be in the replicated state.
-    pub objects: OnceLock<Arc<ObjectCipher>>,
-    pub items: ItemStore,
+    objects: OnceLock<Arc<ObjectCipher>>,
+    pub(crate) items: Arc<ItemStore>,
     pub started: Instant,
 }
+
+/// One in this many in-flight requests may wait a long time for quota.
+const LONG_WAIT_DIVISOR: usize = 4;
 
 /// The default admission wait: a fixed time plus a number of round trips. A lease batch takes two round trips, and a
 /// request may have to wait for a batch in flight, a lease recall and a retry.
 const ADMISSION_WAIT: (Duration, u32) = (Duration::from_millis(250), 10);
 
 impl Gateway {
+    pub fn new(GatewaySetup { config, member, history, telemetry, limits, started }: GatewaySetup) -> Self {
+        Self {
+            config,
+            member,
+            history,
+            telemetry,
+            limits,
+            slots: Pool::new(Resource::Requests, limits.requests),
+            body_memory: Pool::with_min_share(Resource::Memory, limits.body_memory, limits.body_bytes),
+            long_waiters: Pool::new(Resource::Waiters, limits.requests / LONG_WAIT_DIVISOR),
+            principals: Principals::default(),
+            large_reservations: LargeReservations::default(),
+            retries: RetryBudget::default(),
+            key_sets: KeySetCache::default(),
+            objects: OnceLock::new(),
+            items: Arc::default(),
+            started,
+        }
+    }
+
     /// The cipher for the IDs of stored objects.
     pub fn cipher(&self) -> &Arc<ObjectCipher> {
         self.objects.get_or_init(|| Arc::new(ObjectCipher::new(self.member.node.object_key())))

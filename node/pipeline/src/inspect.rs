@@ -1,14 +1,14 @@
-//! External authorization: asks the service of a policy's `extAuth`, and applies its decision.
+//! Inspect: shows a call to the service of a policy's `extAuth`, and applies its decision.
+
+use std::sync::Arc;
 
 use bytes::Bytes;
 use http::{HeaderMap, HeaderName, header};
 use hyper::body::Body as _;
-use tollgate_config::ActiveConfig;
-use tollgate_crds::{ExtAuth, MODEL_HEADER, Protocol};
+use tollgate_crds::{Access, ExtAuth, MODEL_HEADER, Protocol};
 use tollgate_upstream::ext_auth::{self, CheckedRequest, Decision};
 
-use crate::call::Call;
-use crate::gateway::Gateway;
+use crate::call::{Call, Ingress};
 use crate::headers::hop;
 use crate::refusal::Refusal;
 
@@ -35,15 +35,20 @@ impl HeaderChanges {
     }
 }
 
-/// Checks a request whose rule is known.
-pub(crate) async fn authorize(
-    node: (&Gateway, &ActiveConfig),
+/// The max size of the bodies that the service of `access` reads, if it reads any.
+pub(crate) fn max_body_bytes(access: Option<&Arc<Access>>) -> Option<usize> {
+    access?.external.as_ref()?.max_body_bytes
+}
+
+/// Checks a call whose rule is known.
+pub(crate) async fn check(
+    ingress: Ingress<'_>,
     settings: &ExtAuth,
     call: &Call,
 ) -> Result<HeaderChanges, Refusal> {
     let body = match settings.max_body_bytes {
         None => Bytes::new(),
-        Some(_) if call.unread_body.as_ref().is_some_and(|unread| !unread.body.is_end_stream()) => {
+        Some(_) if call.unread_body.as_ref().is_some_and(|unread| !unread.is_end_stream()) => {
             tracing::warn!(
                 "extAuth.bodyToExtAuth is supported only for model requests: refusing a request with a body"
             );
@@ -61,12 +66,12 @@ pub(crate) async fn authorize(
         source: call.source,
         is_tls: call.inbound_port.protocol == Protocol::Https,
     };
-    check(node, settings, request).await
+    ask(ingress, settings, request).await
 }
 
 /// Asks the service's backends in order, until one decides.
-pub(crate) async fn check(
-    (gateway, config): (&Gateway, &ActiveConfig),
+async fn ask(
+    Ingress { gateway, config, .. }: Ingress<'_>,
     settings: &ExtAuth,
     request: CheckedRequest<'_>,
 ) -> Result<HeaderChanges, Refusal> {

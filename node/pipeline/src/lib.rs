@@ -1,20 +1,12 @@
-//! The request pipeline. Each step has a folder, and each step's result is the next one's argument:
+//! The request pipeline. A protocol turns its wire format into [`call::Call`]s, and the [`driver`] runs the steps:
 //!
 //! ```text
-//!  accept → identify → route → admit → translate → forward ⇄ stream → meter → settle
-//!   http     key/JWT    rule    reserve   dialect    backend    bytes    usage   ledger
+//! accept → authenticate → inspect → authorize → route → admit → translate → send ⇄ relay → settle
+//!  body     key or JWT     extAuth   limitedTo   rule    reserve  dialect     backend bytes   ledger
 //! ```
 //!
-//! Model calls, HTTPRoute requests and MCP messages are the three kinds of request ([`accept::Kind`]). They share
-//! authentication, routing, admission, the upstream call and settlement. Only model calls are translated and metered.
-//! The response body owns every permit, and the reservation if it is still open, until its last byte.
-//!
-//! Requests about stored objects name no model and cost nothing. [`objects`] serves them after authentication, and also
-//! replaces the objects' IDs in model calls.
-//!
-//! On a [`websocket`] connection, each turn is a model call of its own.
-//!
-//! A future is as large as its largest branch, and is copied when it is created. Rare branches are therefore boxed.
+//! The steps are private. They import the shared types, such as `call` and `billing`, and not each other. Only `relay`
+//! imports `settle`, because the response body owns the reservation and every permit until its last byte.
 
 #![warn(warnings)]
 #![allow(missing_docs, reason = "the crate is internal, and a field whose name says enough has no comment")]
@@ -23,8 +15,8 @@
 pub mod accept;
 pub mod admit;
 mod authenticate;
+mod authorize;
 mod billing;
-pub mod body_memory;
 pub mod call;
 mod detach;
 pub mod dispatch;
@@ -37,13 +29,18 @@ pub mod jobs;
 pub mod mcp;
 pub mod objects;
 pub mod peer;
+mod pools;
 pub mod protocols;
 pub mod quota;
 pub mod refusal;
 mod relay;
+mod retry;
 pub mod route;
 mod send;
 mod settle;
 pub mod shared_health;
 mod timeouts;
 mod translate;
+
+/// Calls an identity provider, and carries no content.
+pub use tollgate_upstream::exchange_token;

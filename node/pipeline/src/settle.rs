@@ -1,4 +1,4 @@
-//! Settle: returns the response to the client, and settles the reservation when the response ends for any reason.
+//! Settle: charges a call and records it when its response ends, for any reason.
 
 use std::task::{Context, Poll};
 use std::time::Instant;
@@ -6,23 +6,22 @@ use std::time::Instant;
 use futures_util::future::FutureExt as _;
 use futures_util::stream::StreamExt as _;
 use http_body_util::BodyExt as _;
-use tollgate_crds::{Cost, CostInputs};
+use tollgate_api::exchange::ResponseStats;
+use tollgate_crds::CostInputs;
 use tollgate_ratelimit::Certainty;
 use tollgate_telemetry::context::{EndReason, RequestContext};
 use tollgate_telemetry::timing::OutputTiming;
 
 use crate::billing::{Admission, AttemptState, Funds};
 use crate::call::MAX_MODEL_BYTES;
-use crate::call::plan::Plan;
 use crate::call::response::ModelResponse;
-use crate::jobs::background::Poller;
 
 /// Settles a request when its response ends. It also settles on drop, so a client that disconnects is charged for the
 /// usage so far.
 pub(crate) struct SettlementGuard {
     pub(crate) admission: Option<Admission>,
     /// Takes over the reservation if the provider continues the response in the background.
-    pub(crate) poller: Option<Box<Poller>>,
+    pub(crate) handover: Option<Handover>,
     pub(crate) context: RequestContext,
 }
 
@@ -33,7 +32,18 @@ impl Drop for SettlementGuard {
     }
 }
 
+/// Takes the reservation of an unfinished response, with its stats so far.
+pub(crate) type Handover = Box<dyn FnOnce(Admission, ResponseStats, &RequestContext) + Send + Sync>;
+
 impl SettlementGuard {
+    pub(crate) const fn new(
+        admission: Admission,
+        handover: Option<Handover>,
+        context: RequestContext,
+    ) -> Self {
+        Self { admission: Some(admission), handover, context }
+    }
+
     /// Settles a request that has no tokens. Later calls do nothing.
     pub(crate) fn finish_unmetered(&mut self) {
         if let Some(mut admission) = self.admission.take() {
@@ -75,15 +85,19 @@ impl SettlementGuard {
 
     /// Settles the reservation with the metered usage. Later calls do nothing.
     pub(crate) fn finish(&mut self, metered: &Metered) {
+        self.finish_with(metered.response.processor.stats(), metered.timing);
+    }
+
+    /// Like `finish`, for a response that is not an HTTP body.
+    pub(crate) fn finish_with(&mut self, stats: &ResponseStats, timing: OutputTiming) {
         let Some(mut admission) = self.admission.take() else { return };
-        let stats = metered.response.processor.stats();
-        if let Some(poller) = self.poller.take().filter(|_| stats.in_background) {
+        if let Some(handover) = self.handover.take().filter(|_| stats.in_background) {
             self.context.cost_nano_usd = admission.take_cost();
-            return poller.spawn(admission, stats.clone(), &self.context);
+            return handover(admission, stats.clone(), &self.context);
         }
-        let (mut counted, rule) = (admission.count(stats), &metered.plan.rule);
+        let mut counted = admission.count(stats);
         let capped_by = admission.capped_by(&counted).filter(|_| self.context.end == EndReason::Complete);
-        self.context.cost_nano_usd = admission.settle(&mut counted, stats, metered.timing);
+        self.context.cost_nano_usd = admission.settle(&mut counted, stats, timing);
         drop(admission);
         if let Some(exhausted) = capped_by {
             self.context.record_truncation(exhausted);
@@ -97,40 +111,37 @@ impl SettlementGuard {
 
         let response_model = stats.response_model.as_ref().filter(|model| model.len() <= MAX_MODEL_BYTES);
         self.context.response_model = response_model.cloned();
-        self.context.record_usage(counted.usage, counted.certainty, metered.timing);
+        self.context.record_usage(counted.usage, counted.certainty, timing);
         if stats.complete && !stats.failed && counted.certainty == Certainty::Reported {
-            self.context.costs = costs(&rule.costs, metered, &self.context);
+            self.context.costs = costs(stats, &self.context);
         }
     }
 }
 
 /// Evaluates `llmRequestCosts`, once, at the end of a successful response.
-fn costs(costs: &[Cost], metered: &Metered, context: &RequestContext) -> Vec<(String, Result<u64, String>)> {
-    if costs.is_empty() {
-        return Vec::new();
-    }
-    let rule = &metered.plan.rule;
+fn costs(stats: &ResponseStats, context: &RequestContext) -> Vec<(String, Result<u64, String>)> {
+    let Some(rule) = context.rule.as_ref().filter(|rule| !rule.costs.is_empty()) else { return Vec::new() };
     let backend = &rule.candidates[context.candidate].backend.name;
     let backend = format!("{}.{}", backend.name, backend.namespace);
     let facts = CostInputs {
         model: context.request_model(),
         backend: &backend,
         route_name: &rule.route.name,
-        usage: metered.response.processor.stats().usage.unwrap_or_default(),
+        usage: stats.usage.unwrap_or_default(),
     };
-    costs.iter().map(|cost| (cost.metadata_key.clone(), cost.evaluate(&facts))).collect()
+    rule.costs.iter().map(|cost| (cost.metadata_key.clone(), cost.evaluate(&facts))).collect()
 }
 
 /// A response that is being metered.
 pub(crate) struct Metered {
     pub response: ModelResponse,
-    pub(crate) plan: Plan,
+
     pub(crate) timing: OutputTiming,
 }
 
 /// Starts metering a response.
-pub(crate) fn observe(response: ModelResponse, plan: Plan) -> Metered {
-    let mut metered = Metered { response, plan, timing: OutputTiming::default() };
+pub(crate) fn observe(response: ModelResponse) -> Metered {
+    let mut metered = Metered { response, timing: OutputTiming::default() };
     metered.tick(Instant::now());
     metered
 }
@@ -146,7 +157,7 @@ impl Metered {
 
 /// Whether a tool call is charged. A call that ends undecided is.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Charge {
+pub enum Charge {
     Due,
     /// Due after `REJECTION_TIME`, unless it is waived first.
     DueSoon,

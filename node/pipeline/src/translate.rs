@@ -53,14 +53,12 @@ pub(crate) fn prepare(
         headers.insert(MODEL_HEADER, value);
     }
     complete_headers(&mut headers, upstream.headers, (candidate, &call.headers))?;
-    let client_aws_keys = credentials::client_aws_keys(backend, &call.headers)
-        .map_err(|reason| no_credential(backend, reason))?;
+    credentials::client_aws_keys(backend, &call.headers).map_err(|reason| no_credential(backend, reason))?;
     Ok(PreparedRequest {
         path: upstream.path,
         headers,
         body: upstream.body,
         response_context: upstream.response_context,
-        client_aws_keys,
         may_fall_back_to_chat: upstream.may_fall_back_to_chat,
         added_fields: upstream.added,
         output_cap: upstream.output_cap,

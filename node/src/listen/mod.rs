@@ -19,7 +19,7 @@ use std::time::Duration;
 use tokio::net::{TcpListener, TcpStream};
 use tokio::sync::{Semaphore, watch};
 use tollgate_config::ActiveConfig;
-use tollgate_pipeline::gateway::Gateway;
+use tollgate_pipeline::mcp::McpGateway;
 use tollgate_runtime::tasks::Spawner;
 use tollgate_runtime::workers::Workers;
 
@@ -50,7 +50,7 @@ pub(crate) struct Address {
 /// State shared by all listening sockets and their connections.
 #[derive(Clone)]
 pub(crate) struct ListenerContext {
-    pub(crate) gateway: Arc<Gateway>,
+    pub(crate) gateway: Arc<McpGateway>,
     pub(crate) certificates: Certificates,
     pub(crate) workers: Workers,
     pub(crate) spawner: Spawner,
@@ -61,7 +61,7 @@ pub(crate) struct ListenerContext {
 
 impl ListenerContext {
     pub(crate) fn new(
-        gateway: Arc<Gateway>,
+        gateway: Arc<McpGateway>,
         workers: Workers,
         spawner: Spawner,
         draining: watch::Receiver<bool>,

@@ -147,7 +147,7 @@ impl RequestContext {
     /// Moves the context out, so that the response body can own it. The placeholder that remains records nothing.
     #[must_use]
     pub fn take(&mut self) -> Self {
-        let placeholder = Self::empty((Arc::clone(&self.request_id), self.started), self.dialect, self.peer);
+        let placeholder = self.unrecorded();
         std::mem::replace(self, placeholder)
     }
 
@@ -159,6 +159,12 @@ impl RequestContext {
         (part.path, part.rule) = (self.path.clone(), self.rule.clone());
         (part.consumer, part.api_key) = (self.consumer.clone(), self.api_key.clone());
         part
+    }
+
+    /// A context that records nothing, for steps whose outcome is logged with this request.
+    #[must_use]
+    pub fn unrecorded(&self) -> Self {
+        Self::empty((Arc::clone(&self.request_id), self.started), self.dialect, self.peer)
     }
 
     /// Drops the context without recording it.

@@ -6,7 +6,7 @@ use bytes::Bytes;
 use flate2::bufread::MultiGzDecoder;
 use http::{HeaderMap, header};
 
-use crate::body_memory::{MemoryFull, MemoryPermit};
+use crate::pools::Permit;
 use crate::refusal::Refusal;
 
 /// The number of bytes to decompress between two checks of the limits.
@@ -40,8 +40,8 @@ impl Encoding {
 pub(super) async fn gunzip(
     body: Bytes,
     limit: usize,
-    mut permit: MemoryPermit,
-) -> Result<(Bytes, MemoryPermit), Refusal> {
+    mut permit: Permit,
+) -> Result<(Bytes, Permit), Refusal> {
     let invalid =
         |error: std::io::Error| Refusal::UnreadableBody { reason: format!("invalid gzip data: {error}") };
     let decompress = move || {
@@ -50,9 +50,7 @@ pub(super) async fn gunzip(
             match decoder.by_ref().take(STEP_BYTES).read_to_end(&mut decompressed).map_err(invalid)? {
                 0 => return Ok((decompressed.into(), permit)),
                 _ if decompressed.len() > limit => return Err(Refusal::TooLarge { limit }),
-                read => {
-                    permit.grow(read).map_err(|MemoryFull { limit }| Refusal::BodyMemoryFull { limit })?;
-                }
+                read => permit.grow(read)?,
             }
         }
     };

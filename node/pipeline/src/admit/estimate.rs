@@ -26,8 +26,7 @@ use crate::billing::grow::ReservationGrowth;
 use crate::billing::usage_bound::{ToolUses, UsageBound};
 use crate::call::kind::Kind;
 use crate::call::plan::Routed;
-use crate::call::upstream_request::{self, RequestOptions};
-use crate::driver::token_count;
+use crate::call::upstream_request::{self, InputCounter, RequestOptions};
 use crate::quota::{self, Account, Share};
 use crate::refusal::Refusal;
 use crate::refusal::budget::BudgetRefusal;
@@ -127,8 +126,8 @@ impl<'a> CostEstimate<'a> {
         let usual_uses = || account.usage_stats.tool_uses(QUANTILES[0]).unwrap_or(DEFAULT_TOOL_USES);
         // Completions, embeddings and rerank take several inputs, and the context window limits each input separately.
         let is_one_prompt = !matches!(
-            self.routed.call.kind,
-            Kind::Model(Endpoint::Completions | Endpoint::Embeddings | Endpoint::Rerank)
+            self.routed.call.kind.endpoint(),
+            Some(Endpoint::Completions | Endpoint::Embeddings | Endpoint::Rerank)
         );
         let max_tokens = || {
             prompt.max_tokens(model, account).min(if is_one_prompt {
@@ -157,7 +156,8 @@ impl<'a> CostEstimate<'a> {
         let request = &self.prompt.request;
         self.counts_usage()
             && self.account.price.as_ref().is_some_and(|price| price.prices.rates.modalities.has_input())
-            && (request.has_references
+            && (self.routed.call.kind == Kind::Realtime
+                || request.has_references
                 || request.is_continuation
                 || bound::may_have_media(&self.routed.call.body))
     }
@@ -169,10 +169,7 @@ impl<'a> CostEstimate<'a> {
 
     /// The endpoint of a model call that produces output tokens.
     fn generating_endpoint(&self) -> Option<Endpoint> {
-        match self.routed.call.kind {
-            Kind::Model(endpoint) => endpoint.has_output().then_some(endpoint),
-            Kind::Http | Kind::Mcp | Kind::Object(_) => None,
-        }
+        self.routed.call.kind.endpoint().filter(|endpoint| endpoint.has_output())
     }
 
     fn max_response_length(&self) -> u64 {
@@ -202,7 +199,7 @@ impl<'a> CostEstimate<'a> {
         let plan = self.routed.plan;
         let prices = &plan.config.snapshot.quota.prices;
         let bill = Bill::new((&plan.rule, self.candidate), &self.account, prices, plan.terms);
-        if plan.is_batch { bill.for_batch(&self.model) } else { bill }
+        if matches!(self.routed.call.kind, Kind::BatchLine(_)) { bill.for_batch(&self.model) } else { bill }
     }
 
     /// The max length of the response, and the cap that the upstream needs to guarantee it.
@@ -230,7 +227,7 @@ impl<'a> CostEstimate<'a> {
     }
 
     /// Replaces the cheap bounds of the input with counts.
-    pub(super) async fn refine(&mut self) -> Result<(), Refusal> {
+    pub(super) async fn refine(&mut self, counter: InputCounter) -> Result<(), Refusal> {
         self.is_refined = true;
         let Kind::Model(endpoint) = self.routed.call.kind else { return Ok(()) };
         if self.is_full || !self.counts_usage() || self.routed.call.peek.form.is_some() {
@@ -243,8 +240,7 @@ impl<'a> CostEstimate<'a> {
             ..UsageBound::default()
         };
         if self.prompt.is_uncertain() && !self.fits(&self.bound, UNCERTAIN_SHARE) && self.fits(&text, 1) {
-            self.prompt.reported =
-                Box::pin(token_count::count_input(self.routed, endpoint, self.candidate)).await;
+            self.prompt.reported = counter(self.routed, self.candidate).await;
         }
         Ok(())
     }
@@ -328,7 +324,7 @@ impl<'a> CostEstimate<'a> {
 
     /// Whether this request or a recent one reserves far more of its budgets than it is likely to use.
     pub(super) fn has_large_reservations(&self) -> bool {
-        let large = &self.routed.gateway.limits.large_reservations;
+        let large = &self.routed.gateway.large_reservations;
         let is_large =
             !self.is_stoppable() || self.prompt.is_uncertain() || !self.prompt.request.hosted.is_empty();
         // Record this before the reservation is granted. Otherwise streams admitted meanwhile would reserve too little.

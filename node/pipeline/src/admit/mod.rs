@@ -9,66 +9,91 @@
 
 mod decision;
 mod estimate;
-mod pinned;
 pub(crate) mod preview;
 mod prompt;
 pub(crate) mod reserve;
 
-use std::sync::Arc;
 use std::time::Instant;
 
+use tollgate_crds::Candidate;
 use tollgate_ratelimit::budget::OnExhausted;
+use tollgate_ratelimit::response::{DeliveryMode, has_headroom};
 use tollgate_telemetry::context::RequestContext;
 
 use crate::billing::active::ActiveReservation;
-use crate::billing::{Admission, AttemptState};
+use crate::billing::job::JobCost;
+use crate::billing::{Admission, bill};
 use crate::call::choice::{self, Tried};
+use crate::call::kind::Step;
 use crate::call::plan::Routed;
+use crate::call::upstream_request::InputCounter;
+use crate::quota;
 use crate::refusal::Refusal;
 use reserve::{Denial, OtherCandidates, covers, reserve_for};
 
-/// Reserves for the first candidate whose budgets can pay for the request.
-pub(crate) async fn reserve(routed: Routed<'_>, context: &mut RequestContext) -> Result<Admission, Refusal> {
-    let Routed { gateway, plan, call } = routed;
-    let admission = |slot, active, candidate, skipped| Admission {
-        slot,
-        active,
-        candidate,
-        skipped,
-        attempt: AttemptState::NotStarted,
-        was_sent: Arc::default(),
-        early_usage: None,
-        prepaid: Vec::new(),
-        config: Arc::clone(&plan.config),
-        kind: call.kind,
-        rule: Arc::clone(&plan.rule),
-        terms: plan.terms,
-        member: Arc::clone(&gateway.member),
-        request_bytes: call.body.len(),
-        cost_nano_usd: None,
-    };
-    if plan.is_free {
-        return Ok(admission(None, None, 0, Tried::new()));
+/// Takes a slot, and reserves for the first candidate whose budgets can pay for the call.
+pub(crate) async fn reserve(
+    routed: Routed<'_>,
+    counter: InputCounter,
+    context: &mut RequestContext,
+) -> Result<Admission, Refusal> {
+    let (Routed { gateway, plan, call }, started) = (routed, Instant::now());
+    let slot = call.kind.passes(Step::Slot).then(|| gateway.slots.take(call.memory.principal()));
+    let mut admission = Admission::new(routed, slot.transpose()?);
+    if !call.kind.passes(Step::Budgets) {
+        return Ok(admission);
     }
-    let started = Instant::now();
-    let slot = gateway.slots.reserve();
-    let slot = slot.map_err(|tollgate_ratelimit::Refused::Busy { limit }| Refusal::Busy { limit })?;
     let needs_fallback = plan.affinity.needs_context_fallback(&plan.rule.candidates);
-    let mut skipped: Tried = plan
-        .rule
-        .candidates
-        .iter()
-        .map(|candidate| candidate.is_context_fallback && !needs_fallback)
-        .collect();
-    let (candidate, active) = reserve_any(routed, &mut skipped, context).await?;
+    let is_skipped = |candidate: &Candidate| {
+        (candidate.is_context_fallback && !needs_fallback) || !call.kind.is_served_by(candidate)
+    };
+    let mut skipped: Tried = plan.rule.candidates.iter().map(is_skipped).collect();
+    let (candidate, active) = match plan.pinned {
+        Some(candidate) => {
+            let active = Box::pin(reserve_for(routed, candidate, OtherCandidates::None, counter)).await;
+            (candidate, active.inspect_err(|denial| denial.record(gateway)).map_err(|denial| denial.refusal)?)
+        }
+        None => reserve_any(routed, &mut skipped, counter, context).await?,
+    };
     skipped[candidate] = false;
+    (admission.candidate, admission.active, admission.skipped) = (candidate, Some(active), skipped);
     context.admission_duration = Some(started.elapsed());
-    Ok(admission(Some(slot), Some(active), candidate, skipped))
+    Ok(admission)
+}
+
+/// Moves the reservation to `candidate` for the next attempt.
+pub(crate) async fn switch_candidate(
+    admission: &mut Admission,
+    routed: Routed<'_>,
+    candidate: usize,
+    counter: InputCounter,
+) -> Result<(), Refusal> {
+    if !admission.keep_for(candidate) {
+        let active = Box::pin(reserve_for(routed, candidate, OtherCandidates::None, counter)).await;
+        admission.active = Some(active.map_err(|denial| denial.refusal)?);
+    }
+    Ok(())
+}
+
+/// Adds one line of a batch to the batch's cost. Returns the output cap to send with it.
+pub(crate) async fn add_to_job(
+    cost: &mut JobCost,
+    routed: Routed<'_>,
+    candidate: usize,
+) -> Result<Option<u64>, Refusal> {
+    let estimate = reserve::estimate(routed, candidate).await?;
+    let (length, cap) = estimate.longest();
+    let requested = &routed.call.peek.model;
+    let upstream = routed.plan.rule.candidates[candidate].model(requested);
+    let parts = estimate.account.shares.iter().zip(estimate.amounts(length)?);
+    cost.add_request((requested, &upstream), parts, &estimate.intent(length));
+    Ok(cap)
 }
 
 async fn reserve_any(
     routed: Routed<'_>,
     skipped: &mut Tried,
+    counter: InputCounter,
     context: &mut RequestContext,
 ) -> Result<(usize, Box<ActiveReservation>), Refusal> {
     let Routed { gateway, plan, call } = routed;
@@ -80,7 +105,10 @@ async fn reserve_any(
         } else {
             OtherCandidates::Available
         };
-        match reserve_for(routed, candidate, others).await.inspect_err(|denial| denial.record(gateway)) {
+        match reserve_for(routed, candidate, others, counter)
+            .await
+            .inspect_err(|denial| denial.record(gateway))
+        {
             Ok(active) => return Ok((candidate, active)),
             Err(denial) if denial.on_exhausted == OnExhausted::Refuse => return Err(denial.refusal),
             Err(denial) => {
@@ -97,7 +125,7 @@ async fn reserve_any(
         return Err(denial.refusal);
     }
     // No other candidate is available, so wait for other requests to release the first candidate's budget.
-    let active = Box::pin(reserve_for(routed, candidate, OtherCandidates::None))
+    let active = Box::pin(reserve_for(routed, candidate, OtherCandidates::None, counter))
         .await
         .map_err(|denial| denial.refusal)?;
     context.failed_attempts.clear();
@@ -114,4 +142,26 @@ fn skip_equivalent(routed: Routed<'_>, refused: usize, denial: &Denial, skipped:
             *is_skipped = denial.share.as_ref().is_none_or(|share| covers(share, routed, index));
         }
     }
+}
+
+/// For a turn without an output cap, the index of a budget that has too little left to reserve the model's longest
+/// response and still serve other requests. The turn then gets `cap`, the next shorter limit that the API has.
+pub(crate) async fn scarce_budget(
+    routed: Routed<'_>,
+    candidate: usize,
+    cap: u64,
+) -> Result<Option<usize>, Refusal> {
+    if routed.call.peek.output_cap.is_some() {
+        return Ok(None);
+    }
+    let estimate = reserve::estimate(routed, candidate).await?;
+    let (longest, _) = estimate.longest();
+    let mut parts = estimate.account.shares.iter().zip(estimate.amounts(longest)?);
+    let scarce = parts.position(|(share, amount)| {
+        let available = || quota::available(&routed.gateway.member, share, 0);
+        bill::is_enforced(&share.budget)
+            && bill::counts_output(&share.budget)
+            && !has_headroom(amount, available(), DeliveryMode::NonStreaming)
+    });
+    Ok(scarce.filter(|_| longest > cap))
 }

@@ -8,6 +8,7 @@ use super::reserve::estimate;
 use crate::billing::bill;
 use crate::call::choice::{self, Tried};
 use crate::call::plan::Routed;
+use crate::call::upstream_request::InputCounter;
 use crate::quota::{self, Share};
 use crate::refusal::Refusal;
 use crate::refusal::budget::BudgetRefusal;
@@ -18,10 +19,10 @@ pub(crate) type Unpaid = (Refusal, OnExhausted);
 
 /// Checks that the budgets could pay for the request at `candidate`, once running requests have released their
 /// reservations.
-pub(crate) async fn check(routed: Routed<'_>, candidate: usize) -> Result<(), Unpaid> {
+pub(crate) async fn check(routed: Routed<'_>, candidate: usize, counter: InputCounter) -> Result<(), Unpaid> {
     let (member, refuse) = (&routed.gateway.member, |refusal| (refusal, OnExhausted::Refuse));
     let mut estimate = estimate(routed, candidate).await.map_err(refuse)?;
-    estimate.refine().await.map_err(refuse)?;
+    estimate.refine(counter).await.map_err(refuse)?;
     estimate.update_bound();
     let smallest =
         estimate.decide(Stage::Counted { max_length: u64::MAX }).last().map_or(0, |size| size.length);

@@ -7,7 +7,6 @@ use tollgate_api::endpoint::Endpoint;
 use tollgate_runtime::compute;
 
 use crate::call::Call;
-use crate::call::kind::Kind;
 use crate::call::plan::Routed;
 use crate::quota::Account;
 use crate::refusal::Refusal;
@@ -47,12 +46,12 @@ impl Prompt {
         // Without budgets, only an estimate of the input is needed. The size of a file does not indicate its tokens.
         let needs_inspection =
             || !account.covering.is_empty() || peek.form.is_some() || bound::may_have_attachments(body);
-        let request = match call.kind {
-            Kind::Model(endpoint) if needs_inspection() => {
+        let request = match call.kind.endpoint() {
+            Some(endpoint) if needs_inspection() => {
                 bound::bound_peeked(endpoint, peek, body, account.facts.images())
             }
-            Kind::Model(_) => Bound::from_input(body.len() as u64),
-            Kind::Http | Kind::Mcp | Kind::Object(_) => Bound::from_input(0),
+            Some(_) => Bound::from_input(body.len() as u64),
+            None => Bound::from_input(0),
         };
         let conversation = || account.usage_stats.conversation(&bound::previous_response(body)?);
         let stored = if request.is_continuation { conversation() } else { Some(0) };

@@ -23,6 +23,7 @@ use super::estimate::{CostEstimate, QUANTILES, Stage};
 use crate::billing::account::account;
 use crate::billing::active::ActiveReservation;
 use crate::call::plan::Routed;
+use crate::call::upstream_request::InputCounter;
 use crate::gateway::Gateway;
 use crate::quota::{self, Remaining, Share};
 use crate::refusal::Refusal;
@@ -107,6 +108,7 @@ pub(crate) async fn reserve_for(
     routed: Routed<'_>,
     candidate: usize,
     others: OtherCandidates,
+    counter: InputCounter,
 ) -> Result<Box<ActiveReservation>, Denial> {
     let (gateway, estimate) = (routed.gateway, estimate(routed, candidate).await?);
     let wait = gateway.admission_wait();
@@ -126,7 +128,7 @@ pub(crate) async fn reserve_for(
         contention = Some(last_denial).filter(Denial::is_temporary);
     }
     let count_started = Instant::now();
-    Box::pin(pending.estimate.refine()).await?;
+    Box::pin(pending.estimate.refine(counter)).await?;
     let counting = count_started.elapsed(); // Not part of the wait.
     deadline += counting;
     pending.final_deadline += counting;
@@ -260,7 +262,7 @@ impl PendingReservation<'_> {
         others: OtherCandidates,
     ) -> Result<Box<ActiveReservation>, Denial> {
         let limits = &self.routed.gateway.limits;
-        let permit = limits.long_waiters.try_acquire();
+        let permit = self.routed.gateway.long_waiters.take(self.routed.call.memory.principal());
         let max_wait =
             if permit.is_ok() { limits.contention_wait } else { self.routed.gateway.admission_wait() };
         let started = Instant::now();

@@ -1,7 +1,6 @@
-//! Identify: authenticates the client. Budgets and the ledger use only the identity that this step verified.
+//! Authenticate: verifies the client's credentials. Budgets and the ledger use only the identity that this step verified.
 //!
-//! Each rule defines its own authentication, so the rule is looked up here and passed to the route step. The client's
-//! credentials are removed from the request, so that they never reach an upstream.
+//! The credentials are then removed from the call, so that they never reach an upstream.
 
 mod jwt;
 
@@ -20,18 +19,12 @@ use tollgate_identity::person;
 use tollgate_identity::session::{InvalidToken, TokenCipher, TokenKind};
 use tollgate_identity::token::{Token, TokenError};
 use tollgate_runtime::clock;
-use tollgate_telemetry::context::RequestContext;
-use tollgate_upstream::ext_auth::CheckedRequest;
 
 use self::jwt::{authenticate_jwt, consumer_of_token, verify_jwt};
 use super::gateway::Gateway;
 use super::refusal::Refusal;
-use super::route;
 use crate::call::caller::Caller;
-use crate::call::kind::Kind;
-use crate::call::plan::Matched;
 use crate::call::{Call, Ingress};
-use crate::inspect;
 
 /// The result of authenticating a request.
 #[derive(Default)]
@@ -45,91 +38,25 @@ pub(crate) struct Authentication {
     pub(crate) token: String,
 }
 
-/// Authenticates the client. If no Consumer is defined and no SecurityPolicy protects the rule, all clients share one
-/// anonymous identity, because the gateway has nothing to verify their keys against.
-pub(crate) async fn caller(
-    gateway: &Gateway,
-    config: &ActiveConfig,
-    call: &mut Call,
-    context: &mut RequestContext,
-) -> Result<Caller, Refusal> {
-    let original = (call.kind == Kind::Mcp).then(|| Box::new(call.without_body(gateway)));
-    let (auth, mut rule) = authenticate_for_rule(gateway, config, call).await?;
-    let external = rule.as_ref().and_then(Matched::access).and_then(|access| access.external.clone());
-    let changes = match &external {
-        Some(settings) => Some(Box::pin(inspect::authorize((gateway, config), settings, call)).await?),
-        None => None,
-    };
-    let Call { headers, uri, .. } = call;
-    auth.sources.iter().for_each(|source| remove_credential(source, (&mut *headers, &mut *uri)));
-    remove_other_keys(&config.snapshot.quota.consumers, headers, uri);
-    changes.inspect(|changes| changes.apply(headers));
-    if let Some(settings) = external.filter(|settings| settings.recomputes_route) {
-        let (before, after) = (rule.take(), route::find(config, call));
-        let scope = |rule: &Matched| (rule.access().map(Arc::as_ptr), rule.route().namespace.clone());
-        if after.as_ref().is_some_and(|after| before.as_ref().map(scope) != Some(scope(after))) {
-            tracing::warn!("extAuth.recomputeRoute selected a route of another SecurityPolicy or namespace");
-            return Err(Refusal::ExternalAuthFailed { status: settings.error_status });
-        }
-        rule = after;
+impl Authentication {
+    /// Removes the client's credentials from the call.
+    pub(crate) fn remove_credentials(&self, config: &ActiveConfig, Call { headers, uri, .. }: &mut Call) {
+        self.sources.iter().for_each(|source| remove_credential(source, (&mut *headers, &mut *uri)));
+        remove_other_keys(&config.snapshot.quota.consumers, headers, uri);
     }
-    let mut caller = Caller::new(auth, rule);
-    context.consumer = Some(caller.consumer.clone());
-    context.api_key.clone_from(&caller.api_key);
-    (caller.consumer, caller.original) = (with_end_user(config, call, caller.consumer), original);
-    Ok(caller)
-}
 
-/// Authenticates an MCP client again, without external authorization. Returns `None` if no rule matches any more.
-pub(crate) async fn again(
-    gateway: &Gateway,
-    config: &ActiveConfig,
-    caller: &Caller,
-) -> Result<Option<Caller>, Refusal> {
-    let Some(mut call) = caller.original.as_ref().map(|original| original.without_body(gateway)) else {
-        return Ok(None);
-    };
-    call.listener = config.snapshot.find_listener(call.inbound_port, &call.host);
-    if route::find(config, &call).is_none() {
-        return Ok(None);
+    pub(crate) fn into_caller(self) -> Caller {
+        let mut caller = Caller::new(self.identity);
+        (caller.claims, caller.token) = (self.claims, self.token);
+        caller
     }
-    let (auth, rule) = authenticate_for_rule(gateway, config, &mut call).await?;
-    Ok(Some(Caller::new(auth, rule)))
-}
-
-/// Finds the request's rule and applies its authentication.
-async fn authenticate_for_rule(
-    gateway: &Gateway,
-    config: &ActiveConfig,
-    call: &mut Call,
-) -> Result<(Authentication, Option<Matched>), Refusal> {
-    let mut rule = route::find(config, call);
-    let access = rule.as_ref().and_then(Matched::access);
-    let scope = RequestScope { listener: call.listener, route: rule.as_ref().map(Matched::route) };
-    let mut auth = authenticate((gateway, config), (access, scope), (&call.headers, &call.uri)).await?;
-    if !auth.headers.is_empty() {
-        set_headers(&mut call.headers, &auth.headers);
-        let rematched = route::find(config, call);
-        let new_access = rematched.as_ref().and_then(Matched::access);
-        let new_scope = RequestScope { route: rematched.as_ref().map(Matched::route), ..scope };
-        let namespace = |scope: RequestScope<'_>| scope.route.map(|route| route.namespace.clone());
-        if new_access.map(Arc::as_ptr) != access.map(Arc::as_ptr) || namespace(new_scope) != namespace(scope)
-        {
-            // The added headers select a rule with different authentication requirements.
-            let request = (&call.headers, &call.uri);
-            auth = Box::pin(authenticate((gateway, config), (new_access, new_scope), request)).await?;
-            set_headers(&mut call.headers, &auth.headers);
-        }
-        rule = rematched;
-    }
-    Ok((auth, rule))
 }
 
 /// Adds the end user that the body names, if the consumer is trusted to act for end users. The body is only searched if
 /// a budget distinguishes end users.
-fn with_end_user(config: &ActiveConfig, call: &Call, consumer: Consumer) -> Consumer {
+pub(crate) fn with_end_user(config: &ActiveConfig, call: &Call, consumer: Consumer) -> Consumer {
     if let Consumer::Authenticated(known) = &consumer
-        && matches!(call.kind, Kind::Model(_))
+        && call.kind.endpoint().is_some()
         && known.trusted_for_end_users
         && config.snapshot.quota.budgets.uses_end_user()
         && let Some(name) = call.peek.end_user(&call.body)
@@ -158,36 +85,7 @@ fn is_own_credential(consumers: &ConsumerTable, text: &str) -> bool {
         || (consumers.keys().next().is_some() && consumers.find(text.as_bytes(), 0).is_ok())
 }
 
-/// Accepts a client that meets the authentication requirements of any model rule on the listener. This is for requests
-/// whose rule is not known, for example because the body has not been read yet. External authorization is
-/// skipped unless `checked` is given.
-pub(crate) async fn authenticate_for_listener(
-    Ingress { gateway, config, listener }: Ingress<'_>,
-    request: (&HeaderMap, &Uri),
-    checked: Option<CheckedRequest<'_>>,
-) -> Result<Option<KeyRecord>, Refusal> {
-    let config = &**config;
-    let requirements =
-        listener.map_or(&[][..], |listener| config.snapshot.routes.auth_requirements(listener));
-    let (mut refusal, scope) = (None, RequestScope { listener, route: None });
-    for access in requirements {
-        let mut result = authenticate((gateway, config), (access.as_ref(), scope), request).await;
-        let external = access.as_ref().and_then(|access| access.external.as_ref()).zip(checked);
-        if let Some((settings, checked)) = external.filter(|_| result.is_ok()) {
-            result = inspect::check((gateway, config), settings, checked).await.and(result);
-        }
-        match result {
-            Ok(auth) => return Ok(auth.identity),
-            Err(error) => refusal = Some(error),
-        }
-    }
-    match refusal {
-        Some(refusal) => Err(refusal),
-        None => authenticate((gateway, config), (None, scope), request).await.map(|auth| auth.identity),
-    }
-}
-
-fn set_headers(headers: &mut HeaderMap, updates: &[(HeaderName, Option<HeaderValue>)]) {
+pub(crate) fn set_headers(headers: &mut HeaderMap, updates: &[(HeaderName, Option<HeaderValue>)]) {
     for (name, value) in updates {
         headers.remove(name);
         if let Some(value) = value {
@@ -198,12 +96,13 @@ fn set_headers(headers: &mut HeaderMap, updates: &[(HeaderName, Option<HeaderVal
 
 /// Applies the rule's SecurityPolicy. If the policy identifies no client, requires a Consumer's credentials, unless
 /// anonymous access is allowed.
-async fn authenticate(
-    (gateway, config): (&Gateway, &ActiveConfig),
-    (access, scope): (Option<&Arc<Access>>, RequestScope<'_>),
-    (headers, uri): (&HeaderMap, &Uri),
+pub(crate) async fn verify(
+    Ingress { gateway, config, .. }: Ingress<'_>,
+    access: Option<&Arc<Access>>,
+    scope: RequestScope<'_>,
+    Call { headers, uri, .. }: &Call,
 ) -> Result<Authentication, Refusal> {
-    let mut auth = Authentication::default();
+    let (config, mut auth) = (&**config, Authentication::default());
     let finder = CredentialFinder { headers, query: uri.query().unwrap_or_default() };
     if let Some(access) = access {
         let Access { policy: _, jwt, api_keys, external: _, cors: _ } = &**access;

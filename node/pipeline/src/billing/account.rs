@@ -5,7 +5,6 @@ use std::sync::Arc;
 use tollgate_crds::BudgetRequest;
 use tollgate_runtime::clock;
 
-use crate::call::kind::Kind;
 use crate::call::plan::Routed;
 use crate::quota::{self, Account, AllotmentError};
 use crate::refusal::Refusal;
@@ -27,7 +26,7 @@ pub(crate) fn account(routed: Routed<'_>, candidate: usize) -> Result<Arc<Accoun
     };
     let hour = clock::unix_hour(clock::unix_ms());
     let region = gateway.history.is_detailed().then_some(&*gateway.member.node.member().region);
-    let row = quota::RowContext { hour, region, is_model_call: matches!(call.kind, Kind::Model(_)) };
+    let row = quota::RowContext { hour, region, is_model_call: call.kind.endpoint().is_some() };
     quota::account(&gateway.member, &plan.config, &facts, row).map_err(|error| {
         Refusal::Budget(match error {
             AllotmentError::KeyTooLong { budget } => BudgetRefusal::KeyTooLong { budget },

@@ -20,10 +20,7 @@ use tollgate_ratelimit::{Row, RowKey, Usage};
 use super::bill::{self, Bill};
 use super::post_charge::Charges;
 use super::{Admission, AttemptState, meter};
-use crate::admit::reserve;
-use crate::call::plan::Routed;
 use crate::quota::{self, Account, Share};
-use crate::refusal::Refusal;
 use crate::refusal::budget::BudgetRefusal;
 use crate::refusal::budget_state::BudgetState;
 
@@ -72,18 +69,8 @@ pub(crate) struct JobUsage {
 }
 
 impl JobCost {
-    /// Adds one request of a batch. Returns the output cap to send with it.
-    pub(crate) async fn add(&mut self, routed: Routed<'_>, candidate: usize) -> Result<Option<u64>, Refusal> {
-        let estimate = reserve::estimate(routed, candidate).await?;
-        let (length, cap) = estimate.longest();
-        let requested = &routed.call.peek.model;
-        let upstream = routed.plan.rule.candidates[candidate].model(requested);
-        let parts = estimate.account.shares.iter().zip(estimate.amounts(length)?);
-        self.add_request((requested, &upstream), parts, &estimate.intent(length));
-        Ok(cap)
-    }
-
-    fn add_request<'a>(
+    /// Adds one request, with the most that it can cost each budget.
+    pub(crate) fn add_request<'a>(
         &mut self,
         (requested, upstream): (&str, &str),
         parts: impl Iterator<Item = (&'a Share, Amount)>,

@@ -27,18 +27,17 @@ use tollgate_member::Member;
 use tollgate_ratelimit::budget::BucketName;
 use tollgate_ratelimit::time::{Span, Timestamp};
 use tollgate_ratelimit::unit::{Amount, Unit};
-use tollgate_ratelimit::{Certainty, Row, Slot};
+use tollgate_ratelimit::{Certainty, Row};
 use tollgate_runtime::clock;
 use tollgate_telemetry::billing;
 use tollgate_telemetry::context::ExhaustedBudget;
 use tollgate_telemetry::timing::OutputTiming;
 
-use super::refusal::Refusal;
-use crate::admit::reserve::{OtherCandidates, reserve_for};
 use crate::call::choice::Tried;
 use crate::call::kind::Kind;
 use crate::call::plan::Routed;
 use crate::call::upstream_request::RequestOptions;
+use crate::pools::Permit;
 use crate::quota;
 use active::ActiveReservation;
 use bill::Bill;
@@ -50,8 +49,8 @@ pub(crate) use report::{BudgetReport, Charged};
 /// The reservation and concurrency slot of an admitted request. The reservation is always settled or released, at the
 /// latest on drop.
 pub(crate) struct Admission {
-    /// Counts toward the node's limit of in-flight requests. None for a free request, which has no reservation either.
-    pub(crate) slot: Option<Slot>,
+    /// Counts toward the node's limit of in-flight requests. None for the kinds of call that need no slot.
+    pub(crate) slot: Option<Permit>,
     /// Boxed, because it is large and moves through every step.
     pub(crate) active: Option<Box<ActiveReservation>>,
     /// The index of the candidate that the reservation is for.
@@ -78,7 +77,7 @@ pub(crate) struct Admission {
 
 /// The known state of the latest upstream attempt, which determines what is charged.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum AttemptState {
+pub enum AttemptState {
     /// The upstream did not receive the request, or did nothing billable.
     NotStarted,
     /// The upstream rejected the request.
@@ -95,6 +94,58 @@ enum FinalAttempt {
 }
 
 impl Admission {
+    /// An admission that has reserved nothing yet.
+    pub(crate) fn new(Routed { gateway, plan, call }: Routed<'_>, slot: Option<Permit>) -> Self {
+        Self {
+            slot,
+            active: None,
+            candidate: plan.pinned.unwrap_or(0),
+            skipped: Tried::new(),
+            attempt: AttemptState::NotStarted,
+            was_sent: Arc::default(),
+            early_usage: None,
+            prepaid: Vec::new(),
+            config: Arc::clone(&plan.config),
+            kind: call.kind,
+            rule: Arc::clone(&plan.rule),
+            terms: plan.terms,
+            member: Arc::clone(&gateway.member),
+            request_bytes: call.body.len(),
+            cost_nano_usd: None,
+        }
+    }
+
+    /// Prepares an attempt at `candidate`. Returns false if it needs a new reservation, because its budgets, prices and
+    /// ledger row may differ. The old one is then released, because the attempt may need the same quota.
+    pub(crate) fn keep_for(&mut self, candidate: usize) -> bool {
+        let is_kept = candidate == self.candidate && self.active.is_some() && !self.was_received();
+        if !is_kept {
+            self.end_attempt(FinalAttempt::No);
+            self.candidate = candidate;
+        }
+        is_kept
+    }
+
+    /// Records that the reserved length is a cap for the sake of the budget with this index.
+    pub(crate) fn record_cap(&mut self, budget: usize) {
+        if let Some(active) = self.active.as_deref_mut()
+            && let Some(growing) = &mut active.growing
+        {
+            active.cap = Some(active.length);
+            growing.exhausted_budget.get_or_insert(budget);
+        }
+    }
+
+    /// Whether the model cannot write more than is reserved.
+    pub(crate) fn covers_longest_response(&self) -> bool {
+        self.active.as_ref().is_some_and(|active| active.length >= active.account.facts.max_output())
+    }
+
+    /// The reserved output tokens, if a budget limits the output.
+    pub(crate) fn max_output(&self) -> Option<u64> {
+        self.active.as_ref().filter(|active| active.growing.is_some()).map(|active| active.length)
+    }
+
     /// The options that keep the upstream's response within the reservation.
     pub(crate) fn request_options(&self) -> RequestOptions {
         let Some(active) = &self.active else { return RequestOptions::default() };
@@ -105,22 +156,6 @@ impl Admission {
             force_stream: must_stream,
             ..RequestOptions::default()
         }
-    }
-
-    /// Moves the reservation to `candidate` for the next attempt. Its budgets, prices and ledger row may differ.
-    pub(crate) async fn switch_candidate(
-        &mut self,
-        routed: Routed<'_>,
-        candidate: usize,
-    ) -> Result<(), Refusal> {
-        if candidate == self.candidate && self.active.is_some() && !self.was_received() {
-            return Ok(());
-        }
-        self.end_attempt(FinalAttempt::No); // Release first: the next attempt may need the same quota.
-        self.candidate = candidate;
-        let active = Box::pin(reserve_for(routed, candidate, OtherCandidates::None)).await;
-        self.active = Some(active.map_err(|denial| denial.refusal)?);
-        Ok(())
     }
 
     /// Records the start of an attempt.
@@ -213,7 +248,10 @@ impl Admission {
 
     /// The budgets that the response's headers report on. They can be kept until after the request is settled.
     pub(crate) fn budget_report(&self) -> Option<BudgetReport> {
-        self.active.as_ref().map(|active| BudgetReport(Arc::clone(&active.account.shares)))
+        self.active.as_ref().map(|active| BudgetReport {
+            shares: Arc::clone(&active.account.shares),
+            member: Arc::clone(&self.member),
+        })
     }
 
     /// Updates the price for the model that the response names, if the requested model has no listed price, is an Azure
@@ -280,7 +318,7 @@ impl Admission {
 
     /// Settles a request without tokens. It costs nothing unless the upstream received it.
     pub(crate) fn settle_unmetered(&mut self) -> Option<Amount> {
-        if self.was_received() {
+        if self.was_received() && self.kind.endpoint().is_none() {
             return self.settle_with(MeteredUsage::no_tokens());
         }
         self.settle_unanswered()
@@ -340,9 +378,7 @@ impl Admission {
         let counted = match (attempt, &self.active) {
             (AttemptState::Rejected, _) if final_attempt == FinalAttempt::Yes => return self.count_request(),
             (AttemptState::NotStarted | AttemptState::Rejected, _) | (_, None) => return self.active = None,
-            (AttemptState::Started { .. }, _) if !matches!(self.kind, Kind::Model(_)) => {
-                MeteredUsage::no_tokens()
-            }
+            (AttemptState::Started { .. }, _) if self.kind.endpoint().is_none() => MeteredUsage::no_tokens(),
             (AttemptState::Started { at, ended }, Some(active)) => {
                 let elapsed = ended.unwrap_or_else(Instant::now).saturating_duration_since(at);
                 active.estimate_from_duration(elapsed, self.early_usage.take().map(|early| *early))

@@ -11,8 +11,9 @@ use tollgate_cluster::wallet::Reservation;
 use tollgate_crds::ReservationMode;
 use tollgate_member::Member;
 use tollgate_ratelimit::unit::Amount;
-use tollgate_ratelimit::{Row, Slot, Usage};
+use tollgate_ratelimit::{Row, Usage};
 
+use crate::pools::Permit;
 use crate::quota::{self, Account};
 
 /// The amount charged to each budget.
@@ -23,7 +24,7 @@ const MAX_ATTEMPTS: u32 = 8;
 
 /// Settles a request. If the reservation must be extended first, this happens in a background task.
 pub(crate) fn settle(
-    (member, slot): (&Arc<Member>, Option<&Slot>),
+    (member, slot): (&Arc<Member>, Option<&Permit>),
     mut reservation: Reservation,
     mut actual: Charges,
     account: &Arc<Account>,
@@ -39,7 +40,7 @@ pub(crate) fn settle(
     if shortfall.is_empty() {
         return reservation.settle(&actual, key, row);
     }
-    let (member, account, slot) = (Arc::clone(member), Arc::clone(account), slot.cloned());
+    let (member, account, slot) = (Arc::clone(member), Arc::clone(account), slot.map(Permit::duplicate));
     tokio::spawn(async move {
         for (index, extra) in shortfall {
             reserve_available(&member, &mut reservation, (&account, index), extra).await;

@@ -14,7 +14,10 @@ use crate::quota::{self, Shares};
 use crate::refusal::{budget_headers, budget_state};
 
 /// The budgets that a request is charged to.
-pub(crate) struct BudgetReport(pub(crate) Arc<Shares>);
+pub(crate) struct BudgetReport {
+    pub(crate) shares: Arc<Shares>,
+    pub(crate) member: Arc<Member>,
+}
 
 /// Whether the budgets have been charged for the request yet.
 #[derive(Clone, Copy, PartialEq, Eq)]
@@ -26,10 +29,10 @@ pub(crate) enum Charged {
 impl BudgetReport {
     /// The dialect's headers describe the budget of each unit that is closest to exhaustion, and Tollgate's own the
     /// closest of all.
-    pub(crate) fn write(&self, member: &Member, dialect: Dialect, charged: Charged, headers: &mut HeaderMap) {
-        let (now_ms, mut closest) = (clock::unix_ms(), None);
-        for (index, mut standing) in quota::reported_budgets(member, &self.0) {
-            let budget @ Budget { name, unit, limit, .. } = &self.0[index].budget.budget;
+    pub(crate) fn write(&self, dialect: Dialect, charged: Charged, headers: &mut HeaderMap) {
+        let (member, now_ms, mut closest) = (&*self.member, clock::unix_ms(), None);
+        for (index, mut standing) in quota::reported_budgets(member, &self.shares) {
+            let budget @ Budget { name, unit, limit, .. } = &self.shares[index].budget.budget;
             // A running request is certain to count. The standing of a fast bucket already lacks its reservation.
             if charged == Charged::No
                 && *unit == Unit::Requests

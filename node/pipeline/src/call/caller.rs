@@ -3,15 +3,14 @@
 use std::sync::Arc;
 
 use serde_json::Value;
-use tollgate_crds::{Allowlist, Forbidden, Rule};
+use tollgate_crds::{Allowlist, Forbidden, KeyRecord, Rule};
 use tollgate_identity::consumer::Consumer;
 
 use super::Call;
-use super::plan::Matched;
-use crate::authenticate::Authentication;
 use crate::refusal::Refusal;
 
-/// A client that passed authentication.
+/// A client that passed authentication. Only the driver creates one.
+#[derive(Clone)]
 pub struct Caller {
     pub consumer: Consumer,
     /// The name of the API key that was used, never the secret itself.
@@ -22,10 +21,9 @@ pub struct Caller {
     pub claims: Value,
     /// The client's JWT, or empty without one.
     pub token: String,
-    /// The rule that the client was authenticated for. None if no rule matches the request.
-    pub rule: Option<Matched>,
-    /// An MCP request with its credentials, so that a stream can be authenticated again.
-    pub(crate) original: Option<Box<Call>>,
+
+    /// The request with its credentials, so that a stream can be authenticated again.
+    pub(crate) original: Option<Arc<Call>>,
 }
 
 impl Caller {
@@ -36,34 +34,14 @@ impl Caller {
             .is_some_and(|request| request.headers.contains_key(http::header::AUTHORIZATION))
     }
 
-    pub(crate) fn new(
-        Authentication { identity, claims, token, .. }: Authentication,
-        rule: Option<Matched>,
-    ) -> Self {
+    /// Without an identity, the client is anonymous.
+    pub(crate) fn new(identity: Option<KeyRecord>) -> Self {
         let (consumer, api_key, allowed) = match identity {
             Some(record) => (Consumer::Authenticated(record.consumer), Some(record.key), record.allowlist),
             None => (Consumer::Anonymous, None, None),
         };
         let api_key = api_key.filter(|key| !key.is_empty());
-        Self { consumer, api_key, allowed, claims, token, rule, original: None }
-    }
-
-    /// The caller of a dry run, who is named but has presented no credentials.
-    pub(crate) fn assumed(identity: tollgate_crds::KeyRecord, rule: Option<Matched>) -> Self {
-        Self::new(Authentication { identity: Some(identity), ..Authentication::default() }, rule)
-    }
-
-    /// Returns a copy that takes over the credentials. What admission needs stays here.
-    pub(crate) fn split_off(&mut self) -> Self {
-        Self {
-            consumer: self.consumer.clone(),
-            api_key: self.api_key.clone(),
-            allowed: self.allowed.clone(),
-            claims: self.claims.clone(),
-            token: std::mem::take(&mut self.token),
-            rule: None,
-            original: self.original.take(),
-        }
+        Self { consumer, api_key, allowed, claims: Value::Null, token: String::new(), original: None }
     }
 
     /// Checks that the consumer and its key are both allowed to use `model` through `rule`.

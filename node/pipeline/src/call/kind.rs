@@ -1,16 +1,109 @@
-//! The kinds of call.
+//! The kinds of call, and the one table of the steps that do not apply to them.
 
-use tollgate_api::endpoint::Endpoint;
+use tollgate_api::endpoint::{Dialect, Endpoint};
+use tollgate_crds::Candidate;
 
-/// The kinds of request that go to an upstream.
+use crate::objects;
+
+/// What a call is.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Kind {
-    /// A call to a model API, matched by an AIGatewayRoute.
+    /// A request to a model API, or a turn of the Responses API over WebSocket.
     Model(Endpoint),
+    /// One request of a batch.
+    BatchLine(Endpoint),
+    /// The handshake or an event of a Realtime session.
+    Realtime,
     /// Any request that an HTTPRoute matches.
     Http,
     /// A request to the endpoint of an MCPRoute.
-    Mcp,
-    /// A request about stored objects, through the AIGatewayRoute rule with this index.
-    Object(usize),
+    McpMessage,
+    /// An MCP message that has turned out to start a tool.
+    ToolCall,
+    /// Uploads, creates, changes or searches a stored object.
+    ObjectWrite,
+    /// Reads, lists, cancels or deletes stored objects.
+    ObjectRead,
+    /// Creates a batch.
+    NewBatch,
+    /// A part of a resumable upload.
+    UploadPart,
+    /// Asks the gateway itself, for example for the model list.
+    Lookup,
+}
+
+/// The steps that some kinds of call skip. Routing, external authorization and the memory limit apply to all.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Step {
+    /// The model is checked against `limitedTo`.
+    ModelLimit,
+    /// The IDs of stored objects are checked and replaced.
+    ObjectIds,
+    /// The call counts toward `--max-running`.
+    Slot,
+    /// The call reserves from its budgets, and gets a ledger row.
+    Budgets,
+}
+
+impl Kind {
+    /// The model API whose prices and token estimates apply. A Realtime response is billed like one of the Responses
+    /// API.
+    pub(crate) const fn endpoint(self) -> Option<Endpoint> {
+        match self {
+            Self::Model(endpoint) | Self::BatchLine(endpoint) => Some(endpoint),
+            Self::Realtime => Some(Endpoint::Responses),
+            Self::Http
+            | Self::McpMessage
+            | Self::ToolCall
+            | Self::ObjectWrite
+            | Self::ObjectRead
+            | Self::NewBatch
+            | Self::UploadPart
+            | Self::Lookup => None,
+        }
+    }
+
+    /// Whether the candidate has the API. Model calls are translated, so only the Realtime API can be missing.
+    pub(crate) fn is_served_by(self, candidate: &Candidate) -> bool {
+        self != Self::Realtime || objects::api(&candidate.backend).serves(Dialect::OpenAi)
+    }
+
+    pub(crate) const fn passes(self, step: Step) -> bool {
+        self.exemption(step).is_none()
+    }
+
+    /// Why a step does not apply. There is no wildcard for a kind, so a new one needs a decision for each step.
+    #[rustfmt::skip]
+    const fn exemption(self, step: Step) -> Option<&'static str> {
+        use Kind::{BatchLine, Http, Lookup, McpMessage, Model, NewBatch, ObjectRead, ObjectWrite, Realtime, ToolCall, UploadPart};
+        Some(match step {
+            Step::ModelLimit => match self {
+                Model(_) | BatchLine(_) | Realtime | Http => return None,
+                McpMessage | ToolCall => "each tool is checked under its own name, once its server is known",
+                ObjectWrite | ObjectRead | NewBatch | Lookup => "it gets only the rules that serve a model of the caller",
+                UploadPart => "the request that started the upload was checked",
+            },
+            Step::ObjectIds => match self {
+                Model(_) => return None,
+                BatchLine(_) | ObjectWrite | ObjectRead | NewBatch | UploadPart => "its IDs choose the account, so they are resolved with it",
+                Realtime => "only a stored prompt can name objects, and it is resolved on its own",
+                Http | McpMessage | ToolCall | Lookup => "it reaches no provider account",
+            },
+            Step::Slot => match self {
+                Model(_) | Realtime | Http | ToolCall | ObjectWrite | ObjectRead | NewBatch | UploadPart => return None,
+                BatchLine(_) => "the request that creates the batch has one",
+                McpMessage => "a stream stays open for hours, and streams have a limit of their own",
+                Lookup => "it is answered at once",
+            },
+            Step::Budgets => match self {
+                Model(_) | BatchLine(_) | Realtime | Http | ToolCall => return None,
+                ObjectWrite => "it calls no model",
+                ObjectRead => "a caller must be able to fetch, stop and delete what it has paid for",
+                NewBatch => "each of its lines is a call",
+                UploadPart => "the request that started the upload was counted",
+                McpMessage => "lists and handshakes cost nothing, and a client cannot connect without them",
+                Lookup => "it reaches no backend",
+            },
+        })
+    }
 }

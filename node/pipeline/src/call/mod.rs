@@ -11,16 +11,19 @@ use std::net::{IpAddr, SocketAddr};
 use std::sync::Arc;
 
 use bytes::Bytes;
+use http::request::Parts;
 use http::{HeaderMap, HeaderName, HeaderValue, Method, Request, Uri, header};
+use http_body_util::{Either, Full};
 use hyper::body::Incoming as IncomingBody;
 use hyper::upgrade::OnUpgrade;
-use tollgate_api::endpoint::Endpoint;
+use tollgate_api::error::Malformed;
 use tollgate_api::peek::Peek;
 use tollgate_config::ActiveConfig;
 use tollgate_crds::{InboundPort, ListenerId};
 
 use super::gateway::Gateway;
-use crate::body_memory::MemoryPermit;
+use crate::pools::Permit;
+use crate::refusal::Refusal;
 use kind::Kind;
 
 /// The header by which rules match the model. It is set from the body and replaces any value that the client sent.
@@ -38,11 +41,12 @@ pub struct Incoming {
     pub sni: Option<Arc<str>>,
 }
 
-/// A request that passed the accept step.
+/// Whatever carries a client's content to a provider or a tool: a request, a batch line, an upload, a WebSocket turn or
+/// event, an MCP message.
 pub struct Call {
-    pub kind: Kind,
+    pub(crate) kind: Kind,
     pub method: Method,
-    /// The client's headers. The identify step removes credentials and adds claims.
+    /// The client's headers. The driver removes credentials and adds claims.
     pub headers: HeaderMap,
     pub uri: Uri,
     pub host: String,
@@ -50,45 +54,78 @@ pub struct Call {
     pub inbound_port: InboundPort,
     /// None if no Gateway serves the host on this port.
     pub listener: Option<ListenerId>,
-    /// The body of a model call. Empty for other kinds.
+    /// The index of the rule, for a call that names no model and so matches several.
+    pub(crate) rule: Option<usize>,
+    /// Empty until it is read.
     pub body: Bytes,
-    /// The body of other kinds, until a later step takes it.
-    pub(crate) unread_body: Option<Box<UnreadBody>>,
+    /// The body while it is still on the client's connection.
+    pub(crate) unread_body: Option<IncomingBody>,
+    /// Set if the client asks to switch protocols, for example to WebSocket.
+    pub(crate) upgrade: Option<Upgrade>,
     /// The fields of `body` that routing and admission need, such as the model.
     pub peek: Peek,
-    /// For a turn of a Realtime session, the max tokens of the conversation, which is not in `body`.
+    /// For a turn of a Realtime session, the max tokens of the conversation, which is at the provider.
     pub(crate) session_tokens: Option<u64>,
-    /// Accounts for the memory of `body`.
-    pub(crate) _permit: MemoryPermit,
+    /// Accounts for `body` and its copies.
+    pub memory: Permit,
+    pub(crate) is_authenticated: bool,
 }
 
-/// The part of a request that has not been read from the client's connection yet.
-pub(crate) struct UnreadBody {
-    pub body: IncomingBody,
-    /// Set if the client asks to switch protocols, for example to WebSocket.
-    pub upgrade: Option<Upgrade>,
-}
+/// A body that is forwarded as it arrives, unless a step had to read it first.
+pub type ClientBody = Either<IncomingBody, Full<Bytes>>;
 
-/// The node, the configuration and the listener that serve a request.
-#[derive(Clone, Copy)]
-pub struct Ingress<'a> {
-    pub gateway: &'a Arc<Gateway>,
-    pub config: &'a Arc<ActiveConfig>,
-    pub listener: Option<ListenerId>,
+/// The body of a call, and what was parsed from it.
+pub struct CallContent {
+    pub body: Bytes,
+    pub peek: Peek,
 }
 
 impl Call {
-    /// Copies this request with another endpoint and body. Returns `None` if the body is invalid or exceeds the memory
-    /// limit.
-    pub(crate) fn with_body(&self, endpoint: Endpoint, body: Bytes, gateway: &Gateway) -> Option<Self> {
-        let mut permit = gateway.limits.body_memory.empty_permit();
-        permit.grow(body.len()).ok()?;
-        let peek = tollgate_api::peek::peek(endpoint, &body).ok()?;
-        Some(Self { kind: Kind::Model(endpoint), peek, body, _permit: permit, ..self.without_body(gateway) })
+    /// A call whose body has not been read.
+    pub fn new(ingress: Ingress<'_>, incoming: Incoming, kind: Kind) -> Self {
+        let (mut parts, body) = incoming.request.into_parts();
+        Self {
+            upgrade: if kind == Kind::Http { Upgrade::from_request(&mut parts) } else { None },
+            unread_body: Some(body),
+            ..Self::from_parts(ingress, parts, incoming.peer.ip(), incoming.inbound_port).of_kind(kind)
+        }
+    }
+
+    pub(crate) fn from_parts(
+        ingress: Ingress<'_>,
+        parts: Parts,
+        source: IpAddr,
+        inbound_port: InboundPort,
+    ) -> Self {
+        Self {
+            kind: Kind::Lookup,
+            host: host_of(&parts.uri, &parts.headers),
+            method: parts.method,
+            headers: parts.headers,
+            uri: parts.uri,
+            source,
+            inbound_port,
+            listener: ingress.listener,
+            rule: None,
+            body: Bytes::new(),
+            unread_body: None,
+            upgrade: None,
+            peek: Peek::default(),
+            session_tokens: None,
+            memory: ingress.gateway.body_memory.empty_permit(),
+            is_authenticated: false,
+        }
+    }
+
+    /// The same request as another kind of call, which has to pass the driver itself.
+    #[must_use]
+    pub fn of_kind(self, kind: Kind) -> Self {
+        Self { kind, ..self }
     }
 
     /// Copies the request line and the headers.
-    pub(crate) fn without_body(&self, gateway: &Gateway) -> Self {
+    #[must_use]
+    pub fn without_body(&self) -> Self {
         Self {
             method: self.method.clone(),
             headers: self.headers.clone(),
@@ -97,20 +134,57 @@ impl Call {
             peek: Peek::default(),
             body: Bytes::new(),
             unread_body: None,
-            _permit: gateway.limits.body_memory.empty_permit(),
+            upgrade: None,
+            memory: self.memory.sibling(),
             ..*self
         }
     }
+
+    /// Replaces the body, and routes the call by its model. The previous body's memory is released.
+    pub fn set_content(&mut self, CallContent { body, peek }: CallContent) -> Result<(), Refusal> {
+        self.memory.shrink_to(0);
+        self.memory.grow(body.len())?;
+        (self.body, self.unread_body) = (body, None);
+        self.set_peek(peek)
+    }
+
+    /// Routes the call by the model in its body. A name that is not a valid header value cannot match any rule.
+    pub fn set_peek(&mut self, peek: Peek) -> Result<(), Refusal> {
+        let model = &peek.model;
+        if model.len() > MAX_MODEL_BYTES {
+            let message = format!("`model` has {} bytes; the limit is {MAX_MODEL_BYTES}", model.len());
+            return Err(Refusal::Malformed(Malformed::at("model", message)));
+        }
+        let unknown = |_| Refusal::UnknownModel { model: model.escape_default().to_string() };
+        self.headers.insert(MODEL_HEADER, HeaderValue::from_str(model).map_err(unknown)?);
+        self.peek = peek;
+        Ok(())
+    }
+
+    /// Takes the body, to forward it.
+    pub fn take_body(&mut self) -> ClientBody {
+        let buffered = || Either::Right(Full::new(std::mem::take(&mut self.body)));
+        self.unread_body.take().map_or_else(buffered, Either::Left)
+    }
 }
 
-pub(crate) fn max_body_bytes(
-    gateway: &Gateway,
-    config: &ActiveConfig,
-    listener: Option<ListenerId>,
-) -> usize {
-    gateway
-        .limits
-        .body_bytes(listener.and_then(|listener| config.snapshot.listeners[listener].max_body_bytes))
+impl Ingress<'_> {
+    /// The max body size on the listener. It never exceeds the total body memory.
+    pub fn max_body_bytes(self) -> usize {
+        let limits = &self.gateway.limits;
+        let of_listener =
+            self.listener.and_then(|listener| self.config.snapshot.listeners[listener].max_body_bytes);
+        let wanted = of_listener.map(|bytes| usize::try_from(bytes).unwrap_or(usize::MAX));
+        wanted.unwrap_or(limits.body_bytes).min(limits.body_memory)
+    }
+}
+
+/// The node, the configuration and the listener that serve a request.
+#[derive(Clone, Copy)]
+pub struct Ingress<'a> {
+    pub gateway: &'a Arc<Gateway>,
+    pub config: &'a Arc<ActiveConfig>,
+    pub listener: Option<ListenerId>,
 }
 
 /// The host that the client addressed, without its port, in lower case.
@@ -128,4 +202,19 @@ pub fn host_of(uri: &Uri, headers: &HeaderMap) -> String {
 pub(crate) struct Upgrade {
     pub(crate) client: OnUpgrade,
     pub(crate) protocol: HeaderValue,
+}
+
+impl Upgrade {
+    /// Takes the upgrade out of a request, if it has one.
+    pub(crate) fn from_request(parts: &mut Parts) -> Option<Self> {
+        let protocol = parts.headers.get(header::UPGRADE)?.clone();
+        let client = parts.extensions.remove::<OnUpgrade>()?;
+        Some(Self { client, protocol })
+    }
+
+    /// Adds the upgrade headers, which were removed with the other hop-by-hop headers.
+    pub(crate) fn write_headers(&self, headers: &mut HeaderMap) {
+        headers.insert(header::CONNECTION, HeaderValue::from_static("Upgrade"));
+        headers.insert(header::UPGRADE, self.protocol.clone());
+    }
 }

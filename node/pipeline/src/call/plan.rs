@@ -2,7 +2,6 @@
 
 use std::sync::Arc;
 
-use tollgate_api::endpoint::Endpoint;
 use tollgate_api::terms::BillingTerms;
 use tollgate_config::ActiveConfig;
 use tollgate_crds::{Access, MatchedHttpRule, Rule};
@@ -14,16 +13,15 @@ use crate::objects::affinity::Affinity;
 use crate::objects::scope::{Involvement, Scope};
 
 /// The matched rule and the caller, from which the later steps choose a backend.
-pub struct Plan {
+#[derive(Clone)]
+pub(crate) struct Plan {
     pub config: Arc<ActiveConfig>,
     pub rule: Arc<Rule>,
     pub caller: Caller,
     /// The billing options that the client requested, such as a service tier.
     pub(crate) terms: BillingTerms,
-    /// Set for requests that budgets and the ledger ignore: redirects, and MCP messages other than tool calls.
-    pub is_free: bool,
-    /// Set for the requests of a batch, which have their own prices.
-    pub(crate) is_batch: bool,
+    /// The only candidate that can serve the call, because it has the session or the object.
+    pub(crate) pinned: Option<usize>,
     /// Set for a dry run, which must not influence real requests.
     pub is_dry_run: bool,
     pub(crate) affinity: Affinity,
@@ -35,17 +33,7 @@ impl Plan {
     /// A plan without billing terms, affinity or stored objects.
     pub(crate) fn new(config: Arc<ActiveConfig>, rule: Arc<Rule>, caller: Caller) -> Self {
         let (terms, affinity) = (BillingTerms::default(), Affinity::default());
-        Self {
-            config,
-            rule,
-            caller,
-            terms,
-            is_free: false,
-            is_batch: false,
-            is_dry_run: false,
-            affinity,
-            objects: None,
-        }
+        Self { config, rule, caller, terms, pinned: None, is_dry_run: false, affinity, objects: None }
     }
 }
 
@@ -58,8 +46,8 @@ pub(crate) struct Routed<'a> {
 }
 
 /// A rule that matches a request.
-pub enum Matched {
-    Model(Endpoint, Arc<Rule>),
+pub(crate) enum Matched {
+    Model(Arc<Rule>),
     /// A rule of an HTTPRoute or an MCPRoute.
     Http(MatchedHttpRule),
     /// A rule with a backend that stores objects.
@@ -78,7 +66,7 @@ impl Matched {
 
     pub(crate) fn rule(&self) -> &Arc<Rule> {
         match self {
-            Self::Model(_, rule) | Self::Object(rule) => rule,
+            Self::Model(rule) | Self::Object(rule) => rule,
             Self::Http(found) => &found.rule.rule,
         }
     }

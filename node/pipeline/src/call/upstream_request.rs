@@ -1,9 +1,12 @@
 //! A model call in the form that one backend receives.
 
+use futures_util::future::BoxFuture;
 use http::HeaderMap;
 use tollgate_api::edit::Segments;
 use tollgate_api::exchange::{Additions, ApiSupport, Project, ResponseContext, Target};
-use tollgate_crds::{AwsKeys, Candidate};
+use tollgate_crds::Candidate;
+
+use super::plan::Routed;
 
 /// The upstream request of one attempt.
 pub(crate) struct PreparedRequest {
@@ -11,8 +14,7 @@ pub(crate) struct PreparedRequest {
     pub headers: HeaderMap,
     pub body: Segments,
     pub(crate) response_context: ResponseContext,
-    /// The client's own AWS keys, which sign the request instead of the backend's.
-    pub(crate) client_aws_keys: Option<AwsKeys>,
+
     /// Whether to retry with chat completions if the upstream does not have this path. See `ApiSupport`.
     pub(crate) may_fall_back_to_chat: bool,
     /// Fields that the gateway added to the body. If the upstream rejects one, the request is retried without it.
@@ -27,7 +29,6 @@ pub(crate) struct OutgoingRequest<'a> {
     pub path: &'a str,
     pub headers: HeaderMap,
     pub body: Segments,
-    pub(crate) client_aws_keys: Option<&'a AwsKeys>,
 }
 
 impl PreparedRequest {
@@ -38,7 +39,7 @@ impl PreparedRequest {
         } else {
             (std::mem::take(&mut self.headers), std::mem::take(&mut self.body))
         };
-        OutgoingRequest { path: &self.path, headers, body, client_aws_keys: self.client_aws_keys.as_ref() }
+        OutgoingRequest { path: &self.path, headers, body }
     }
 }
 
@@ -74,3 +75,6 @@ pub(crate) fn target<'a>(candidate: &'a Candidate, model: &'a str, options: Requ
         gathers: options.force_stream,
     }
 }
+
+/// Asks a candidate for the input tokens of a call. Admission gets it from the driver, because only the driver sends.
+pub(crate) type InputCounter = for<'a> fn(Routed<'a>, usize) -> BoxFuture<'a, Option<u64>>;

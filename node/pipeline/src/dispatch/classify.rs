@@ -14,10 +14,9 @@ use tollgate_config::ActiveConfig;
 use tollgate_crds::{HttpMatchInput, ListenerId, MatchedHttpRule, McpEndpoint};
 
 use super::{cors, listener};
-use crate::call::kind::Kind;
 use crate::call::{self, Incoming};
 use crate::mcp::{self, ErrorFormat, MetadataDocument};
-use crate::protocols::model::UpstreamTarget;
+use crate::protocols::model::ModelTarget;
 use crate::protocols::models::ModelQuery;
 use crate::protocols::objects::endpoint;
 use crate::protocols::websocket;
@@ -38,9 +37,13 @@ pub(crate) struct Classified {
     pub(crate) mcp_errors: Option<ErrorFormat>,
 }
 
-/// The resource that a request addresses. The gateway itself responds to all targets except `Upstream`.
+/// The resource that a request addresses.
 pub(crate) enum Target {
-    Upstream(UpstreamTarget),
+    Model(ModelTarget),
+    /// Any request that an HTTPRoute matches.
+    Http,
+    /// The endpoint of an MCPRoute.
+    Mcp,
     /// The model list, or a single model.
     Models {
         /// None if the path does not determine the dialect. The headers then determine it.
@@ -66,16 +69,19 @@ impl Target {
             Self::WebSocket(_)
             | Self::KeyInfo
             | Self::Models { query: ModelQuery::Info, .. }
-            | Self::Upstream(
-                UpstreamTarget {
-                    kind: Kind::Model(Endpoint::Compact | Endpoint::Moderations | Endpoint::CreateCache),
+            | Self::Model(
+                ModelTarget {
+                    endpoint: Endpoint::Compact | Endpoint::Moderations | Endpoint::CreateCache,
                     ..
                 }
-                | UpstreamTarget { adapter: Some(_), .. },
+                | ModelTarget { adapter: Some(_), .. },
             ) => true,
-            Self::Upstream(_) | Self::Models { .. } | Self::McpMetadata(_) | Self::Preflight(_) => {
-                is_azure(path)
-            }
+            Self::Model(_)
+            | Self::Http
+            | Self::Mcp
+            | Self::Models { .. }
+            | Self::McpMetadata(_)
+            | Self::Preflight(_) => is_azure(path),
         }
     }
 }
@@ -93,7 +99,7 @@ pub(crate) fn classify(config: &ActiveConfig, incoming: &Incoming) -> Classified
     };
     let route = listener.and_then(|listener| http_route(config, listener, request, &target));
     let cors = cors::allowed_origin(config, listener, route.as_ref(), request.headers());
-    let upstream = |kind| Target::Upstream(UpstreamTarget { kind, path_params: None, adapter: None });
+
     let mut mcp_errors = None;
     let target = match (&cors, route.as_ref().map(|route| &route.rule.mcp)) {
         (Some(cors), _) if cors::is_preflight(request.method(), request.headers()) => {
@@ -103,7 +109,7 @@ pub(crate) fn classify(config: &ActiveConfig, incoming: &Incoming) -> Classified
             websocket::check_origin(request.headers()).and(target)
         }
         (_, None) => target,
-        (_, Some(None)) => Ok(upstream(Kind::Http)),
+        (_, Some(None)) => Ok(Target::Http),
         (_, Some(Some(McpEndpoint::ResourceMetadata(json)))) => {
             Ok(Target::McpMetadata(MetadataDocument::resource(json, incoming)))
         }
@@ -113,7 +119,7 @@ pub(crate) fn classify(config: &ActiveConfig, incoming: &Incoming) -> Classified
         (_, Some(Some(McpEndpoint::Servers(route)))) => {
             mcp_errors = Some(ErrorFormat::new(route, incoming));
             let origin = if cors.is_some() { Ok(()) } else { mcp::check_origin(incoming) };
-            origin.map(|()| upstream(Kind::Mcp))
+            origin.map(|()| Target::Mcp)
         }
     };
     Classified { listener, target, dialect, cors, mcp_errors }
@@ -158,11 +164,11 @@ fn model_endpoint<B>(request: &Request<B>) -> Result<Target, Refusal> {
         _ => None,
     };
     if let Some(endpoint) = provider_endpoint {
-        return require_method((method, path), Method::POST, Target::Upstream(endpoint.into()));
+        return require_method((method, path), Method::POST, Target::Model(endpoint.into()));
     }
     if let Some(adapter) = Adapter::of_path(path) {
-        let (kind, adapter) = (Kind::Model(adapter.endpoint), Some(Arc::new(adapter)));
-        let target = Target::Upstream(UpstreamTarget { kind, path_params: None, adapter });
+        let (endpoint, adapter) = (adapter.endpoint, Some(Arc::new(adapter)));
+        let target = Target::Model(ModelTarget { endpoint, path_params: None, adapter });
         return require_method((method, path), Method::POST, target);
     }
     if let Some(rest) = path.strip_prefix("/upload").filter(|rest| rest.starts_with("/v1")) {
@@ -175,7 +181,7 @@ fn model_endpoint<B>(request: &Request<B>) -> Result<Target, Refusal> {
         None => (false, strip_version(rest)),
     };
     let dialect = if anthropic { Some(Dialect::Anthropic) } else { google.then_some(Dialect::Gemini) };
-    let post = |endpoint: Endpoint| (Method::POST, Target::Upstream(endpoint.into()));
+    let post = |endpoint: Endpoint| (Method::POST, Target::Model(endpoint.into()));
     let (expected, target) = match rest {
         "/chat/completions" if dialect.is_none() => post(Endpoint::ChatCompletions),
         "/completions" if dialect.is_none() => post(Endpoint::Completions),
@@ -206,7 +212,7 @@ fn model_endpoint<B>(request: &Request<B>) -> Result<Target, Refusal> {
                 return object_endpoint(request, Some(Dialect::Gemini), rest);
             }
             Some(model_id) => match gemini_target(model_id).filter(|_| !anthropic) {
-                Some(upstream) => (Method::POST, Target::Upstream(upstream)),
+                Some(upstream) => (Method::POST, Target::Model(upstream)),
                 None => (
                     Method::GET,
                     Target::Models { dialect, query: ModelQuery::One(percent_decode(model_id)) },
@@ -252,7 +258,7 @@ fn require_method(
 }
 
 /// Parses `{model}:generateContent`, `{model}:streamGenerateContent` and `{model}:countTokens`.
-fn gemini_target(suffix: &str) -> Option<UpstreamTarget> {
+fn gemini_target(suffix: &str) -> Option<ModelTarget> {
     let (model, verb) = suffix.rsplit_once(':')?;
     let (endpoint, stream) = match verb {
         "generateContent" => (Endpoint::GenerateContent, false),
@@ -261,7 +267,7 @@ fn gemini_target(suffix: &str) -> Option<UpstreamTarget> {
         _ => return None,
     };
     let path_params = Some(PathParams { model: percent_decode(model), stream });
-    Some(UpstreamTarget { kind: Kind::Model(endpoint), path_params, adapter: None })
+    Some(ModelTarget { endpoint, path_params, adapter: None })
 }
 
 /// Strips the Gemini API's `/v1beta` prefix, or Vertex AI's version, project and publisher. None for other paths.
@@ -279,7 +285,7 @@ fn strip_google(path: &str) -> Option<&str> {
 /// The dialect of the response, even if the path is unknown.
 fn dialect(target: &Result<Target, Refusal>, headers: &HeaderMap) -> Dialect {
     match target {
-        Ok(Target::Upstream(UpstreamTarget { kind: Kind::Model(endpoint), .. })) => endpoint.dialect(),
+        Ok(Target::Model(ModelTarget { endpoint, .. })) => endpoint.dialect(),
         Ok(Target::Models { dialect: Some(dialect), .. }) => *dialect,
         Ok(Target::Object(route)) => route.dialect,
         Ok(_) | Err(_) => dialect_of_headers(headers),

@@ -11,14 +11,16 @@ use tollgate_crds::{InboundPort, Rule};
 use tollgate_identity::consumer::Consumer;
 use tollgate_telemetry::context::RequestContext;
 
+use super::identify::{self, Identified};
 use super::named::{self, Named};
 use super::sample::Sample;
+use super::{Authorized, token_count};
 use crate::admit::preview::{self, Unpaid};
 use crate::call::plan::Routed;
 use crate::call::{Call, Ingress};
 use crate::gateway::Gateway;
 use crate::refusal::Refusal;
-use crate::{authenticate, headers, route};
+use crate::{headers, route};
 
 /// What the steps of a dry run have found. Those that the request would not reach leave their fields empty.
 #[derive(Default)]
@@ -63,24 +65,25 @@ impl DryRun {
 
     async fn serve(
         &mut self,
-        ingress @ Ingress { gateway, config, .. }: Ingress<'_>,
+        ingress @ Ingress { config, .. }: Ingress<'_>,
         mut call: Call,
         named: Option<&Named>,
         context: &mut RequestContext,
     ) -> Result<(), Refusal> {
         self.rule = route::find(config, &call).map(|matched| Arc::clone(matched.rule()));
-        let caller = match named {
+        let identified = match named {
             Some(named) => named::caller(ingress, named, &mut call, context).await?,
-            None => authenticate::caller(gateway, config, &mut call, context).await?,
+            None => identify::caller(ingress, &mut call, context).await?,
         };
-        self.rule = caller.rule.as_ref().map(|matched| Arc::clone(matched.rule()));
+        let Identified { caller, matched } = &identified;
+        self.rule = matched.as_ref().map(|matched| Arc::clone(matched.rule()));
         self.caller = Some((caller.consumer.clone(), caller.api_key.clone()));
         self.headers.clone_from(&call.headers);
-        let (mut plan, _) = route::plan(ingress, caller, &mut call, context).await?;
-        plan.is_dry_run = true;
-        let routed = Routed { gateway, plan: &plan, call: &call };
+        let Authorized(mut state) = ingress.plan(identified, call, context).await?;
+        state.plan.is_dry_run = true;
+        let routed @ Routed { plan, call, .. } = state.routed();
         for candidate in 0..plan.rule.candidates.len() {
-            self.verdicts.push(preview::check(routed, candidate).await);
+            self.verdicts.push(preview::check(routed, candidate, token_count::count_input).await);
         }
         let no_backend = || Refusal::NoBackend { route: plan.rule.route.to_string() };
         let candidate = preview::deciding_candidate(routed, &self.verdicts).ok_or_else(no_backend)?;

@@ -1,102 +1,169 @@
-//! Finds the rules through which a client may reach stored objects. Such a request names no model, so it may use any rule
-//! that has the right backend and whose authentication it passes.
+//! Authorizes calls that name no model, such as those about stored objects. Such a call may use any rule that has the
+//! right backend and whose authentication it passes.
 
 use std::borrow::Cow;
 use std::sync::Arc;
 
-use http::HeaderMap;
-use tollgate_crds::{Candidate, ObjectPolicy, Rule, Snapshot};
-use tollgate_identity::consumer::Consumer;
+use http::{HeaderName, header};
+use tollgate_api::endpoint::Dialect;
+use tollgate_crds::{Candidate, ObjectIds, Rule, Snapshot};
 use tollgate_telemetry::context::RequestContext;
 
+use super::identify::{self, ExternalCheck, Identified};
+use super::{Admitted, Authorized, State};
 use crate::call::caller::Caller;
 use crate::call::kind::Kind;
+use crate::call::plan::Plan;
 use crate::call::{Call, Ingress, MODEL_HEADER};
-use crate::objects::ids::BackendId;
-use crate::objects::scope::Scope;
+use crate::objects::ids::{BackendId, Origin};
 use crate::refusal::Refusal;
-use crate::{authenticate, objects};
+use crate::send::account::AccountClient;
+use crate::{authorize, objects};
 
-/// A client that passed one way of authentication, and the rules that it may then use.
-pub(crate) struct Grant {
-    pub caller: Caller,
-    /// The request's headers without the client's credentials.
-    pub headers: HeaderMap,
-    /// The query string without the client's credentials.
-    pub(crate) query: Vec<(String, String)>,
-    /// In order of precedence. Never empty.
-    pub rules: Vec<Arc<Rule>>,
+/// The rules that a call could use.
+#[derive(Clone, Copy)]
+pub struct Wanted<'a> {
+    /// A rule needs a candidate for which this is true.
+    pub is_suitable: &'a (dyn Fn(&Candidate) -> bool + Sync),
+    /// The backend of the object that the call names.
+    pub stored_at: Option<BackendId>,
 }
 
-/// Authenticates the client for `rules`, once per SecurityPolicy and namespace. The result is empty if the client is
-/// known, but may use none of them.
-pub(crate) async fn grants(
-    ingress @ Ingress { gateway, config, listener }: Ingress<'_>,
-    (call, mut rules): (&Call, Vec<Arc<Rule>>),
-    context: &mut RequestContext,
-) -> Result<Vec<Grant>, Refusal> {
-    let mut grants = Vec::new();
-    let mut refusal = None;
-    while let Some((first, listener)) = rules.first().cloned().zip(listener) {
-        let scope = |rule: &Rule| (rule.access.as_ref().map(Arc::as_ptr), rule.route.namespace.clone());
-        let mut group: Vec<_> = rules.extract_if(.., |rule| scope(rule) == scope(&first)).collect();
-        let mut request = call.without_body(gateway);
-        request.kind = Kind::Object(first.index);
-        let caller = match authenticate::caller(gateway, config, &mut request, context).await {
-            Ok(caller) => caller,
-            Err(error) => {
-                refusal.get_or_insert(error);
-                continue;
+impl Wanted<'_> {
+    /// Every rule of the host.
+    pub const ALL: Self = Self { is_suitable: &|_| true, stored_at: None };
+}
+
+impl Ingress<'_> {
+    /// Authorizes the call once per SecurityPolicy and namespace. The result is empty if the client is known, but may use
+    /// none of the rules. The body stays with `call`.
+    pub async fn grants(
+        self,
+        call: &mut Call,
+        wanted: Wanted<'_>,
+        context: &mut RequestContext,
+    ) -> Result<Vec<Authorized>, Refusal> {
+        let mut rules = rules_with(self, &call.host, wanted.is_suitable);
+        remove_other_tenants(self, call, wanted.stored_at, &mut rules).await;
+        let (mut grants, mut refusal) = (Vec::new(), None);
+        while let Some(first) = rules.first().cloned() {
+            let scope = |rule: &Rule| (rule.access.as_ref().map(Arc::as_ptr), rule.route.namespace.clone());
+            let group = rules.extract_if(.., |rule| scope(rule) == scope(&first)).collect();
+            match self.grant(call, group, context).await {
+                Ok(grant) => grants.extend(grant),
+                Err(error) => _ = refusal.get_or_insert(error),
             }
-        };
-        // Authentication sets and removes the headers that stand for claims, so conditions are checked after it.
-        let matching = config.snapshot.routes.rules_of_host(listener, &request.host, Some(&request.headers));
-        let matching: hashbrown::HashSet<usize> = matching.iter().map(|rule| rule.index).collect();
-        group.retain(|rule| matching.contains(&rule.index) && may_use(&caller, rule));
-        let query =
-            form_urlencoded::parse(request.uri.query().unwrap_or_default().as_bytes()).into_owned().collect();
-        grants.extend((!group.is_empty()).then_some(Grant {
-            caller,
-            headers: request.headers,
-            query,
-            rules: group,
-        }));
-    }
-    if grants.is_empty() {
-        authenticate::authenticate_for_listener(ingress, (&call.headers, &call.uri), None).await?;
-        // A refusal by one rule would tell a known client that the object exists.
-        if let Some(
-            refusal @ (Refusal::ExternalAuthFailed { .. }
-            | Refusal::ExternalAuthDenied { .. }
-            | Refusal::JwksUnavailable { .. }),
-        ) = refusal
-        {
-            return Err(refusal);
         }
+        if grants.is_empty() {
+            self.authenticate(call, ExternalCheck::Skipped).await?;
+            // A refusal by one rule would tell a known client that the object exists.
+            if let Some(
+                refusal @ (Refusal::ExternalAuthFailed { .. }
+                | Refusal::ExternalAuthDenied { .. }
+                | Refusal::JwksUnavailable { .. }),
+            ) = refusal
+            {
+                return Err(refusal);
+            }
+        }
+        Ok(grants)
     }
-    Ok(grants)
+
+    /// Authorizes the call for rules that have the same authentication.
+    async fn grant(
+        self,
+        head: &mut Call,
+        mut granted: Vec<Arc<Rule>>,
+        context: &mut RequestContext,
+    ) -> Result<Option<Authorized>, Refusal> {
+        let mut call = Call { rule: Some(granted[0].index), ..head.without_body() };
+        let Identified { caller, .. } = identify::caller(self, &mut call, context).await?;
+        head.is_authenticated = true;
+        // Authentication sets and removes the headers that stand for claims, so conditions are checked after it.
+        let routes = &self.config.snapshot.routes;
+        let matching = self.listener.map(|id| routes.rules_of_host(id, &call.host, Some(&call.headers)));
+        let matching: hashbrown::HashSet<usize> = matching.iter().flatten().map(|rule| rule.index).collect();
+        granted.retain(|rule| matching.contains(&rule.index) && authorize::may_use(&caller, rule));
+        let Some(rule) = granted.first().cloned() else { return Ok(None) };
+        let (gateway, plan) = (Arc::clone(self.gateway), Plan::new(Arc::clone(self.config), rule, caller));
+        Ok(Some(Authorized(Box::new(State { gateway, call, plan, http: None, granted }))))
+    }
+
+    /// Authorizes a part of the resumable upload `id`. The SDKs send no key with it, so the ID is the credential, as it
+    /// is at Google. Returns the upload's origin and the provider's query string too.
+    pub async fn authorize_upload_part(
+        self,
+        call: &mut Call,
+        id: &str,
+    ) -> Result<(Authorized, Origin, String), Refusal> {
+        let (cipher, unknown) = (self.gateway.cipher(), || Refusal::unknown_object(id, None));
+        let (origin, query) =
+            cipher.decrypt(id).filter(|(_, query)| query.contains("upload_id=")).ok_or_else(unknown)?;
+        let has_upload =
+            |candidate: &Candidate| cipher.backend(&candidate.backend.name) == origin.account.backend;
+        let mut rules = rules_with(self, &call.host, has_upload);
+        remove_other_tenants(self, call, Some(origin.account.backend), &mut rules).await;
+        let rule = rules.into_iter().next().ok_or_else(unknown)?;
+        let is_forwarded =
+            |name: &HeaderName| name.as_str().starts_with("x-goog-upload-") || name == header::CONTENT_TYPE;
+        let headers = call.headers.iter().filter(|(name, _)| is_forwarded(name));
+        let headers = headers.map(|(name, value)| (name.clone(), value.clone())).collect();
+        let pinned = objects::candidate_of(cipher, &rule, origin.account);
+        let plan = Plan { pinned, ..Plan::new(Arc::clone(self.config), rule, Caller::new(None)) };
+        let call = Call { kind: Kind::UploadPart, headers, ..call.without_body() };
+        let state = State { gateway: Arc::clone(self.gateway), call, plan, http: None, granted: Vec::new() };
+        Ok((Authorized(Box::new(state)), origin, query))
+    }
 }
 
-/// The error for a client's own object if no rule has its backend. A 404 would make the client give the object up, although
-/// the cause may be a mistake in the configuration.
-pub(crate) async fn missing_backend(
-    ingress @ Ingress { gateway, config, .. }: Ingress<'_>,
-    call: &Call,
-    id: Option<&str>,
-) -> Option<Refusal> {
-    let identity =
-        authenticate::authenticate_for_listener(ingress, (&call.headers, &call.uri), None).await.ok()?;
-    let consumer = identity.map_or(Consumer::Anonymous, |record| Consumer::Authenticated(record.consumer));
-    let (origin, _) =
-        Scope::new(gateway.cipher(), &consumer, ObjectPolicy::default()).open(id?, None).ok()?;
-    let is_routed = config
-        .snapshot
-        .routes
-        .rules()
-        .iter()
-        .any(|rule| objects::candidate_of(gateway, rule, origin.account).is_some());
-    let reason = "no route has it any more; contact the gateway operator";
-    (!is_routed).then(|| Refusal::Unreachable { backend: "of this object".to_owned(), reason })
+impl Authorized {
+    /// The rules that a call without a model may use, in order of precedence.
+    pub fn granted(&self) -> &[Arc<Rule>] {
+        &self.0.granted
+    }
+
+    /// Gives up the rules for which `keep` is false.
+    pub fn retain_granted(&mut self, keep: impl FnMut(&Arc<Rule>) -> bool) {
+        self.0.granted.retain(keep);
+    }
+
+    /// Sends the call to a candidate of the granted rule with the index `rule`.
+    pub fn select(&mut self, rule: usize, candidate: usize) {
+        let State { plan, granted, .. } = &mut *self.0;
+        (plan.rule, plan.pinned) = (Arc::clone(&granted[rule]), Some(candidate));
+    }
+}
+
+impl Admitted {
+    /// The account of the selected candidate that has the key with this number.
+    pub fn account(&self, key: u32, context: &mut RequestContext) -> AccountClient {
+        let (State { gateway, call, plan, .. }, candidate) = (&*self.state, self.admission.candidate);
+        context.set_rule(&plan.rule);
+        context.begin_attempt(&plan.rule, candidate, "");
+        AccountClient::new(gateway, plan, call, candidate, key)
+    }
+
+    /// Every account of the granted rules that can have the caller's objects of this dialect.
+    pub fn accounts(&self, dialect: Dialect) -> Vec<AccountClient> {
+        let (State { gateway, call, plan, granted, .. }, mut accounts) = (&*self.state, Vec::new());
+        let mut seen = hashbrown::HashSet::new();
+        for rule in granted.iter().filter(|rule| rule.objects.ids != ObjectIds::Provider) {
+            for (index, candidate) in rule.candidates.iter().enumerate() {
+                let is_new =
+                    objects::api(&candidate.backend).serves(dialect) && seen.insert(&candidate.backend.name);
+                let Some(upstream) = plan.config.upstream(candidate).filter(|_| is_new) else { continue };
+                for key in
+                    upstream.auth.keys.as_ref().map_or_else(|| vec![0], |keys| keys.numbers().collect())
+                {
+                    accounts.push(AccountClient {
+                        rule: Arc::clone(rule),
+                        ..AccountClient::new(gateway, plan, call, index, key)
+                    });
+                }
+            }
+        }
+        accounts
+    }
 }
 
 /// The rules of the request's host that have a suitable candidate.
@@ -115,14 +182,15 @@ pub(crate) fn rules_with(
 /// credentials unless the client chooses them: by a model, or by an object that is stored there.
 pub(crate) async fn remove_other_tenants(
     ingress @ Ingress { gateway, config, listener }: Ingress<'_>,
-    (call, stored_at): (&Call, Option<BackendId>),
+    call: &Call,
+    stored_at: Option<BackendId>,
     rules: &mut Vec<Arc<Rule>>,
 ) {
     let Snapshot { tenants, routes, .. } = &config.snapshot;
     if !rules.iter().any(|rule| tenants.has_route(&rule.route)) {
         return;
     }
-    let identity = authenticate::authenticate_for_listener(ingress, (&call.headers, &call.uri), None).await;
+    let identity = ingress.authenticate(call, ExternalCheck::Skipped).await;
     let tenant = identity.ok().flatten().map(|record| record.consumer).filter(|consumer| consumer.is_tenant);
     let of_model = named_model(call).zip(listener).and_then(|(model, listener)| {
         routes.find_including_protected(listener, &call.host, &model, &call.headers)
@@ -144,9 +212,4 @@ pub(crate) fn named_model(call: &Call) -> Option<Cow<'_, str>> {
     let mut pairs = form_urlencoded::parse(call.uri.query().unwrap_or_default().as_bytes());
     let in_query = pairs.find(|(name, _)| name == "model").map(|(_, model)| model);
     in_query.or_else(|| call.headers.get(MODEL_HEADER)?.to_str().ok().map(Cow::Borrowed))
-}
-
-fn may_use(caller: &Caller, rule: &Rule) -> bool {
-    let allows = |model: &String| caller.authorize(rule, model).is_ok();
-    caller.authorize_route(rule).is_ok() && (rule.any_model || rule.models.iter().any(allows))
 }

@@ -1,9 +1,216 @@
-//! The driver, which runs the steps.
+//! The driver: the only code that runs the steps, and the only way to a backend. Start reading here.
+//!
+//! ```text
+//! Call ─ Ingress::authorize ─▶ Authorized ─ admit ─▶ Admitted ─ call_model, proxy, account, … ─▶ response
+//! ```
+//!
+//! Each value can only be made from the one before it, so a protocol that skips a step does not compile. [`Kind`] has
+//! the table of the steps that do not apply to a kind of call.
+//!
+//! A future is as large as its largest branch, and is copied when it is created. Rare branches are therefore boxed.
 
-pub mod dry_run;
+mod attempts;
+pub(crate) mod batch;
+mod dry_run;
 pub(crate) mod grants;
-pub(crate) mod model_call;
-pub mod named;
+pub(crate) mod identify;
+mod model_call;
+mod model_request;
+mod named;
 mod parts;
-pub mod sample;
-pub(crate) mod token_count;
+mod proxy;
+pub(crate) mod realtime;
+mod sample;
+mod token_count;
+mod tools;
+pub(crate) mod watch;
+
+use std::sync::Arc;
+
+use bytes::Bytes;
+use http::Response;
+use tollgate_crds::{MatchedHttpRule, Rule};
+use tollgate_telemetry::context::RequestContext;
+
+use crate::billing::{Admission, AttemptState};
+use crate::call::caller::Caller;
+use crate::call::plan::{Matched, Plan, Routed};
+use crate::call::{Call, CallContent, Ingress};
+use crate::gateway::Gateway;
+use crate::refusal::Refusal;
+use crate::relay::unmetered::Unmetered;
+use crate::relay::{ResponseBody, respond};
+use crate::{accept, admit, authorize, inspect, route};
+use identify::Identified;
+
+pub use dry_run::DryRun;
+pub use named::Named;
+pub use sample::Sample;
+
+/// A call that has passed every check, but has reserved nothing.
+pub struct Authorized(Box<State>);
+
+/// A call that has its slot and its reservation, and may be sent.
+pub struct Admitted {
+    state: Box<State>,
+    admission: Admission,
+}
+
+/// What the steps know about a call. It is boxed once, and never moves.
+struct State {
+    gateway: Arc<Gateway>,
+    call: Call,
+    plan: Plan,
+    /// Set for the calls of an HTTPRoute or an MCPRoute.
+    http: Option<MatchedHttpRule>,
+    /// For a call that names no model, all rules that it may use, in order of precedence.
+    granted: Vec<Arc<Rule>>,
+}
+
+impl Ingress<'_> {
+    /// Reads the call's body. The client is authenticated before it can occupy much memory.
+    pub async fn read_body(self, call: &mut Call) -> Result<(), Refusal> {
+        if let Some(rest) = accept::begin(call, self.max_body_bytes()).await? {
+            Box::pin(self.require_client(call)).await?;
+            Box::pin(rest.read(call)).await?;
+        }
+        Ok(())
+    }
+
+    /// Runs the steps that can refuse a call for what it is: authenticate, inspect, authorize and route.
+    pub async fn authorize(
+        self,
+        mut call: Call,
+        context: &mut RequestContext,
+    ) -> Result<Authorized, Refusal> {
+        let identified = identify::caller(self, &mut call, context).await?;
+        self.plan(identified, call, context).await
+    }
+
+    async fn plan(
+        self,
+        Identified { caller, matched }: Identified,
+        mut call: Call,
+        context: &mut RequestContext,
+    ) -> Result<Authorized, Refusal> {
+        let matched = matched.ok_or_else(|| route::not_found(&call))?;
+        context.set_rule(matched.rule());
+        authorize::check(&caller, matched.rule(), &call)?;
+        let plan = route::plan(self, caller, &matched, &mut call).await?;
+        let http = if let Matched::Http(found) = matched { Some(found) } else { None };
+        Ok(Authorized(Box::new(State {
+            gateway: Arc::clone(self.gateway),
+            call,
+            plan,
+            http,
+            granted: Vec::new(),
+        })))
+    }
+}
+
+impl Authorized {
+    /// Takes a slot, and reserves the call's cost from its budgets.
+    pub async fn admit(self, context: &mut RequestContext) -> Result<Admitted, Refusal> {
+        let admission = admit::reserve(self.0.routed(), token_count::count_input, context).await?;
+        Ok(Admitted { state: self.0, admission })
+    }
+
+    /// Authorizes more content of the same client for the same model, such as the next line of a batch. `head` has the
+    /// client's credentials. Only the steps whose result can differ are repeated.
+    pub async fn authorize_next(
+        &mut self,
+        ingress: Ingress<'_>,
+        head: &Call,
+        new: CallContent,
+        context: &mut RequestContext,
+    ) -> Result<(), Refusal> {
+        let State { call, plan, .. } = &mut *self.0;
+        let is_same = Arc::ptr_eq(&plan.config, ingress.config) && new.peek.model == call.peek.model;
+        if is_same && inspect::max_body_bytes(plan.rule.access.as_ref()).is_none() {
+            call.set_content(new)?;
+            plan.terms = call.peek.terms;
+            return authorize::check(&plan.caller, &plan.rule, call);
+        }
+        let mut next = head.without_body().of_kind(call.kind);
+        next.listener = ingress.listener;
+        next.set_content(new)?;
+        *self = Box::pin(ingress.authorize(next, context)).await?;
+        Ok(())
+    }
+
+    /// A copy without the body, for one of several messages or turns.
+    #[must_use]
+    pub fn fork(&self) -> Self {
+        let State { gateway, call, plan, http, granted } = &*self.0;
+        let call = Call { peek: call.peek.clone(), ..call.without_body() };
+        Self(Box::new(State {
+            gateway: Arc::clone(gateway),
+            call,
+            plan: plan.clone(),
+            http: http.clone(),
+            granted: granted.clone(),
+        }))
+    }
+
+    /// Reads the body, and takes it. Its memory stays counted until the call ends.
+    pub async fn take_body(&mut self) -> Result<Bytes, Refusal> {
+        self.0.read_body().await?;
+        Ok(std::mem::take(&mut self.0.call.body))
+    }
+
+    /// The call, without the client's credentials.
+    pub fn call(&self) -> &Call {
+        &self.0.call
+    }
+
+    pub fn caller(&self) -> &Caller {
+        &self.0.plan.caller
+    }
+
+    pub fn rule(&self) -> &Arc<Rule> {
+        &self.0.plan.rule
+    }
+}
+
+impl Admitted {
+    /// Responds to a call that has no tokens. It is charged as one request if a backend may have run it.
+    pub fn respond(
+        self,
+        response: Result<Response<Unmetered>, Refusal>,
+        context: &mut RequestContext,
+    ) -> Result<Response<ResponseBody>, Refusal> {
+        respond::unmetered(response, self.admission, context)
+    }
+
+    /// Records that the call is being sent, for a protocol that sends it in several requests.
+    pub fn start_attempt(&mut self) {
+        self.admission.start_attempt();
+    }
+
+    /// Records that the backend has not run the call.
+    pub fn fail_attempt(&mut self, state: AttemptState) {
+        self.admission.fail_attempt(state);
+    }
+
+    /// The call, without the client's credentials.
+    pub fn call(&self) -> &Call {
+        &self.state.call
+    }
+
+    /// The index of the candidate that the reservation is for.
+    pub const fn candidate(&self) -> usize {
+        self.admission.candidate
+    }
+}
+
+impl State {
+    fn routed(&self) -> Routed<'_> {
+        Routed { gateway: &self.gateway, plan: &self.plan, call: &self.call }
+    }
+
+    async fn read_body(&mut self) -> Result<(), Refusal> {
+        let ingress =
+            Ingress { gateway: &self.gateway, config: &self.plan.config, listener: self.call.listener };
+        ingress.read_body(&mut self.call).await
+    }
+}

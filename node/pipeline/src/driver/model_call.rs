@@ -1,125 +1,206 @@
-//! Runs an admitted model call: forwards it, then hands its response to the meter and settle steps.
+//! Sends an admitted model call, and hands its response to the relay step.
 
-use std::sync::Arc;
-use std::sync::atomic::Ordering;
+use std::sync::atomic::{AtomicU32, Ordering};
+use std::sync::{Arc, OnceLock};
 
 use http::Response;
 use tollgate_api::endpoint::Endpoint;
-use tollgate_api::exchange::ClientStream;
+use tollgate_api::exchange::{self, ClientStream, Mode};
+use tollgate_ratelimit::Certainty;
+use tollgate_ratelimit::price::ExtraUsage;
 use tollgate_telemetry::context::RequestContext;
+use tollgate_telemetry::dropped_fields;
 
+use super::attempts::{self, Exchange};
+use super::model_request::ModelRequest;
+use super::{Admitted, State, token_count};
 use crate::billing::Admission;
-use crate::call::Call;
-use crate::call::plan::{Plan, Routed};
+use crate::billing::meter::MeteredUsage;
+use crate::call::kind::Kind;
+use crate::call::plan::Routed;
 use crate::call::response::{ClientLink, ModelResponse};
-use crate::gateway::Gateway;
+use crate::call::upstream_request;
 use crate::jobs::background::Poller;
 use crate::objects::recorder::Recorder;
-use crate::objects::scope::{Involvement, Scope};
+use crate::objects::scope::Involvement;
 use crate::refusal::Refusal;
 use crate::relay::forwarding::Forwarding;
 use crate::relay::{ResponseBody, filter, respond, waiting};
+use crate::retry::{Cause, Next};
 use crate::send::account::AccountClient;
+use crate::send::error::AttemptError;
 use crate::send::failover::Failover;
-use crate::send::first_output;
-use crate::settle;
+use crate::send::{Attempt, Tracking};
+use crate::settle::Handover;
+use crate::{admit, route};
 
-/// Settles a call that fails or is cancelled before its first output, so that its log line has the cost.
-struct CostGuard<'a> {
+/// The attempts of one model call.
+struct ModelCall<'a> {
+    routed: Routed<'a>,
+    endpoint: Endpoint,
     admission: &'a mut Admission,
     context: &'a mut RequestContext,
+    /// None between two attempts.
+    attempt: Option<(ModelRequest<'a>, Tracking)>,
     has_output: bool,
 }
 
-impl Drop for CostGuard<'_> {
+impl Admitted {
+    /// Returns when the first output arrives. For a stream, may return earlier if the backend is slow.
+    pub async fn call_model(self, context: &mut RequestContext) -> Result<Response<ResponseBody>, Refusal> {
+        let Self { state, mut admission } = self;
+        let Kind::Model(endpoint) = state.call.kind else { return Err(route::not_found(&state.call)) };
+        let peek = &state.call.peek;
+        let stream = (peek.stream && endpoint.has_output()).then(|| ClientStream::new(endpoint, peek));
+        // An explicitly configured timeout must result in status 504, so the headers cannot be sent early.
+        let has_default_timeouts = state.plan.rule.retry_policy.headers_timeout.is_some();
+        let (client, was_sent) = (Arc::new(ClientLink::default()), Arc::clone(&admission.was_sent));
+        let future = Box::pin({
+            let (client, mut context) = (Arc::clone(&client), context.take());
+            async move {
+                let routed = state.routed();
+                routed.gateway.retries.earn();
+                let failover = Failover::new(routed, &client, admission.candidate, admission.skipped.clone());
+                let mut call = ModelCall {
+                    routed,
+                    endpoint,
+                    admission: &mut admission,
+                    context: &mut context,
+                    attempt: None,
+                    has_output: false,
+                };
+                let output = attempts::run(&mut call, failover).await.map_err(|error| error.refusal);
+                drop(call);
+                context.is_abandoned = client.is_gone.load(Ordering::Relaxed);
+                (Self { state, admission }.relay(output, &mut context), context)
+            }
+        });
+        let forwarding = Forwarding { future: Some(future), client, was_sent };
+        if let Some(stream) = stream {
+            return waiting::respond(forwarding, stream, has_default_timeouts, context).await;
+        }
+        let response;
+        (response, *context) = forwarding.await;
+        response
+    }
+
+    /// Builds the client's response, with the gateway's IDs for stored objects. The request's body is released here.
+    fn relay(
+        self,
+        output: Result<ModelResponse, Refusal>,
+        context: &mut RequestContext,
+    ) -> Result<Response<ResponseBody>, Refusal> {
+        let Self { mut state, admission } = self;
+        let Some(objects) = state.plan.objects.take() else {
+            return Ok(respond::when_done(output?, admission, None, context));
+        };
+        let (State { gateway, call, plan, .. }, (scope, involvement)) = (&*state, *objects);
+        let (output, candidate) = (output.map_err(|refusal| scope.explain(refusal))?, admission.candidate);
+        let has_own_items = call.kind == Kind::Model(Endpoint::Responses) && output.key.is_none();
+        let owner = scope.owner_with(plan.rule.objects.sharing);
+        let recorder = has_own_items.then(|| Recorder::new(&gateway.items, owner, &call.body)).flatten();
+        let handover = output.key.filter(|_| call.peek.background).map(|key| -> Handover {
+            let poller = Poller::new(AccountClient::new(gateway, plan, call, candidate, key), &scope);
+            Box::new(move |admission, stats, request| poller.spawn(admission, stats, request))
+        });
+        let rewriter = match (involvement, output.key) {
+            (Involvement::Response(own_ids), Some(key)) if gateway.member.issues_object_ids() => {
+                scope.for_model_response((&plan.rule.candidates[candidate], key), own_ids)
+            }
+            _ => None,
+        };
+        let response = respond::when_done(output, admission, handover, context);
+        Ok(match (rewriter, recorder) {
+            (Some(rewriter), _) => filter::with_ids(response, rewriter),
+            (None, Some(recorder)) => filter::with_stored_items(response, recorder),
+            (None, None) => response,
+        })
+    }
+}
+
+impl<'a> ModelCall<'a> {
+    /// Moves the reservation to the candidate.
+    async fn begin_attempt(
+        &mut self,
+        failover: &Failover<'_>,
+    ) -> Result<(ModelRequest<'a>, Tracking), Refusal> {
+        let (Routed { plan, call, .. }, index) = (self.routed, failover.index);
+        admit::switch_candidate(self.admission, self.routed, index, token_count::count_input).await?;
+        self.context.begin_attempt(&plan.rule, index, &call.peek.model);
+        self.admission.start_attempt();
+        // A background response continues without the client, and can be polled only by its ID.
+        let needs_final_usage = self.admission.needs_final_usage() || call.peek.background;
+        failover.client.needs_final_usage.store(needs_final_usage, Ordering::Relaxed);
+        let tracking = Tracking {
+            deadline: plan.rule.request_timeout.map(|timeout| self.context.started + timeout),
+            upstream_request_id: OnceLock::new(),
+            key_retries: AtomicU32::new(0),
+            was_sent: Arc::clone(&self.admission.was_sent),
+        };
+        Ok((ModelRequest::new(self.routed, index, &call.body, self.admission.request_options()), tracking))
+    }
+
+    fn record_attempt(&mut self) {
+        if let Some((_, tracking)) = self.attempt.take() {
+            self.context.attempts += tracking.key_retries.into_inner();
+            self.context.upstream_request_id = tracking.upstream_request_id.into_inner();
+        }
+    }
+}
+
+impl Exchange for ModelCall<'_> {
+    type Output = ModelResponse;
+
+    /// For a stream, waits for the first output.
+    async fn send(&mut self, failover: &Failover<'_>) -> Result<ModelResponse, AttemptError> {
+        if self.attempt.is_none() {
+            let begun = self.begin_attempt(failover).await;
+            self.attempt = Some(begun.map_err(|refusal| AttemptError::new(refusal, Cause::Backend))?);
+        }
+        let (request, tracking) = self.attempt.as_mut().expect("the attempt has begun");
+        let attempt = Attempt::new(failover, self.endpoint, self.context.request_id(), tracking);
+        let target = upstream_request::target(attempt.candidate(), &attempt.model, request.options());
+        let mut response = match exchange::parts(self.endpoint, &attempt.call.body, &target) {
+            _ if self.endpoint.only_counts() => Box::pin(attempt.count_tokens()).await?,
+            Ok(None) => request.send(&attempt).await?,
+            Ok(Some(parts)) => Box::pin(attempt.call_in_parts(&parts)).await?,
+            Err(error) => return Err(AttemptError::permanent(Refusal::Untranslatable(error))),
+        };
+        match response.processor.mode() {
+            Mode::Gather => response = Box::pin(attempt.gather(response, self.admission)).await?,
+            Mode::Stream => response = attempt.await_output(response, self.admission).await?,
+            Mode::Pass | Mode::Collect => {}
+        }
+        let response = attempt.reject_failure(response, self.admission)?;
+        dropped_fields::record(&attempt.candidate().backend.name, response.processor.dropped());
+        self.record_attempt();
+        self.has_output = true;
+        Ok(response)
+    }
+
+    fn amend(&mut self, next: Next, error: AttemptError) {
+        if let Some((request, tracking)) = &mut self.attempt {
+            request.amend(next, error, tracking);
+        }
+    }
+
+    fn end_attempt(&mut self, candidate: usize, error: &AttemptError) {
+        self.record_attempt();
+        if let Some(spent) = &error.spent {
+            let counted =
+                MeteredUsage { usage: **spent, extra: ExtraUsage::default(), certainty: Certainty::Reported };
+            self.admission.settle_with(counted);
+        }
+        error.refusal.record_failover(candidate, self.context);
+        self.admission.fail_attempt(error.progress.into());
+    }
+}
+
+impl Drop for ModelCall<'_> {
+    /// Settles a call that fails or is cancelled before its first output, so that its log line has the cost.
     fn drop(&mut self) {
         if !self.has_output {
             self.context.cost_nano_usd = self.admission.settle_unanswered();
         }
     }
-}
-
-/// A model call that has its reservation.
-pub(crate) struct Admitted {
-    pub(crate) plan: Plan,
-    pub call: Call,
-    pub endpoint: Endpoint,
-    pub admission: Admission,
-}
-
-/// Returns when the first output arrives. For a stream, may return earlier if the backend is slow.
-pub(crate) async fn run(
-    gateway: Arc<Gateway>,
-    Admitted { mut plan, call, endpoint, mut admission }: Admitted,
-    context: &mut RequestContext,
-) -> Result<Response<ResponseBody>, Refusal> {
-    let stream = (call.peek.stream && endpoint.has_output()).then(|| ClientStream::new(endpoint, &call.peek));
-    // An explicitly configured timeout must result in status 504, so the headers cannot be sent early.
-    let has_default_timeouts = plan.rule.retry_policy.headers_timeout.is_some();
-    let (client, was_sent) = (Arc::new(ClientLink::default()), Arc::clone(&admission.was_sent));
-    let future = Box::pin({
-        let (client, mut context) = (Arc::clone(&client), context.take());
-        async move {
-            let routed = Routed { gateway: &gateway, plan: &plan, call: &call };
-            let failover = Failover::new(routed, endpoint, admission.skipped.clone(), &client);
-            let mut guard = CostGuard { admission: &mut admission, context: &mut context, has_output: false };
-            let output = first_output(failover, guard.admission, guard.context).await;
-            guard.has_output = output.is_ok();
-            drop(guard);
-            context.is_abandoned = client.is_gone.load(Ordering::Relaxed);
-            let Some(objects) = plan.objects.take() else {
-                let respond = |output| {
-                    respond::when_done(
-                        &gateway,
-                        settle::observe(output, plan),
-                        (admission, None),
-                        &mut context,
-                    )
-                };
-                return (output.map(respond), context);
-            };
-            let admitted = Admitted { plan, call, endpoint, admission };
-            (respond_with_objects(&gateway, (admitted, *objects), output, &mut context), context)
-        }
-    });
-    let forwarding = Forwarding { future: Some(future), client, was_sent };
-    if let Some(stream) = stream {
-        return waiting::respond(forwarding, stream, has_default_timeouts, context).await;
-    }
-    let response;
-    (response, *context) = forwarding.await;
-    response
-}
-
-/// Responds to a call that uses or creates stored objects.
-fn respond_with_objects(
-    gateway: &Arc<Gateway>,
-    (admitted, (scope, involvement)): (Admitted, (Scope, Involvement)),
-    output: Result<ModelResponse, Refusal>,
-    context: &mut RequestContext,
-) -> Result<Response<ResponseBody>, Refusal> {
-    let Admitted { plan, call, admission, endpoint } = admitted;
-    let output = output.map_err(|refusal| scope.explain(refusal))?;
-    let candidate = admission.candidate;
-    let has_own_items = endpoint == Endpoint::Responses && output.key.is_none();
-    let recorder = has_own_items.then(|| Recorder::new(gateway, (&plan, &scope), &call.body)).flatten();
-    let poller = output.key.filter(|_| call.peek.background).map(|key| {
-        let (gateway, config, rule) = (Arc::clone(gateway), Arc::clone(&plan.config), Arc::clone(&plan.rule));
-        Box::new(Poller::new(
-            AccountClient { gateway, config, rule, candidate, key, headers: call.headers },
-            &scope,
-        ))
-    });
-    let rewriter = match (involvement, output.key) {
-        (Involvement::Response(own_ids), Some(key)) if gateway.member.issues_object_ids() => {
-            scope.for_model_response((&plan.rule.candidates[candidate], key), own_ids)
-        }
-        _ => None,
-    };
-    let response = respond::when_done(gateway, settle::observe(output, plan), (admission, poller), context);
-    Ok(match (rewriter, recorder) {
-        (Some(rewriter), _) => filter::with_ids(response, rewriter),
-        (None, Some(recorder)) => filter::with_stored_items(response, recorder),
-        (None, None) => response,
-    })
 }

@@ -8,11 +8,12 @@ use tollgate_crds::{Consumer, ConsumerTable, KeyRecord, RequestScope};
 use tollgate_runtime::clock;
 use tollgate_telemetry::context::RequestContext;
 
+use super::identify::{self, Identified};
 use crate::call::caller::Caller;
 use crate::call::plan::Matched;
 use crate::call::{Call, Ingress};
 use crate::refusal::Refusal;
-use crate::{authenticate, route};
+use crate::route;
 
 /// A caller whose secret is not known.
 pub enum Named {
@@ -22,16 +23,16 @@ pub enum Named {
     Consumer(Arc<Consumer>),
 }
 
-/// Like [`authenticate::caller`]. External authorization is skipped unless the request is anonymous.
-pub(crate) async fn caller(
-    Ingress { gateway, config, listener }: Ingress<'_>,
+/// Like [`identify::caller`]. External authorization is skipped unless the request is anonymous.
+pub(super) async fn caller(
+    ingress @ Ingress { config, listener, .. }: Ingress<'_>,
     named: &Named,
     call: &mut Call,
     context: &mut RequestContext,
-) -> Result<Caller, Refusal> {
+) -> Result<Identified, Refusal> {
     let placeholder = HeaderValue::try_from(format!("Bearer dry-run-{:032x}", rand::random::<u128>()));
     call.headers.insert(header::AUTHORIZATION, placeholder.expect("hex digits are a valid header value"));
-    let refusal = match authenticate::caller(gateway, config, call, context).await {
+    let refusal = match identify::caller(ingress, call, context).await {
         Ok(anonymous) => return Ok(anonymous),
         Err(refusal) => refusal,
     };
@@ -60,7 +61,7 @@ pub(crate) async fn caller(
         scope,
         model: String::new(),
     })?;
-    Ok(Caller::assumed(identity, rule))
+    Ok(Identified { caller: Caller::new(Some(identity)), matched: rule })
 }
 
 /// Fails if the key is revoked or expired, or if the route has a list of `clients` that lacks it.

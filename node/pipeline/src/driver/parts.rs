@@ -12,9 +12,9 @@ use tollgate_ratelimit::Usage;
 
 use crate::billing::meter;
 use crate::call::response::{Content, ModelResponse};
-use crate::call::upstream_request::RequestOptions;
 use crate::refusal::Refusal;
-use crate::send::error::{AttemptError, RetryDecision};
+use crate::retry::Cause;
+use crate::send::error::AttemptError;
 use crate::send::{Attempt, MAX_COLLECTED_BYTES, with_timeout};
 
 /// High enough to hide the latency of a call, and low enough to stay within a provider's rate limits.
@@ -81,7 +81,7 @@ impl Attempt<'_> {
 
     /// Sends one part and reads its complete response.
     async fn call_part(&self, part: &Bytes) -> Result<(ModelResponse, Bytes), AttemptError> {
-        let mut response = self.call_with_keys(part, RequestOptions::default()).await?;
+        let mut response = self.send_part(part).await?;
         let (mut chunks, rest) = match std::mem::replace(&mut response.content, Content::Complete(Vec::new()))
         {
             Content::Complete(chunks) => (chunks, None),
@@ -103,6 +103,6 @@ impl Attempt<'_> {
 
     fn join_error(&self, reason: &str) -> AttemptError {
         let refusal = Refusal::InvalidResponse { backend: self.backend_name(), reason: reason.to_owned() };
-        AttemptError::new(refusal, RetryDecision::OtherBackend)
+        AttemptError::new(refusal, Cause::Backend)
     }
 }

@@ -3,12 +3,11 @@
 use std::net::IpAddr;
 
 use bytes::Bytes;
-use http::{HeaderMap, Method, Uri};
+use http::{HeaderMap, Method, Request, Uri};
 use serde_json::json;
 use tollgate_api::endpoint::Endpoint;
 use tollgate_crds::InboundPort;
 
-use crate::accept::{peek, set_model};
 use crate::call::kind::Kind;
 use crate::call::{Call, Ingress};
 use crate::refusal::Refusal;
@@ -24,26 +23,15 @@ pub struct Sample {
 
 impl Sample {
     /// Returns the request as if it had arrived at `inbound_port`.
-    pub fn accept(&self, ingress: Ingress<'_>, inbound_port: InboundPort) -> Result<Call, Refusal> {
+    pub(super) fn accept(&self, ingress: Ingress<'_>, inbound_port: InboundPort) -> Result<Call, Refusal> {
         let body = json!({"model": self.model, "messages": [{"role": "user", "content": "Hello!"}]});
-        let (body, (json_request, ())) = (Bytes::from(body.to_string()), http::Request::new(()).into_parts());
-        let peek = peek(Endpoint::ChatCompletions, None, &json_request, &body)?;
-        let mut headers = self.headers.clone();
-        set_model(&mut headers, &self.model)?;
-        Ok(Call {
-            kind: Kind::Model(Endpoint::ChatCompletions),
-            method: Method::POST,
-            headers,
-            uri: Uri::from_static("/v1/chat/completions"),
-            host: self.host.clone(),
-            source: self.source,
-            inbound_port,
-            listener: ingress.listener,
-            body,
-            unread_body: None,
-            peek,
-            session_tokens: None,
-            _permit: ingress.gateway.limits.body_memory.empty_permit(),
-        })
+        let body = Bytes::from(body.to_string());
+        let peek = tollgate_api::peek::peek(Endpoint::ChatCompletions, &body).map_err(Refusal::Malformed)?;
+        let (mut parts, ()) = Request::new(()).into_parts();
+        (parts.method, parts.uri) = (Method::POST, Uri::from_static("/v1/chat/completions"));
+        parts.headers = self.headers.clone();
+        let mut call = Call::from_parts(ingress, parts, self.source, inbound_port);
+        (call.kind, call.host, call.body) = (Kind::Model(Endpoint::ChatCompletions), self.host.clone(), body);
+        call.set_peek(peek).map(|()| call)
     }
 }

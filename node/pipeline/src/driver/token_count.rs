@@ -1,52 +1,57 @@
 //! Token counting requests. If the backend cannot count tokens, the gateway estimates the count and sets
 //! `x-tollgate-estimated`. Admission also asks the backend for the size of prompts that it cannot measure.
 
-use std::sync::Arc;
 use std::time::Duration;
 
+use futures_util::future::BoxFuture;
 use http::{HeaderMap, HeaderName, HeaderValue, StatusCode, header};
 use tollgate_api::endpoint::{Endpoint, Schema};
 use tollgate_api::{bound, exchange};
 use tollgate_runtime::compute;
 
+use crate::call::CallContent;
+use crate::call::kind::Kind;
 use crate::call::plan::Routed;
 use crate::call::response::{ClientLink, Content, ModelResponse};
-use crate::call::upstream_request::RequestOptions;
 use crate::refusal::Refusal;
-use crate::send::Attempt;
 use crate::send::error::AttemptError;
 use crate::send::failover::Failover;
+use crate::send::{Attempt, Tracking};
 
 const ESTIMATED_HEADER: HeaderName = HeaderName::from_static("x-tollgate-estimated");
 
 /// How long admission waits for a backend's count.
 const COUNT_TIMEOUT: Duration = Duration::from_secs(5);
 
-/// Asks a backend for the input tokens of a request to `endpoint`. Returns `None` if it cannot count them.
-pub(crate) async fn count_input(routed: Routed<'_>, endpoint: Endpoint, candidate: usize) -> Option<u64> {
-    // A translation could drop the content whose size is in question.
-    let is_native = matches!(
-        (endpoint, routed.plan.rule.candidates[candidate].backend.schema),
-        (Endpoint::Responses, Schema::OpenAi | Schema::AzureOpenAi)
-            | (Endpoint::Messages, Schema::Anthropic | Schema::GcpAnthropic)
-    );
-    let (endpoint, body) = is_native.then(|| bound::counting_request(endpoint, &routed.call.body))??;
-    let call = routed.call.with_body(endpoint, body, routed.gateway)?;
-    let (tried, client) = (routed.plan.rule.candidates.iter().map(|_| true).collect(), ClientLink::default());
-    let failover = Failover::new(Routed { call: &call, ..routed }, endpoint, tried, &client);
-    let attempt = Attempt::new(&failover, candidate, (None, ""), Arc::default());
-    let call = attempt.call_with_keys(&call.body, RequestOptions::default());
-    let Content::Complete(body) = tokio::time::timeout(COUNT_TIMEOUT, call).await.ok()?.ok()?.content else {
-        return None;
-    };
-    serde_json::from_slice::<serde_json::Value>(&body.concat()).ok()?["input_tokens"]
-        .as_u64()
-        .filter(|tokens| *tokens > 0)
+/// Asks a backend for the input tokens of a model call. Returns `None` if it cannot count them.
+pub(super) fn count_input(routed: Routed<'_>, candidate: usize) -> BoxFuture<'_, Option<u64>> {
+    Box::pin(async move {
+        let endpoint = routed.call.kind.endpoint()?;
+        // A translation could drop the content whose size is in question.
+        let is_native = matches!(
+            (endpoint, routed.plan.rule.candidates[candidate].backend.schema),
+            (Endpoint::Responses, Schema::OpenAi | Schema::AzureOpenAi)
+                | (Endpoint::Messages, Schema::Anthropic | Schema::GcpAnthropic)
+        );
+        let (endpoint, body) = is_native.then(|| bound::counting_request(endpoint, &routed.call.body))??;
+        let mut call = routed.call.without_body().of_kind(Kind::Model(endpoint));
+        call.set_content(CallContent { peek: tollgate_api::peek::peek(endpoint, &body).ok()?, body }).ok()?;
+        let (tried, client) =
+            (routed.plan.rule.candidates.iter().map(|_| true).collect(), ClientLink::default());
+        let (failover, tracking) =
+            (Failover::new(Routed { call: &call, ..routed }, &client, candidate, tried), Tracking::default());
+        let attempt = Attempt::new(&failover, endpoint, "", &tracking);
+        let response = tokio::time::timeout(COUNT_TIMEOUT, attempt.send_part(&call.body)).await.ok()?.ok()?;
+        let Content::Complete(body) = response.content else { return None };
+        serde_json::from_slice::<serde_json::Value>(&body.concat()).ok()?["input_tokens"]
+            .as_u64()
+            .filter(|tokens| *tokens > 0)
+    })
 }
 
 impl Attempt<'_> {
     pub(crate) async fn count_tokens(&self) -> Result<ModelResponse, AttemptError> {
-        match self.call_with_keys(&self.call.body, RequestOptions::default()).await {
+        match self.send_part(&self.call.body).await {
             Err(failure) if self.cannot_count(&failure.refusal) => self.estimate_tokens().await,
             result => result,
         }
@@ -79,7 +84,7 @@ impl Attempt<'_> {
             (ESTIMATED_HEADER, HeaderValue::from_static("true")),
         ]);
         let content = Content::Complete(vec![body]);
-        let (status, deadline) = (StatusCode::OK, self.deadline);
+        let (status, deadline) = (StatusCode::OK, self.tracking.deadline);
         let (idle_timeout, truncated_by) = (None, None);
         Ok(ModelResponse {
             status,

@@ -10,6 +10,7 @@ pub(crate) mod deletion;
 pub(crate) mod lines;
 pub mod poller;
 pub(crate) mod results;
+pub(crate) mod submission;
 pub(crate) mod unreserved;
 
 use std::sync::Arc;

@@ -18,6 +18,7 @@ use tollgate_telemetry::timing::OutputTiming;
 use super::lines::Lines;
 use super::{Job, JobKind, no_quorum};
 use crate::billing::job::{JobMeter, JobUsage};
+use crate::detach::detach;
 use crate::objects;
 use crate::refusal::Refusal;
 use crate::send::account::{AccountClient, AccountRequest, OVERSIZED_BATCH, Payload};
@@ -62,6 +63,11 @@ impl Job {
         Ok(Polled::Settled)
     }
 
+    /// Settles the job in the background if it has ended, without waiting for the next poll.
+    pub(crate) fn settle_soon(self) {
+        detach(async move { drop(self.settle_if_ended().await) });
+    }
+
     /// Charges the whole reservation, as unknown usage.
     pub(crate) async fn give_up(&self, reason: &str) -> Result<(), Refusal> {
         tracing::warn!(consumer = %self.task.consumer, "charging the whole reservation of a batch or a background response: {reason}");
@@ -74,11 +80,22 @@ impl Job {
         let (gateway, config) = (Arc::clone(&self.gateway), self.gateway.config.latest());
         let (origin, provider_id) = gateway.cipher().decrypt(id)?;
         let rules = config.snapshot.routes.rules().iter();
-        let places =
-            rules.filter_map(|rule| Some((rule, objects::candidate_of(&gateway, rule, origin.account)?)));
+        let places = rules
+            .filter_map(|rule| Some((rule, objects::candidate_of(gateway.cipher(), rule, origin.account)?)));
         let (rule, candidate) = places.min_by_key(|(rule, _)| rule.route.to_string() != self.task.route)?;
         let (rule, key, headers) = (Arc::clone(rule), origin.account.key, HeaderMap::new());
-        Some((AccountClient { gateway, config, rule, candidate, key, headers }, provider_id))
+        Some((
+            AccountClient {
+                memory: Arc::new(gateway.body_memory.empty_permit()),
+                gateway,
+                config,
+                rule,
+                candidate,
+                key,
+                headers,
+            },
+            provider_id,
+        ))
     }
 
     fn endpoint(&self) -> Endpoint {

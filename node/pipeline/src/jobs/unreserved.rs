@@ -17,7 +17,7 @@ use crate::gateway::Gateway;
 
 /// The budgets and the ledger row of an earlier request.
 #[derive(Clone)]
-pub(crate) struct Payer {
+pub struct Payer {
     job: Job,
     cost: JobCost,
     served_by: (Arc<Rule>, usize),
@@ -38,7 +38,7 @@ impl Payer {
     pub(crate) fn charge(self, stats: ResponseStats) {
         let Self { mut job, mut cost, served_by: (rule, candidate) } = self;
         job.id = super::JobId(rand::random());
-        let slot = job.gateway.slots.reserve();
+        let slot = job.gateway.slots.take(None);
         detach(async move {
             while matches!(job.reserve(&mut cost, Duration::ZERO).await, Err(ReserveError::Unknown)) {
                 tokio::time::sleep(super::RETRY_INTERVAL).await;

@@ -10,31 +10,22 @@ use tollgate_api::mcp::{BATCHING, JsonRpcError, Kind, Message};
 use tollgate_telemetry::context::RequestContext;
 
 use super::context::McpContext;
-use super::request::{McpRequest, describe};
+use super::request::describe;
 use super::response::{ErrorFormat, empty_response, sse_event};
 use super::response_stream::{Chunk, McpStream, Sink, generate};
 use super::transport::is_event_stream;
-use crate::admit;
-use crate::body_memory::MemoryPermit;
-use crate::call::Call;
-use crate::call::plan::{Plan, Routed};
+use crate::driver::Authorized;
 use crate::refusal::Refusal;
-use crate::relay::unmetered::Unmetered;
-use crate::relay::{ResponseBody, respond};
+use crate::relay::ResponseBody;
 
 /// The messages of one POST request.
-pub struct Batch {
+pub(super) struct Batch {
     mcp: Arc<McpContext>,
     messages: Vec<Message>,
-    _memory: Option<MemoryPermit>,
 }
 
 impl Batch {
-    pub(super) fn new(
-        mcp: Arc<McpContext>,
-        messages: Vec<Message>,
-        memory: Option<MemoryPermit>,
-    ) -> Result<Self, JsonRpcError> {
+    pub(super) fn new(mcp: Arc<McpContext>, messages: Vec<Message>) -> Result<Self, JsonRpcError> {
         if mcp.client.version != BATCHING {
             return Err(JsonRpcError::invalid(format!(
                 "only MCP {BATCHING} has batches; send one message per request"
@@ -42,25 +33,30 @@ impl Batch {
         } else if messages.iter().any(|message| message.method() == "initialize") {
             return Err(JsonRpcError::invalid("`initialize` must not be part of a batch"));
         }
-        Ok(Self { mcp, messages, _memory: memory })
+        Ok(Self { mcp, messages })
     }
 
-    pub async fn forward(self, plan: Plan, call: Call, context: &mut RequestContext) -> Response<Unmetered> {
+    pub(super) async fn serve(
+        self,
+        authorized: Authorized,
+        context: &mut RequestContext,
+    ) -> Result<Response<ResponseBody>, Refusal> {
+        let admitted = authorized.fork().admit(context).await?;
         context.streamed = self.messages.iter().any(|message| matches!(message.kind(), Kind::Request { .. }));
         let contexts: Vec<RequestContext> = self.messages.iter().map(|_| context.for_part()).collect();
-        let run = |out| self.run((plan, call), contexts, out);
+        let run = |out| self.run(authorized, contexts, out);
         if context.streamed {
-            return McpStream::new(run).into_sse_response();
+            return admitted.respond(Ok(McpStream::new(run).into_sse_response()), context);
         }
         generate(run).count().await;
-        empty_response(StatusCode::ACCEPTED)
+        admitted.respond(Ok(empty_response(StatusCode::ACCEPTED)), context)
     }
 
-    async fn run(self, (mut plan, mut call): (Plan, Call), contexts: Vec<RequestContext>, out: Sink<Chunk>) {
+    async fn run(self, authorized: Authorized, contexts: Vec<RequestContext>, out: Sink<Chunk>) {
         for (message, mut context) in self.messages.into_iter().zip(contexts) {
             let is_request = matches!(message.kind(), Kind::Request { .. });
             (context.mcp, context.started) = (Some(Box::new(describe(&message))), std::time::Instant::now());
-            let response = serve(&self.mcp, message, (&mut plan, &mut call), &mut context).await;
+            let response = self.mcp.serve_message(Some(message), authorized.fork(), &mut context).await;
             let refuse =
                 |refusal| ErrorFormat::default().render(refusal, &mut context).map(ResponseBody::from_bytes);
             let response = response.unwrap_or_else(refuse);
@@ -79,16 +75,4 @@ impl Batch {
             }
         }
     }
-}
-
-async fn serve(
-    mcp: &Arc<McpContext>,
-    message: Message,
-    (plan, call): (&mut Plan, &mut Call),
-    context: &mut RequestContext,
-) -> Result<Response<ResponseBody>, Refusal> {
-    let request = McpRequest::new(Arc::clone(mcp), message, (plan, call), context).await?;
-    let mut admission = admit::reserve(Routed { gateway: &mcp.gateway, plan, call }, context).await?;
-    let forwarded = request.forward(&mut admission, context).await;
-    respond::unmetered(forwarded, admission, context)
 }

@@ -19,8 +19,9 @@ use super::transport::{
     CALL_TIMEOUT, Failure, MAX_RESPONSE_BYTES, METHOD_HEADER, NAME_HEADER, Outgoing, SESSION_HEADER,
     VERSION_HEADER, decode_header_value, encode_header_value, header_str, is_event_stream, read_body,
 };
-use crate::billing::{Admission, AttemptState};
+use crate::billing::AttemptState;
 use crate::call::response::PermitBody;
+use crate::driver::Admitted;
 use crate::headers::hop;
 use crate::refusal::Refusal;
 use crate::relay::unmetered::Unmetered;
@@ -46,17 +47,17 @@ impl ServerCall {
     /// Returns when the response headers are known.
     pub(super) async fn forward(
         mut self,
-        admission: &mut Admission,
+        admitted: &mut Admitted,
         context: &mut RequestContext,
     ) -> Result<Response<Unmetered>, Refusal> {
         let link = self.link.clone();
         let rule = &link.context.route.rules[link.index];
         context.set_rule(rule);
         context.begin_attempt(rule, 0, &context.original_model.clone());
-        let result = self.send(admission).await;
+        let result = self.send(admitted).await;
         let response = result.map_err(|failure| {
             if !failure.may_have_run() {
-                admission.fail_attempt(AttemptState::Rejected);
+                admitted.fail_attempt(AttemptState::Rejected);
             }
             link.refusal(failure)
         })?;
@@ -64,7 +65,7 @@ impl ServerCall {
         Ok(response)
     }
 
-    async fn send(&mut self, admission: &mut Admission) -> Result<Response<Unmetered>, Failure> {
+    async fn send(&mut self, admitted: &mut Admitted) -> Result<Response<Unmetered>, Failure> {
         let link = self.link.clone();
         let client_subject = Subject::of(&self.message);
         if let Some(subject) =
@@ -74,12 +75,12 @@ impl ServerCall {
         }
         let needs_connection = self.node.or(self.resumes).is_some();
         let session = if needs_connection { None } else { link.direct_session().await? };
-        admission.start_attempt();
+        admitted.start_attempt();
         if let Some(session) = session {
             match link.send((&session, &self.outgoing(&session, client_subject.as_ref())), CALL_TIMEOUT).await
             {
                 Err(Failure::SessionLost) => {}
-                response => return self.relay_response(response?, admission).await,
+                response => return self.relay_response(response?, admitted).await,
             }
         }
         let events = if let Some(node) = self.resumes {
@@ -89,7 +90,7 @@ impl ServerCall {
         } else {
             link.connect(Action::Request(self.message.clone()), self.node)
         };
-        self.relay_events(events, admission).await
+        self.relay_events(events, admitted).await
     }
 
     /// The route's only server gets a stateless client's headers as they are, because it validates them.
@@ -117,7 +118,7 @@ impl ServerCall {
     async fn relay_response(
         &self,
         response: Response<PermitBody>,
-        admission: &mut Admission,
+        admitted: &mut Admitted,
     ) -> Result<Response<Unmetered>, Failure> {
         let (head, body) = response.into_parts();
         let mut headers = headers_for_client(&head.headers);
@@ -138,9 +139,9 @@ impl ServerCall {
                 return Err(failure);
             }
             if let Some(Charge::Waived(state)) = relayed.charge().filter(|_| has_run) {
-                admission.fail_attempt(state);
+                admitted.fail_attempt(state);
             } else if !has_run {
-                admission.fail_attempt(AttemptState::Rejected);
+                admitted.fail_attempt(AttemptState::Rejected);
             }
             Unmetered::Complete(body.into())
         };
@@ -153,7 +154,7 @@ impl ServerCall {
     async fn relay_events(
         &self,
         mut events: Events,
-        admission: &mut Admission,
+        admitted: &mut Admitted,
     ) -> Result<Response<Unmetered>, Failure> {
         let (mut relayed, mcp) = (Relayed::new(&self.link, Some(&self.message)), &self.link.context);
         let accept = header_str(&mcp.head.headers, header::ACCEPT).unwrap_or_default();
@@ -175,7 +176,7 @@ impl ServerCall {
                         json_response(relayed.relay.message(message.to_json()).unwrap_or_default());
                     *response.status_mut() = status.unwrap_or(StatusCode::OK);
                     if let Some(Charge::Waived(state)) = relayed.charge() {
-                        admission.fail_attempt(state);
+                        admitted.fail_attempt(state);
                     }
                     return Ok(response);
                 }

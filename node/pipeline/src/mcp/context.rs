@@ -12,23 +12,25 @@ use tollgate_crds::McpRoute;
 
 use super::endpoint::public_url;
 use super::session::{ClientSession, hash, random_id};
+use super::state::McpGateway;
 use super::transport::{SESSION_HEADER, VERSION_HEADER, header_str};
 use crate::call::Call;
 use crate::call::caller::Caller;
-use crate::gateway::Gateway;
 use crate::refusal::Refusal;
+use crate::send::tool_server::ToolServers;
 
 /// The max size of the client capabilities that are kept. More could make the session ID exceed header size limits.
 const MAX_CAPABILITIES_BYTES: usize = 2_048;
 
 /// One client's request to the servers of an MCPRoute.
 pub(super) struct McpContext {
-    pub(super) gateway: Arc<Gateway>,
+    pub(super) gateway: Arc<McpGateway>,
     /// The configuration revision that authenticated the client.
     pub(super) revision: u64,
     pub(super) route: Arc<McpRoute>,
     /// For each server, the mapping between its own names and the names that clients see.
     pub(super) namings: Vec<Naming>,
+    pub(super) servers: ToolServers,
     pub(super) caller: Caller,
     /// The request after authentication, without its body.
     pub(super) head: Call,
@@ -49,7 +51,7 @@ pub(super) struct McpClient {
 impl McpClient {
     /// Identifies the client's session and protocol. An `initialize` request gets a new session.
     pub(super) fn new(
-        (gateway, route): (&Gateway, &McpRoute),
+        (gateway, route): (&McpGateway, &McpRoute),
         (caller, head): (&Caller, &Call),
         message: Option<&Message>,
     ) -> Result<Self, Refusal> {
@@ -88,7 +90,7 @@ impl McpClient {
 }
 
 fn decrypt_session(
-    (gateway, route): (&Gateway, &McpRoute),
+    (gateway, route): (&McpGateway, &McpRoute),
     subject: &str,
     id: &str,
 ) -> Result<ClientSession, Refusal> {

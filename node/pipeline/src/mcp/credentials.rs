@@ -76,8 +76,7 @@ impl McpContext {
 
     /// The server's address, with the credentials for this client.
     pub(super) async fn target(&self, index: usize) -> Result<Target, Failure> {
-        let (server, backend) =
-            (&self.route.servers[index], &self.route.rules[index].candidates[0].backend.name);
+        let server = &self.route.servers[index];
         let (mut headers, mut query) = (HeaderMap::new(), None);
         for name in TRACE_HEADERS {
             for value in self.head.headers.get_all(name) {
@@ -111,7 +110,7 @@ impl McpContext {
         Ok(Target {
             key: self.server_key(index),
             server: server.name.clone(),
-            backend: (backend.namespace.clone(), backend.name.clone()),
+            backend: self.servers.get(index),
             transport: server.transport,
             path: server.path.clone(),
             query,
@@ -144,7 +143,7 @@ impl McpContext {
         if let Some(token) = tokens.get(&key) {
             return Ok(token);
         }
-        let (token, lifetime) = tollgate_upstream::exchange_token(exchange, &self.caller.token).await?;
+        let (token, lifetime) = crate::exchange_token(exchange, &self.caller.token).await?;
         tokens.insert_for(key, token.clone(), lifetime.saturating_sub(TOKEN_EXPIRY_MARGIN));
         Ok(token)
     }

@@ -1,4 +1,4 @@
-//! The forward step for MCP: sends a request to one server or to all servers, or handles it in the gateway.
+//! Sends a request to one server or to all servers, or handles it in the gateway.
 
 use std::sync::Arc;
 
@@ -9,37 +9,35 @@ use tollgate_telemetry::context::RequestContext;
 
 use super::call::ServerCall;
 use super::context::McpContext;
-use super::request::{Content, McpRequest};
+use super::request::Content;
 use super::response::{method_not_allowed, result_response};
-use crate::billing::Admission;
+use crate::driver::Admitted;
 use crate::refusal::Refusal;
 use crate::relay::unmetered::Unmetered;
 
-impl McpRequest {
+impl McpContext {
     /// Returns when the response headers are known.
     pub(crate) async fn forward(
-        self,
-        admission: &mut Admission,
+        self: &Arc<Self>,
+        request: Content,
+        admitted: &mut Admitted,
         context: &mut RequestContext,
     ) -> Result<Response<Unmetered>, Refusal> {
-        let mcp = &self.mcp;
-        match (self.content, &mcp.head.method) {
-            (Content::Call(call), _) => call.forward(admission, context).await,
-            (Content::Other(message), _) => Box::pin(mcp.handle(message, admission, context)).await,
-            (Content::None, _) if mcp.client.session.is_none() => Ok(method_not_allowed()),
-            (Content::None, &Method::GET) => Box::pin(mcp.listen(context)).await,
-            (Content::None, &Method::DELETE) => Ok(Box::pin(mcp.end_session()).await),
+        match (request, &self.head.method) {
+            (Content::Call(call), _) => call.forward(admitted, context).await,
+            (Content::Other(message), _) => Box::pin(self.handle(message, admitted, context)).await,
+            (Content::None, _) if self.client.session.is_none() => Ok(method_not_allowed()),
+            (Content::None, &Method::GET) => Box::pin(self.listen(context)).await,
+            (Content::None, &Method::DELETE) => Ok(Box::pin(self.end_session()).await),
             (Content::None, _) => Ok(method_not_allowed()),
         }
     }
-}
 
-impl McpContext {
     /// Handles a message that names no tool, prompt, resource or task.
     async fn handle(
         self: &Arc<Self>,
         message: Message,
-        admission: &mut Admission,
+        admitted: &mut Admitted,
         context: &mut RequestContext,
     ) -> Result<Response<Unmetered>, Refusal> {
         let is_stateless = self.client.is_stateless;
@@ -64,7 +62,7 @@ impl McpContext {
             self.authorize(0, &message, None)?;
             let message = if method == LISTEN { link.allowed_subscription(&message) } else { message };
             return ServerCall { link, message, subject: None, node: None, resumes: None }
-                .forward(admission, context)
+                .forward(admitted, context)
                 .await;
         }
         match method {

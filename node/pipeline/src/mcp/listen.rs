@@ -24,7 +24,8 @@ use super::response::{empty_response, method_not_allowed, sse_event};
 use super::response_stream::{Chunk, McpStream, Sink, generate};
 use super::session::BackendSession;
 use super::transport::{Backoff, CALL_TIMEOUT, EventReader, Failure, Outgoing, header_str, is_event_stream};
-use super::watchdog::{self, Invalid, Watched};
+use super::watchdog::{self, Invalid};
+use crate::driver::watch::Watched;
 use crate::refusal::Refusal;
 use crate::relay::unmetered::Unmetered;
 

@@ -1,9 +1,9 @@
 //! The MCP proxy: several MCP servers behind one path (Model Context Protocol, Streamable HTTP).
 //!
 //! ```text
-//! route step    request     parses the message, decrypts the session, authorizes, finds the server that owns the tool
-//! admit step                applies to tool calls only
-//! forward step  dispatch ┬  handshake, lists, listen, notify    go to every server; `health` skips slow ones
+//! request                   parses the message, decrypts the session, authorizes, finds the server that owns the tool
+//! the driver                admits tool calls
+//!               dispatch ┬  handshake, lists, listen, notify    go to every server; `health` skips slow ones
 //!                        └  call                                goes to one server
 //!
 //! link ┬ transport    directly, if the client has its own session with the server, or both are stateless
@@ -37,9 +37,7 @@ mod state;
 mod transport;
 mod watchdog;
 
-pub use batch::Batch;
 pub(crate) use endpoint::{EXPOSED_HEADERS, MetadataDocument, check_origin};
-pub(crate) use request::McpRequest;
-pub use request::read;
+pub use request::serve;
 pub(crate) use response::ErrorFormat;
-pub use state::McpState;
+pub use state::{McpGateway, McpState};

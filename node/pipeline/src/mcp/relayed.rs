@@ -13,9 +13,10 @@ use super::link::Link;
 use super::response::{failure_event, sse_event};
 use super::response_stream::{Chunk, McpStream, Sink};
 use super::transport::Failure;
-use super::watchdog::{self, Watched};
+use super::watchdog;
 use crate::billing::AttemptState;
 use crate::call::response::PermitBody;
+use crate::driver::watch::Watched;
 use crate::settle::Charge;
 
 /// A response on its way to the client.

@@ -1,12 +1,11 @@
-//! The route step for MCP: reads the message and the session, finds the target server and authorizes the request.
+//! Turns an MCP request into a call: reads the message and the session, and finds the server that it is for.
 
 use std::sync::Arc;
 
-use http::{Method, StatusCode};
+use http::{Method, Response, StatusCode};
 use tollgate_api::mcp::{
     CAPABILITIES_META, JsonRpcError, Kind, Message, STATELESS, Subject, VERSION_META, is_stateless,
 };
-use tollgate_crds::McpRoute;
 use tollgate_telemetry::context::RequestContext;
 use tollgate_telemetry::mcp::McpMessageInfo;
 
@@ -15,20 +14,13 @@ use super::call::ServerCall;
 use super::connection::QuestionId;
 use super::context::{McpClient, McpContext, check_audience};
 use super::session::random_id;
+use super::state::McpGateway;
 use super::transport::{METHOD_HEADER, NAME_HEADER, VERSION_HEADER, decode_header_value, header_str};
-use crate::body_memory::MemoryPermit;
-use crate::call::Call;
-use crate::call::plan::Plan;
-use crate::gateway::Gateway;
+use crate::call::kind::Kind as CallKind;
+use crate::call::{Call, Incoming, Ingress};
+use crate::driver::Authorized;
 use crate::refusal::Refusal;
-use crate::route::Destination;
-
-/// A request to an MCP endpoint, ready to be admitted and forwarded.
-pub struct McpRequest {
-    pub(super) mcp: Arc<McpContext>,
-    pub(super) content: Content,
-    _memory: Option<MemoryPermit>,
-}
+use crate::relay::ResponseBody;
 
 pub(super) enum Content {
     /// A GET or DELETE request.
@@ -38,40 +30,41 @@ pub(super) enum Content {
     Other(Message),
 }
 
-/// Reads and validates a request. Only tool calls are not free.
-pub async fn read(
-    (gateway, route): (&Arc<Gateway>, &Arc<McpRoute>),
-    plan: &mut Plan,
-    call: &mut Call,
+/// Serves one request to an MCP endpoint.
+pub async fn serve(
+    gateway: &Arc<McpGateway>,
+    ingress: Ingress<'_>,
+    incoming: Incoming,
     context: &mut RequestContext,
-) -> Result<Destination, Refusal> {
-    plan.is_free = true;
-    check_audience(route, &plan.caller, call)?;
-    let (mut message, mut batch, mut memory) = (None, None, None);
-    if let Some(unread) = call.unread_body.take().filter(|_| call.method == Method::POST) {
-        let (body, permit) = unread.read(gateway, &plan.config, call.listener).await?;
-        (context.request_bytes, memory) = (body.len(), Some(permit));
+) -> Result<Response<ResponseBody>, Refusal> {
+    let mut authorized =
+        ingress.authorize(Call::new(ingress, incoming, CallKind::McpMessage), context).await?;
+    let servers = authorized.tool_servers().expect("an MCP message has an MCPRoute");
+    let route = Arc::clone(servers.route());
+    check_audience(&route, authorized.caller(), authorized.call())?;
+    let (mut message, mut batch) = (None, None);
+    if authorized.call().method == Method::POST {
+        let body = authorized.take_body().await?;
+        context.request_bytes = body.len();
         batch = Message::read_batch(&body).transpose()?;
         message = batch.is_none().then(|| Message::read(&body)).transpose()?;
         context.mcp = message.as_ref().map(describe).map(Box::new);
     }
+    let (caller, head) = (authorized.caller(), authorized.call());
     let mcp = Arc::new(McpContext {
-        client: McpClient::new((gateway, route), (&plan.caller, call), message.as_ref())?,
+        client: McpClient::new((gateway, &route), (caller, head), message.as_ref())?,
         gateway: Arc::clone(gateway),
-        revision: plan.config.revision,
-        route: Arc::clone(route),
+        revision: ingress.config.revision,
         namings: route.namings().collect(),
-        caller: plan.caller.split_off(),
-        head: call.without_body(gateway),
+        route,
+        servers,
+        caller: caller.clone(),
+        head: head.without_body(),
     });
-    let request = match (batch, message) {
-        (Some(messages), _) => {
-            return Ok(Destination::McpBatch(Box::new(Batch::new(mcp, messages, memory)?)));
-        }
-        (None, Some(message)) => McpRequest::new(mcp, message, (plan, call), context).await?,
-        (None, None) => McpRequest { mcp, content: Content::None, _memory: None },
-    };
-    Ok(Destination::Mcp(Box::new(McpRequest { _memory: memory, ..request })))
+    match batch {
+        Some(messages) => Box::pin(Batch::new(mcp, messages)?.serve(authorized, context)).await,
+        None => mcp.serve_message(message, authorized, context).await,
+    }
 }
 
 /// The details of a message for logs and metrics.
@@ -81,33 +74,35 @@ pub(super) fn describe(message: &Message) -> McpMessageInfo {
     McpMessageInfo { method: method.to_owned(), id, ..McpMessageInfo::default() }
 }
 
-impl McpRequest {
-    /// For a tool call, points `plan` at the tool's server and uses the tool name as the request's model, so that
-    /// budgets and prices apply.
-    pub(super) async fn new(
-        mcp: Arc<McpContext>,
-        message: Message,
-        (plan, call): (&mut Plan, &mut Call),
-        context: &mut RequestContext,
-    ) -> Result<Self, Refusal> {
-        if mcp.client.is_stateless && !mcp.server_checks_headers(&message).await? {
-            mcp.check_headers(&message)?;
-        }
-        let resolved = mcp.resolve(message).await?;
-        plan.is_free = true;
-        if let Content::Call(ServerCall { link, subject: Some(Subject::Tool(tool)), resumes, .. }) = &resolved
-        {
-            // The request that started a suspended call has paid for it.
-            (plan.rule, plan.is_free) = (Arc::clone(&mcp.route.rules[link.index]), resumes.is_some());
-            call.peek.model.clone_from(tool);
-            context.original_model.clone_from(tool);
-            context.set_rule(&plan.rule);
-        }
-        Ok(Self { mcp, content: resolved, _memory: None })
-    }
-}
-
 impl McpContext {
+    /// Admits and forwards one message, or a GET or DELETE request.
+    pub(super) async fn serve_message(
+        self: &Arc<Self>,
+        message: Option<Message>,
+        mut authorized: Authorized,
+        context: &mut RequestContext,
+    ) -> Result<Response<ResponseBody>, Refusal> {
+        let mut request = Content::None;
+        if let Some(message) = message {
+            if self.client.is_stateless && !self.server_checks_headers(&message).await? {
+                self.check_headers(&message)?;
+            }
+            request = self.resolve(message).await?;
+        }
+        if let Content::Call(ServerCall { link, subject: Some(Subject::Tool(tool)), resumes, .. }) = &request
+        {
+            context.original_model.clone_from(tool);
+            context.set_rule(&self.route.rules[link.index]);
+            // The request that started a suspended call has paid for it.
+            if resumes.is_none() {
+                authorized.select_tool(&self.servers, link.index, tool);
+            }
+        }
+        let mut admitted = authorized.admit(context).await?;
+        let response = self.forward(request, &mut admitted, context).await;
+        admitted.respond(response, context)
+    }
+
     /// Validates a message. If it names a tool, prompt, resource or task, finds the owner and authorizes the call.
     async fn resolve(self: &Arc<Self>, message: Message) -> Result<Content, Refusal> {
         let method = message.method();

@@ -12,11 +12,11 @@ use http_body_util::BodyExt as _;
 use hyper::body::Frame;
 use tokio::sync::mpsc;
 use tokio::time::{Instant, Sleep, sleep};
-use tollgate_telemetry::context::EndReason;
+use tollgate_telemetry::context::{EndReason, RequestContext};
 
 use super::response::set_sse_headers;
 use crate::call::response::PermitBody;
-use crate::relay::unmetered::{NextFrame, Source, Unmetered};
+use crate::relay::unmetered::{NextFrame, Source, ToolStream, Unmetered};
 use crate::settle::Charge;
 
 /// Proxies and load balancers typically close a connection that is idle for about a minute.
@@ -42,7 +42,7 @@ impl From<Vec<u8>> for Chunk {
 }
 
 /// A streaming response body.
-pub struct McpStream {
+pub(crate) struct McpStream {
     chunks: BoxStream<'static, Chunk>,
     /// `None` if the body is not an SSE stream, because a keep-alive would corrupt it.
     keep_alive: Option<Pin<Box<Sleep>>>,
@@ -96,12 +96,16 @@ impl McpStream {
         Unmetered::Stream(Source::Mcp(Box::new(self)))
     }
 
-    /// Returns a new decision about the charge.
-    pub(crate) const fn take_charge(&mut self) -> Option<Charge> {
-        self.charge.take()
+    fn frame(&mut self, bytes: Bytes) -> Frame<Bytes> {
+        if let Some(timer) = &mut self.keep_alive {
+            timer.as_mut().reset(Instant::now() + KEEP_ALIVE_INTERVAL);
+        }
+        Frame::data(bytes)
     }
+}
 
-    pub(crate) fn poll(&mut self, cx: &mut Context<'_>) -> NextFrame {
+impl ToolStream for McpStream {
+    fn poll(&mut self, cx: &mut Context<'_>) -> NextFrame {
         while let Poll::Ready(chunk) = self.chunks.poll_next_unpin(cx) {
             let Some(Chunk { bytes, charge, progress, end }) = chunk else { return Poll::Ready(None) };
             (self.progress, self.end) = (self.progress + progress, end.unwrap_or(self.end));
@@ -124,11 +128,13 @@ impl McpStream {
         Poll::Ready(Some(Ok(self.frame(Bytes::from_static(b":\n\n")))))
     }
 
-    fn frame(&mut self, bytes: Bytes) -> Frame<Bytes> {
-        if let Some(timer) = &mut self.keep_alive {
-            timer.as_mut().reset(Instant::now() + KEEP_ALIVE_INTERVAL);
-        }
-        Frame::data(bytes)
+    fn take_charge(&mut self) -> Option<Charge> {
+        self.charge.take()
+    }
+
+    fn record_end(&self, context: &mut RequestContext) {
+        context.end = self.end;
+        context.mcp.iter_mut().for_each(|message| message.progress = self.progress);
     }
 }
 

@@ -14,6 +14,7 @@ use super::connection::{Pool, Waiters};
 use super::health::Health;
 use super::list_cache::ListCache;
 use super::session::StateCipher;
+use crate::gateway::Gateway;
 
 /// The max number of open streams for server-initiated messages.
 const MAX_STREAMS: usize = 10_000;
@@ -23,6 +24,20 @@ const MAX_CACHE_ENTRIES: usize = 10_000;
 const SERVER_TTL: Duration = Duration::from_mins(5);
 /// How long a session is remembered as ended or lost.
 const SESSION_TTL: Duration = Duration::from_hours(24);
+
+/// A node's pipeline, with the state of its MCP proxy.
+pub struct McpGateway {
+    pub pipeline: Arc<Gateway>,
+    pub mcp: McpState,
+}
+
+impl std::ops::Deref for McpGateway {
+    type Target = Gateway;
+
+    fn deref(&self) -> &Gateway {
+        &self.pipeline
+    }
+}
 
 /// The MCP state that all requests on a node share.
 pub struct McpState {

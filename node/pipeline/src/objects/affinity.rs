@@ -8,7 +8,7 @@ use tollgate_upstream::keys::KeyAffinity;
 use super::scope::{Need, Pin};
 
 /// How a request's backend and key are chosen, besides priority, health and weight.
-#[derive(Default)]
+#[derive(Clone, Default)]
 pub(crate) struct Affinity {
     pub(crate) session: Option<u32>,
     /// The pin, and the indexes of the candidates that are its backend.

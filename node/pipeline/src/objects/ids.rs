@@ -43,7 +43,7 @@ pub(crate) struct Owner(pub(crate) [u8; 8]);
 
 /// A backend's name.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) struct BackendId([u8; 6]);
+pub struct BackendId([u8; 6]);
 
 /// Where an object is stored. A key's number survives the rotation of its secret.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -55,7 +55,7 @@ pub(crate) struct ProviderAccount {
 
 /// What the gateway knows about an object.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) struct Origin {
+pub struct Origin {
     pub(crate) owner: Owner,
     pub(crate) account: ProviderAccount,
     /// The object refers to objects that a client named by the provider's ID. They may belong to anybody, so the IDs

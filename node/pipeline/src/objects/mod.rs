@@ -17,7 +17,6 @@ pub(crate) mod scope;
 use tollgate_api::objects::routes::Api;
 use tollgate_crds::{Backend, Rule};
 
-use crate::gateway::Gateway;
 pub(crate) use ids::ObjectCipher;
 use ids::ProviderAccount;
 pub use item_store::ItemStore;
@@ -29,8 +28,6 @@ pub(crate) fn api(backend: &Backend) -> Api<'_> {
 }
 
 /// The first of a rule's candidates that has the account's backend.
-pub(crate) fn candidate_of(gateway: &Gateway, rule: &Rule, account: ProviderAccount) -> Option<usize> {
-    rule.candidates
-        .iter()
-        .position(|candidate| gateway.cipher().backend(&candidate.backend.name) == account.backend)
+pub(crate) fn candidate_of(cipher: &ObjectCipher, rule: &Rule, account: ProviderAccount) -> Option<usize> {
+    rule.candidates.iter().position(|candidate| cipher.backend(&candidate.backend.name) == account.backend)
 }

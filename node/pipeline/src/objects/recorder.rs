@@ -6,27 +6,24 @@ use bytes::Bytes;
 use tollgate_api::objects::items;
 
 use super::ids::Owner;
-use super::scope::Scope;
-use crate::call::plan::Plan;
-use crate::gateway::Gateway;
+use super::item_store::ItemStore;
 
 /// Stores the items of one response as they pass.
 pub(crate) struct Recorder {
-    gateway: Arc<Gateway>,
+    store: Arc<ItemStore>,
     owner: Owner,
 }
 
 impl Recorder {
     /// Returns `None` if the client does not want its output stored.
-    pub(crate) fn new(gateway: &Arc<Gateway>, (plan, scope): (&Plan, &Scope), body: &Bytes) -> Option<Self> {
-        let owner = scope.owner_with(plan.rule.objects.sharing);
-        items::may_store(body).then(|| Self { gateway: Arc::clone(gateway), owner })
+    pub(crate) fn new(store: &Arc<ItemStore>, owner: Owner, body: &Bytes) -> Option<Self> {
+        items::may_store(body).then(|| Self { store: Arc::clone(store), owner })
     }
 
     /// Reads a whole response or one event.
     pub(crate) fn record(&self, text: &[u8]) {
         for (id, item) in items::finished(text) {
-            self.gateway.items.insert(self.owner, id, Bytes::from(item.to_owned()));
+            self.store.insert(self.owner, id, Bytes::from(item.to_owned()));
         }
     }
 }

@@ -22,7 +22,7 @@ const SCATTERED_HINT: &str = " (Tollgate: this request uses objects that are sto
 
 /// The caller's rights, and the objects that its request names.
 #[derive(Clone)]
-pub struct Scope {
+pub(crate) struct Scope {
     cipher: Arc<ObjectCipher>,
     policy: ObjectPolicy,
     consumer: Owner,
@@ -55,7 +55,7 @@ pub(crate) enum Need {
 
 /// Whether the `id` fields of a response are those of stored objects.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum OwnIds {
+pub(crate) enum OwnIds {
     Stored,
     Unchanged,
 }
@@ -69,7 +69,7 @@ pub(crate) struct Rewriter {
 
 /// What a model request has to do with stored objects.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Involvement {
+pub(crate) enum Involvement {
     /// Only the request can name them.
     Request,
     /// The response can name them too.
@@ -100,7 +100,7 @@ impl Involvement {
 }
 
 impl Scope {
-    pub fn new(cipher: &Arc<ObjectCipher>, consumer: &Consumer, policy: ObjectPolicy) -> Self {
+    pub(crate) fn new(cipher: &Arc<ObjectCipher>, consumer: &Consumer, policy: ObjectPolicy) -> Self {
         Self {
             cipher: Arc::clone(cipher),
             policy,
@@ -135,7 +135,7 @@ impl Scope {
     }
 
     /// Returns a JSON body with the provider's IDs.
-    pub fn resolve(&mut self, body: &Bytes) -> Result<Bytes, Refusal> {
+    pub(crate) fn resolve(&mut self, body: &Bytes) -> Result<Bytes, Refusal> {
         let found = fields::find(body);
         let mut changes = Vec::new();
         for field in &found {
@@ -195,7 +195,7 @@ impl Scope {
     }
 
     /// Replaces the provider's IDs in the text of an error, and adds the likely cause of a missing object.
-    pub fn explain(&self, mut refusal: Refusal) -> Refusal {
+    pub(crate) fn explain(&self, mut refusal: Refusal) -> Refusal {
         let hide = |text: &str| {
             let known = self.known.iter().filter(|(provider_id, _)| text.contains(provider_id));
             known.fold(text.to_owned(), |text, (provider_id, id)| text.replace(provider_id, id))

@@ -20,13 +20,13 @@ use tollgate_runtime::clock;
 use tollgate_telemetry::context::RequestContext;
 
 use super::json;
-use super::model::UpstreamTarget;
 use crate::call::kind::Kind;
 use crate::call::{Call, Incoming, Ingress, MAX_MODEL_BYTES};
-use crate::driver::grants::{self, Grant};
+use crate::driver::Authorized;
+use crate::driver::grants::{self, Wanted};
+use crate::quota;
 use crate::refusal::{Refusal, budget_headers};
 use crate::relay::ResponseBody;
-use crate::{accept, quota};
 
 /// Stands for the models that a rule matches by a pattern.
 const ANY_MODEL: &str = "*";
@@ -66,20 +66,17 @@ pub(crate) async fn serve(
     incoming: Incoming,
     context: &mut RequestContext,
 ) -> Result<Response<ResponseBody>, Refusal> {
-    let target = UpstreamTarget { kind: Kind::Object(usize::MAX), path_params: None, adapter: None };
-    let call = accept::read(incoming, target, ingress, context).await?;
+    let mut call = Call::new(ingress, incoming, Kind::Lookup);
     if grants::named_model(&call).is_some_and(|model| model.len() > MAX_MODEL_BYTES) {
         let message = format!("`model` has more than {MAX_MODEL_BYTES} bytes");
         return Err(Refusal::Malformed(Malformed::at("model", message)));
     }
-    let mut rules = grants::rules_with(ingress, &call.host, |_| true);
-    grants::remove_other_tenants(ingress, (&call, None), &mut rules).await;
-    let grants = grants::grants(ingress, (&call, rules), context).await?;
+    let grants = ingress.grants(&mut call, Wanted::ALL, context).await?;
     let mut buckets = BTreeMap::new();
     for grant in &grants {
         add_buckets(ingress, (&call, grant), &mut buckets);
     }
-    let caller = grants.iter().map(|grant| &grant.caller).find(|one| one.consumer.authenticated().is_some());
+    let caller = grants.iter().map(Authorized::caller).find(|one| one.consumer.authenticated().is_some());
     let consumer = caller.and_then(|caller| caller.consumer.authenticated());
     let info = KeyInfo {
         consumer: consumer.map(|consumer| &*consumer.full_name),
@@ -97,13 +94,13 @@ pub(crate) async fn serve(
 /// Adds the buckets that requests through the grant's rules are charged to, by budget name and key.
 fn add_buckets(
     ingress @ Ingress { gateway, config, .. }: Ingress<'_>,
-    (call, grant): (&Call, &Grant),
+    (call, grant): (&Call, &Authorized),
     buckets: &mut BTreeMap<(String, String), BucketInfo>,
 ) {
     let (table, mut buffer) = (&config.snapshot.quota.budgets, String::new());
     let named = grants::named_model(call);
     let patterns: BTreeSet<&str> = table.all().iter().flat_map(model_patterns).map(String::as_str).collect();
-    for rule in &grant.rules {
+    for rule in grant.granted() {
         let is_served = |model: &&str| serves(ingress, (call, grant), rule, model);
         let models: Vec<&str> = if let Some(model) = named.as_deref() {
             [model].into_iter().filter(is_served).collect()
@@ -116,12 +113,12 @@ fn add_buckets(
             models.iter().flat_map(|model| rule.candidates.iter().map(move |one| (*model, one)))
         {
             let request = BudgetRequest {
-                consumer: grant.caller.consumer.authenticated(),
-                api_key: grant.caller.api_key.as_deref(),
+                consumer: grant.caller().consumer.authenticated(),
+                api_key: grant.caller().api_key.as_deref(),
                 model,
                 rule,
                 candidate,
-                headers: &grant.headers,
+                headers: &grant.call().headers,
                 method: &Method::POST,
                 path: CHAT_PATH,
                 source: Some(call.source),
@@ -138,12 +135,12 @@ fn add_buckets(
 }
 
 /// Whether the caller's requests for `model` go through `rule`.
-fn serves(ingress: Ingress<'_>, (call, grant): (&Call, &Grant), rule: &Rule, model: &str) -> bool {
+fn serves(ingress: Ingress<'_>, (call, grant): (&Call, &Authorized), rule: &Rule, model: &str) -> bool {
     let routes = &ingress.config.snapshot.routes;
     let found = ingress
         .listener
-        .and_then(|id| routes.find_including_protected(id, &call.host, model, &grant.headers));
-    found.is_some_and(|found| found.index == rule.index) && grant.caller.authorize(rule, model).is_ok()
+        .and_then(|id| routes.find_including_protected(id, &call.host, model, &grant.call().headers));
+    found.is_some_and(|found| found.index == rule.index) && grant.caller().authorize(rule, model).is_ok()
 }
 
 fn model_patterns(compiled: &CompiledBudget) -> impl Iterator<Item = &String> {

@@ -11,16 +11,15 @@ use tollgate_api::models::{self, ListedModel};
 use tollgate_cluster::wallet::clock;
 use tollgate_crds::{KeyRecord, Rule};
 use tollgate_telemetry::context::RequestContext;
-use tollgate_upstream::ext_auth::CheckedRequest;
 
 use super::json;
-use super::model::UpstreamTarget;
 use crate::call::kind::Kind;
 use crate::call::{Call, Incoming, Ingress, MODEL_HEADER};
-use crate::driver::grants::{self, Grant};
+use crate::driver::Authorized;
+use crate::driver::grants::Wanted;
+use crate::driver::identify::ExternalCheck;
 use crate::refusal::Refusal;
 use crate::relay::ResponseBody;
-use crate::{accept, authenticate};
 
 /// The routes of one host, as one authenticated client sees them.
 struct View<'a> {
@@ -28,26 +27,26 @@ struct View<'a> {
     call: &'a Call,
     /// The client's identity on the listener, which decides about the models that rules name.
     identity: Option<KeyRecord>,
-    grants: Vec<Grant>,
+    grants: Vec<Authorized>,
 }
 
 /// Serves one request.
 pub(crate) async fn serve(
     ingress: Ingress<'_>,
     incoming: Incoming,
-    (dialect, query): (Dialect, ModelQuery),
+    dialect: Dialect,
+    query: ModelQuery,
     context: &mut RequestContext,
 ) -> Result<Response<ResponseBody>, Refusal> {
-    let target = UpstreamTarget { kind: Kind::Object(usize::MAX), path_params: None, adapter: None };
-    let mut call = accept::read(incoming, target, ingress, context).await?;
+    let mut call = Call::new(ingress, incoming, Kind::Lookup);
     if let ModelQuery::One(id) = &query
         && let Ok(id) = HeaderValue::from_str(id)
     {
         // Naming a model selects its rule, even that of another tenant.
         call.headers.insert(MODEL_HEADER, id);
     }
-    let view = View::authenticate(ingress, &call, context).await?;
-    let parameters = call.uri.query().unwrap_or_default();
+    let view = View::authenticate(ingress, &mut call, context).await?;
+    let parameters = view.call.uri.query().unwrap_or_default();
     Ok(json(match query {
         ModelQuery::List => models::list(dialect, &view.list(), parameters).map_err(Refusal::BadQuery)?,
         ModelQuery::Info => models::litellm_info(&view.list(), parameters),
@@ -60,25 +59,13 @@ pub(crate) async fn serve(
 impl<'a> View<'a> {
     async fn authenticate(
         ingress: Ingress<'a>,
-        call: &'a Call,
+        call: &'a mut Call,
         context: &mut RequestContext,
     ) -> Result<Self, Refusal> {
-        let Call { method, host, uri, headers, .. } = call;
-        let mut rules = grants::rules_with(ingress, host, |_| true);
-        grants::remove_other_tenants(ingress, (call, None), &mut rules).await;
         // Without a grant, the listener's requirements decide whether the client is refused.
-        let grants = grants::grants(ingress, (call, rules), context).await.unwrap_or_default();
-        let checked = grants.is_empty().then(|| CheckedRequest {
-            method,
-            host,
-            path: uri.path_and_query().map_or("/", |path| path.as_str()),
-            headers,
-            body: &call.body,
-            source: call.source,
-            is_tls: call.inbound_port.protocol == tollgate_crds::Protocol::Https,
-        });
-        let identity =
-            Box::pin(authenticate::authenticate_for_listener(ingress, (headers, uri), checked)).await?;
+        let grants = ingress.grants(call, Wanted::ALL, context).await.unwrap_or_default();
+        let check = if grants.is_empty() { ExternalCheck::Now } else { ExternalCheck::Skipped };
+        let identity = Box::pin(ingress.authenticate(call, check)).await?;
         Ok(Self { ingress, call, identity, grants })
     }
 
@@ -87,11 +74,12 @@ impl<'a> View<'a> {
         let mut models = self.named();
         let mut seen: HashSet<String> = models.iter().map(|model| model.id.clone()).collect();
         for grant in &self.grants {
-            for rule in grant.rules.iter().filter(|rule| snapshot.routes.is_listed(rule)) {
-                let is_routed =
-                    |id: &str| self.rule(&grant.headers, id).is_some_and(|found| found.index == rule.index);
+            for rule in grant.granted().iter().filter(|rule| snapshot.routes.is_listed(rule)) {
+                let is_routed = |id: &str| {
+                    self.rule(&grant.call().headers, id).is_some_and(|found| found.index == rule.index)
+                };
                 for id in snapshot.wildcard_models(rule, is_routed) {
-                    if grant.caller.authorize(rule, &id).is_ok() && seen.insert(id.clone()) {
+                    if grant.caller().authorize(rule, &id).is_ok() && seen.insert(id.clone()) {
                         models.push(snapshot.routes.model(rule, id));
                     }
                 }
@@ -145,9 +133,9 @@ impl<'a> View<'a> {
     /// The rule that would serve the client's request for a model.
     fn callable(&self, id: &str) -> Option<&'a Rule> {
         self.grants.iter().find_map(|grant| {
-            let rule = self.rule(&grant.headers, id)?;
-            let is_granted = grant.rules.iter().any(|granted| granted.index == rule.index);
-            (is_granted && grant.caller.authorize(rule, id).is_ok()).then_some(rule)
+            let rule = self.rule(&grant.call().headers, id)?;
+            let is_granted = grant.granted().iter().any(|granted| granted.index == rule.index);
+            (is_granted && grant.caller().authorize(rule, id).is_ok()).then_some(rule)
         })
     }
 

@@ -19,7 +19,7 @@ use tollgate_crds::Forbidden;
 use tollgate_runtime::clock;
 use tollgate_telemetry::context::{EndReason, FailedAttempt, RequestContext};
 
-use crate::relay::ResponseBody;
+use crate::pools::{Full, Resource, Shortage};
 use budget::BudgetRefusal;
 
 /// The OpenAI and Anthropic SDKs follow this header instead of deciding by the status code.
@@ -97,10 +97,8 @@ pub enum Refusal {
     JwksUnavailable { issuer: String },
     #[error("{0}")]
     Budget(BudgetRefusal),
-    #[error("this node has reached its limit of {limit} concurrent requests; try again")]
-    Busy { limit: u64 },
-    #[error("this node has reached its limit of {limit} bytes for request bodies; try again")]
-    BodyMemoryFull { limit: usize },
+    #[error("{0}")]
+    Full(Full),
     #[error("backend {backend} could not be reached: {reason}")]
     Unreachable { backend: String, reason: &'static str },
     #[error("backend {backend} could not be reached: {reason}")]
@@ -139,6 +137,12 @@ impl From<JsonRpcError> for Refusal {
     }
 }
 
+impl From<Full> for Refusal {
+    fn from(full: Full) -> Self {
+        Self::Full(full)
+    }
+}
+
 impl From<BudgetRefusal> for Refusal {
     fn from(refusal: BudgetRefusal) -> Self {
         Self::Budget(refusal)
@@ -158,7 +162,7 @@ impl Refusal {
     }
 
     /// Builds the error response in the client's dialect, with the headers that control SDK retries.
-    pub fn into_response(self, dialect: Dialect, context: &mut RequestContext) -> Response<ResponseBody> {
+    pub fn into_response(self, dialect: Dialect, context: &mut RequestContext) -> Response<Bytes> {
         self.record(context);
         let (.., retry) = self.status_kind_and_retry();
         let state = if let Self::Budget(refusal) = &self { refusal.state().cloned() } else { None };
@@ -177,7 +181,7 @@ impl Refusal {
             };
             (error.status, HeaderMap::new(), body)
         };
-        let mut response = Response::new(ResponseBody::from_bytes(body));
+        let mut response = Response::new(body);
         *response.status_mut() = status;
         *response.headers_mut() = headers;
         if let Some(state) = state {
@@ -224,7 +228,7 @@ impl Refusal {
             Self::NoWebSocket => "no_websocket",
             Self::ForeignOrigin => "foreign_origin",
             Self::UnsupportedEncoding { .. } => "encoded_body",
-            Self::TooLarge { .. } => "too_large",
+            Self::TooLarge { .. } | Self::Full(Full { shortage: Shortage::Never { .. }, .. }) => "too_large",
             Self::BodyTimeout { .. } => "body_timeout",
             Self::UnreadableBody { .. } => "broken_body",
             Self::Malformed(_) => "malformed",
@@ -244,8 +248,8 @@ impl Refusal {
             Self::BadToken { .. } => "bad_token",
             Self::JwksUnavailable { .. } => "no_key_set",
             Self::Budget(refusal) => refusal.name(),
-            Self::Busy { .. } => "busy",
-            Self::BodyMemoryFull { .. } => "no_room",
+            Self::Full(Full { resource: Resource::Memory, .. }) => "no_room",
+            Self::Full(_) => "busy",
             Self::Unreachable { .. } | Self::McpUnreachable { .. } => "unreachable",
             Self::CredentialRejected { .. } => "credential_not_taken",
             Self::NoEndpoint { .. } => "no_endpoint",
@@ -299,7 +303,9 @@ impl Refusal {
             Self::WrongMethod { .. } => (Code::METHOD_NOT_ALLOWED, Kind::InvalidRequest, Never),
             Self::NoWebSocket => (Code::UPGRADE_REQUIRED, Kind::InvalidRequest, Never),
             Self::UnsupportedEncoding { .. } => (Code::UNSUPPORTED_MEDIA_TYPE, Kind::InvalidRequest, Never),
-            Self::TooLarge { .. } => (Code::PAYLOAD_TOO_LARGE, Kind::TooLarge, Never),
+            Self::TooLarge { .. } | Self::Full(Full { shortage: Shortage::Never { .. }, .. }) => {
+                (Code::PAYLOAD_TOO_LARGE, Kind::TooLarge, Never)
+            }
             Self::BodyTimeout { .. } => (Code::REQUEST_TIMEOUT, Kind::Timeout, ByStatus),
             Self::UnreadableBody { .. } => (Code::BAD_REQUEST, Kind::InvalidRequest, ByStatus),
             Self::Malformed(_) => (Code::BAD_REQUEST, Kind::InvalidRequest, Never),
@@ -319,7 +325,7 @@ impl Refusal {
             }
             Self::McpChallenge { status, .. } => (*status, Kind::Upstream, Never),
             Self::Mcp(rpc_error) => (rpc_error.status, Kind::InvalidRequest, Never),
-            Self::Busy { .. } | Self::BodyMemoryFull { .. } | Self::JwksUnavailable { .. } => {
+            Self::Full(_) | Self::JwksUnavailable { .. } => {
                 (Code::SERVICE_UNAVAILABLE, Kind::Overloaded, After(Duration::from_secs(1)))
             }
             Self::NoEndpoint { .. } => (Code::SERVICE_UNAVAILABLE, Kind::Overloaded, ByStatus),

@@ -7,12 +7,10 @@ use tollgate_telemetry::context::{EndReason, RequestContext};
 use super::unmetered::{Relay, Source, Unmetered};
 use super::{ModelStream, ResponseBody};
 use crate::billing::{Admission, AttemptState, Charged};
-use crate::call::response::Content;
-use crate::gateway::Gateway;
+use crate::call::response::{Content, ModelResponse};
 use crate::headers::response_headers;
-use crate::jobs::background::Poller;
 use crate::refusal::Refusal;
-use crate::settle::{Charge, Metered, SettlementGuard};
+use crate::settle::{self, Charge, Handover, SettlementGuard};
 
 /// The cost of the request, in US dollars.
 const COST_HEADER: HeaderName = HeaderName::from_static("x-tollgate-cost-usd");
@@ -22,11 +20,12 @@ const ENDED_BY_HEADER: HeaderName = HeaderName::from_static("x-tollgate-ended-by
 
 /// Builds the client's response to a model call. The request is settled when the body is complete.
 pub(crate) fn when_done(
-    gateway: &Gateway,
-    mut metered: Metered,
-    (admission, poller): (Admission, Option<Box<Poller>>),
+    response: ModelResponse,
+    admission: Admission,
+    handover: Option<Handover>,
     context: &mut RequestContext,
 ) -> Response<ResponseBody> {
+    let mut metered = settle::observe(response);
     let status = metered.response.status;
     // Drop the upstream's headers early: each value keeps the whole read buffer alive.
     let upstream = std::mem::take(&mut metered.response.headers);
@@ -34,7 +33,7 @@ pub(crate) fn when_done(
     let (report, dialect, mut charged) = (admission.budget_report(), context.dialect(), Charged::No);
     drop(upstream);
     context.status = status;
-    let mut settlement = SettlementGuard { admission: Some(admission), poller, context: context.take() };
+    let mut settlement = SettlementGuard::new(admission, handover, context.take());
 
     let body = match std::mem::replace(&mut metered.response.content, Content::Complete(Vec::new())) {
         Content::Complete(chunks) => {
@@ -53,7 +52,7 @@ pub(crate) fn when_done(
         }
     };
     if let Some(report) = report {
-        report.write(&gateway.member, dialect, charged, &mut headers);
+        report.write(dialect, charged, &mut headers);
     }
     let mut response = Response::new(body);
     *response.status_mut() = status;
@@ -78,8 +77,7 @@ pub(crate) fn unmetered(
         }
     })?;
     context.status = response.status();
-    let mut settlement =
-        SettlementGuard { admission: Some(admission), poller: None, context: context.take() };
+    let mut settlement = SettlementGuard::new(admission, None, context.take());
     // An MCP stream decides later whether its call ran.
     if !matches!(response.body(), Unmetered::Stream(Source::Mcp(_))) {
         settlement.decide(Charge::Due);

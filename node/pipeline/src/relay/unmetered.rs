@@ -2,18 +2,17 @@
 
 use std::pin::Pin;
 use std::task::{Context, Poll, ready};
-use std::time::Instant;
+use std::time::{Duration, Instant};
 
 use bytes::Bytes;
 use hyper::body::{Body, Frame, SizeHint};
-use tollgate_telemetry::context::EndReason;
+use tollgate_telemetry::context::{EndReason, RequestContext};
 use tollgate_upstream::selection::InFlightGuard;
 
 use super::ResponseAborted;
 use super::tunnel::Tunnel;
 use crate::call::response::PermitBody;
-use crate::mcp::response_stream::McpStream;
-use crate::settle::SettlementGuard;
+use crate::settle::{Charge, SettlementGuard};
 use crate::timeouts::Timeouts;
 
 /// The next frame of a body, or the reason why it ends early.
@@ -30,7 +29,30 @@ pub enum Unmetered {
 /// The source of relayed frames.
 pub enum Source {
     Http(Box<ProxiedBody>),
-    Mcp(Box<McpStream>),
+    Mcp(Box<dyn ToolStream>),
+}
+
+/// The response to an MCP message. It decides itself whether its call ran.
+pub trait ToolStream: Send {
+    fn poll(&mut self, cx: &mut Context<'_>) -> NextFrame;
+
+    /// Returns a new decision about the charge.
+    fn take_charge(&mut self) -> Option<Charge>;
+
+    /// Records how the response ended.
+    fn record_end(&self, context: &mut RequestContext);
+}
+
+impl Unmetered {
+    /// Relays a provider's response, until it has been silent for `idle_timeout`.
+    pub fn relay(upstream: PermitBody, idle_timeout: Duration) -> Self {
+        let timeouts = Timeouts::new(None, Some(idle_timeout), Instant::now());
+        Self::Stream(Source::Http(Box::new(ProxiedBody {
+            upstream,
+            timeouts,
+            _in_flight: InFlightGuard::default(),
+        })))
+    }
 }
 
 /// The response body from an HTTPRoute's upstream.
@@ -105,8 +127,7 @@ impl Relay {
         let context = self.settlement.context();
         context.end = end;
         if let Source::Mcp(stream) = &self.source {
-            context.end = stream.end;
-            context.mcp.iter_mut().for_each(|message| message.progress = stream.progress);
+            stream.record_end(context);
         }
         self.settlement.finish_unmetered();
     }

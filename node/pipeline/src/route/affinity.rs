@@ -14,13 +14,8 @@ use crate::objects::scope::Pin;
 use crate::objects::scope::{Involvement, Need, Scope};
 use crate::refusal::Refusal;
 
-/// Replaces the gateway's IDs in a model request, and sets the plan's affinity.
-pub(crate) fn prepare(
-    gateway: &Gateway,
-    endpoint: Endpoint,
-    plan: &mut Plan,
-    call: &mut Call,
-) -> Result<(), Refusal> {
+/// Keeps the calls of one conversation at one backend and key.
+pub(super) fn keep_session(gateway: &Gateway, endpoint: Endpoint, plan: &mut Plan, call: &Call) {
     let (rule, consumer) = (&plan.rule, &plan.caller.consumer);
     let has_keys = |candidate| {
         let keys = plan.config.upstream(candidate).and_then(|upstream| upstream.auth.keys.as_deref());
@@ -36,6 +31,16 @@ pub(crate) fn prepare(
         ),
         SessionAffinity::Enabled | SessionAffinity::Owner | SessionAffinity::Disabled => None,
     };
+}
+
+/// Replaces the gateway's IDs in a model request, and pins the plan to the account that has the objects.
+pub(super) fn resolve_objects(
+    gateway: &Gateway,
+    endpoint: Endpoint,
+    plan: &mut Plan,
+    call: &mut Call,
+) -> Result<(), Refusal> {
+    let (rule, consumer) = (&plan.rule, &plan.caller.consumer);
     let Some(involvement) = Involvement::of(endpoint, &call.body, rule.objects) else { return Ok(()) };
     let mut scope = Scope::new(gateway.cipher(), consumer, rule.objects);
     call.body = scope.resolve(&call.body)?;

@@ -10,7 +10,7 @@ use tollgate_api::endpoint::Endpoint;
 use tollgate_api::objects::items;
 
 use crate::call::plan::Plan;
-use crate::call::{Call, Ingress, max_body_bytes};
+use crate::call::{Call, CallContent, Ingress};
 use crate::gateway::Gateway;
 use crate::objects::ids::Owner;
 use crate::objects::scope::Scope;
@@ -25,7 +25,7 @@ const PAGE_BYTES: usize = 512 * 1024;
 
 /// Replaces the references in a request with their items, so that budgets and any backend see the whole conversation.
 pub(crate) async fn expand(
-    Ingress { gateway, config, listener }: Ingress<'_>,
+    ingress @ Ingress { gateway, .. }: Ingress<'_>,
     endpoint: Endpoint,
     plan: &Plan,
     call: &mut Call,
@@ -36,7 +36,7 @@ pub(crate) async fn expand(
     }
     let owners: Vec<Owner> =
         Scope::new(gateway.cipher(), &plan.caller.consumer, plan.rule.objects).owners().collect();
-    let (limit, mut size) = (max_body_bytes(gateway, config, listener), call.body.len());
+    let (limit, mut size) = (ingress.max_body_bytes(), call.body.len());
     let mut found: BTreeMap<String, Bytes> = BTreeMap::new();
     for (index, id) in ids.iter().enumerate() {
         if !found.contains_key(id) {
@@ -51,9 +51,8 @@ pub(crate) async fn expand(
         }
     }
     let body = items::expand(&call.body, |id| found.get(id).cloned());
-    let is_full = || Refusal::BodyMemoryFull { limit: gateway.limits.body_memory.limit() };
-    *call = call.with_body(endpoint, body, gateway).ok_or_else(is_full)?;
-    Ok(())
+    let peek = tollgate_api::peek::peek(endpoint, &body).map_err(Refusal::Malformed)?;
+    call.set_content(CallContent { body, peek })
 }
 
 /// Fetches the first of `ids` from its node, with later ones of that node. The copies outlive a restart of that node.

@@ -1,4 +1,4 @@
-//! Route: finds the rule that serves a request, and checks that the caller may use it.
+//! Route: finds the rule that serves a call, and the account that has its stored objects.
 
 mod affinity;
 pub mod items;
@@ -7,36 +7,25 @@ pub(crate) mod placement;
 
 use std::sync::Arc;
 
-use tollgate_api::bound::{self, ImageRule};
 use tollgate_api::endpoint::Endpoint;
 use tollgate_config::ActiveConfig;
-use tollgate_crds::{HttpMatchInput, HttpRule, MatchedHttpRule, McpEndpoint};
-use tollgate_telemetry::context::RequestContext;
+use tollgate_crds::{HttpMatchInput, HttpRule, McpEndpoint};
 
-use super::mcp::{self, McpRequest};
 use super::refusal::Refusal;
 use crate::call::caller::Caller;
-use crate::call::kind::Kind;
+use crate::call::kind::{Kind, Step};
 use crate::call::plan::{Matched, Plan};
 use crate::call::{Call, Ingress};
-
-/// What the forward step needs besides the plan, for each kind of request.
-pub enum Destination {
-    Model(Endpoint),
-    Http(MatchedHttpRule),
-    Mcp(Box<McpRequest>),
-    McpBatch(Box<mcp::Batch>),
-}
 
 /// Finds the rule for a request. Authenticate the client before using it.
 pub(crate) fn find(config: &ActiveConfig, call: &Call) -> Option<Matched> {
     let Call { kind, host, listener, peek, method, uri, headers, .. } = call;
     let listener = (*listener)?;
-    if let Kind::Model(endpoint) = *kind {
-        let rule = config.snapshot.routes.find_including_protected(listener, host, &peek.model, headers)?;
-        return Some(Matched::Model(endpoint, Arc::clone(rule)));
-    } else if let Kind::Object(index) = *kind {
+    if let Some(index) = call.rule {
         return config.snapshot.routes.rules().get(index).cloned().map(Matched::Object);
+    } else if kind.endpoint().is_some() {
+        let rule = config.snapshot.routes.find_including_protected(listener, host, &peek.model, headers)?;
+        return Some(Matched::Model(Arc::clone(rule)));
     }
     let query = uri.query().unwrap_or_default();
     let find = |path| {
@@ -56,61 +45,43 @@ pub(crate) fn find(config: &ActiveConfig, call: &Call) -> Option<Matched> {
     decoded.as_deref().is_none_or(is_same).then(|| Matched::Http(found))
 }
 
-/// Builds the plan from the rule that the caller was authenticated for.
+/// Builds the plan from the rule that the caller was authorized for.
 pub(crate) async fn plan(
     ingress: Ingress<'_>,
-    mut caller: Caller,
+    caller: Caller,
+    matched: &Matched,
     call: &mut Call,
-    context: &mut RequestContext,
-) -> Result<(Plan, Destination), Refusal> {
-    let matched = caller.rule.take().ok_or_else(|| not_found(call))?;
-    let rule = Arc::clone(matched.rule());
-    context.set_rule(&rule);
-    if call.kind == Kind::Mcp {
-        caller.authorize_route(&rule)?; // The tool is not known yet.
-    } else {
-        caller.authorize(&rule, &call.peek.model)?;
-    }
-    if let (Kind::Model(endpoint), true) = (call.kind, caller.limits_models()) {
-        let request = bound::bound_peeked(endpoint, &call.peek, &call.body, ImageRule::UNKNOWN);
-        request.other_models().try_for_each(|model| caller.authorize(&rule, model))?;
-    }
-    let config = Arc::clone(ingress.config);
+) -> Result<Plan, Refusal> {
+    let (config, rule) = (Arc::clone(ingress.config), Arc::clone(matched.rule()));
     let mut plan = Plan { terms: call.peek.terms, ..Plan::new(config, rule, caller) };
-    let no_backend = |plan: &Plan| Refusal::NoBackend { route: plan.rule.route.to_string() };
-    let destination = match matched {
-        Matched::Model(endpoint, _) => {
-            if matches!(endpoint, Endpoint::Responses | Endpoint::Compact | Endpoint::InputTokens) {
-                Box::pin(items::expand(ingress, endpoint, &plan, call)).await?;
-            }
-            affinity::prepare(ingress.gateway, endpoint, &mut plan, call)?;
-            Destination::Model(endpoint)
+    if let Some(endpoint) = call.kind.endpoint() {
+        let has_ids = call.kind.passes(Step::ObjectIds);
+        if has_ids && matches!(endpoint, Endpoint::Responses | Endpoint::Compact | Endpoint::InputTokens) {
+            Box::pin(items::expand(ingress, endpoint, &plan, call)).await?;
         }
-        Matched::Object(_) => return Err(not_found(call)),
-        Matched::Http(found) if call.kind == Kind::Mcp => {
-            // Claims that authentication added as headers can select a rule of another kind.
-            let Some(McpEndpoint::Servers(route)) = &found.rule.mcp else { return Err(not_found(call)) };
-            let destination = Box::pin(mcp::read((ingress.gateway, route), &mut plan, call, context)).await?;
-            return Ok((plan, destination));
+        affinity::keep_session(ingress.gateway, endpoint, &mut plan, call);
+        if has_ids {
+            affinity::resolve_objects(ingress.gateway, endpoint, &mut plan, call)?;
         }
-        Matched::Http(found) => {
-            plan.is_free = found.rule.redirect.is_some();
-            if !plan.is_free && picks_invalid_backend(&found.rule) {
-                return Err(no_backend(&plan));
-            }
-            Destination::Http(found)
-        }
-    };
-    if !plan.is_free && plan.rule.candidates.is_empty() {
-        return Err(no_backend(&plan));
     }
-    Ok((plan, destination))
+    let has_backend = match matched {
+        // Claims that authentication added as headers can select a rule of another kind.
+        Matched::Http(found) if call.kind == Kind::McpMessage => {
+            let is_endpoint = matches!(found.rule.mcp, Some(McpEndpoint::Servers(_)));
+            return if is_endpoint { Ok(plan) } else { Err(not_found(call)) };
+        }
+        Matched::Http(found) if found.rule.redirect.is_some() => true,
+        Matched::Http(found) if picks_invalid_backend(&found.rule) => false,
+        Matched::Http(_) | Matched::Model(_) | Matched::Object(_) => !plan.rule.candidates.is_empty(),
+    };
+    if has_backend { Ok(plan) } else { Err(Refusal::NoBackend { route: plan.rule.route.to_string() }) }
 }
 
-fn not_found(call: &Call) -> Refusal {
-    match call.kind {
-        Kind::Model(_) => Refusal::UnknownModel { model: call.peek.model.clone() },
-        Kind::Http | Kind::Mcp | Kind::Object(_) => Refusal::UnknownPath { path: call.uri.path().to_owned() },
+/// The refusal for a call that no rule matches.
+pub(crate) fn not_found(call: &Call) -> Refusal {
+    match call.kind.endpoint() {
+        Some(_) => Refusal::UnknownModel { model: call.peek.model.clone() },
+        None => Refusal::UnknownPath { path: call.uri.path().to_owned() },
     }
 }
 

@@ -28,7 +28,7 @@ pub(crate) fn in_rule(
     scope: &Scope,
 ) -> Option<(Rank, usize, u32)> {
     if let Some(pin) = scope.pin
-        && let Some(candidate) = candidate_of(gateway, rule, pin.account)
+        && let Some(candidate) = candidate_of(gateway.cipher(), rule, pin.account)
     {
         return Some((Rank::HasReference, candidate, pin.account.key));
     }

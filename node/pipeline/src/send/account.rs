@@ -5,25 +5,27 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
-use http::{HeaderMap, HeaderValue, Method, Request, Response, StatusCode, Uri, header};
+use http::{HeaderMap, HeaderValue, Method, Request, Response, StatusCode, header};
 use http_body_util::{BodyExt as _, Limited};
+use tokio::sync::mpsc;
 use tollgate_api::edit::Segments;
 use tollgate_api::endpoint::Schema;
 use tollgate_config::ActiveConfig;
 use tollgate_crds::{Backend, Candidate, Endpoint, Rule};
-use tollgate_runtime::clock;
-use tollgate_upstream::aws::UnsignedRequest;
 use tollgate_upstream::body::UpstreamBody;
 use tollgate_upstream::keys::KeyAffinity;
 use tollgate_upstream::{Upstream, credentials};
 
-use super::auth::{self, Credential};
+use super::auth::{self, Credential, CredentialError, CredentialRequest};
 use super::transport::{self, SendError};
 use super::{MAX_COLLECTED_BYTES, with_timeout};
+use crate::call::Call;
+use crate::call::plan::Plan;
 use crate::call::response::PermitBody;
 use crate::gateway::Gateway;
-use crate::headers::{self, hop};
+use crate::headers::{hop, untranslated_headers};
 use crate::objects::api;
+use crate::pools::Permit;
 use crate::refusal::Refusal;
 
 /// The max time for the response headers, and for a body that is read whole.
@@ -34,16 +36,18 @@ pub(crate) const OVERSIZED_BATCH: &str = "the batch with its results is larger t
 /// The max time for an upload.
 const UPLOAD_TIMEOUT: Duration = Duration::from_hours(1);
 
-/// A backend of a rule, and one of its keys.
+/// A backend of a rule, and one of its keys. Only the driver creates one.
 #[derive(Clone)]
-pub(crate) struct AccountClient {
+pub struct AccountClient {
     pub gateway: Arc<Gateway>,
     pub config: Arc<ActiveConfig>,
     pub rule: Arc<Rule>,
     pub candidate: usize,
     pub key: u32,
     /// The headers of the client's request.
-    pub headers: HeaderMap,
+    pub(crate) headers: HeaderMap,
+    /// An empty permit of the caller, for what is read from the account.
+    pub(crate) memory: Arc<Permit>,
 }
 
 /// A request to one of the account's endpoints.
@@ -59,11 +63,45 @@ pub(crate) struct AccountRequest<'a> {
 pub(crate) enum Payload {
     /// JSON, or nothing.
     Json(Bytes),
-    /// The client's form or file, and its length if that is known.
-    Form(UpstreamBody, Option<u64>),
+    /// A form or a file.
+    Form {
+        /// Ends with `None`. Closing the channel before that aborts the request.
+        chunks: mpsc::Receiver<Option<Bytes>>,
+        length: Option<u64>,
+        /// `None` keeps the client's.
+        content_type: Option<HeaderValue>,
+    },
 }
 
 impl AccountClient {
+    pub(crate) fn new(gateway: &Arc<Gateway>, plan: &Plan, call: &Call, candidate: usize, key: u32) -> Self {
+        let (gateway, config, rule) = (Arc::clone(gateway), Arc::clone(&plan.config), Arc::clone(&plan.rule));
+        Self {
+            gateway,
+            config,
+            rule,
+            candidate,
+            key,
+            headers: call.headers.clone(),
+            memory: Arc::new(call.memory.sibling()),
+        }
+    }
+
+    pub(crate) fn gateway(&self) -> &Arc<Gateway> {
+        &self.gateway
+    }
+
+    /// The number of the API key, or 0 without one.
+    pub(crate) const fn key(&self) -> u32 {
+        self.key
+    }
+
+    /// Deletes a file that the gateway has uploaded, if it can. Such a file expires anyway.
+    pub(crate) async fn delete_file(&self, id: &str) {
+        let (segments, payload) = (&["files", id], Payload::Json(Bytes::new()));
+        drop(self.send(AccountRequest { method: Method::DELETE, segments, query: &[], payload }).await);
+    }
+
     pub(crate) fn candidate(&self) -> &Candidate {
         &self.rule.candidates[self.candidate]
     }
@@ -92,38 +130,21 @@ impl AccountClient {
     /// Returns when the headers of a success response have arrived.
     pub(crate) async fn send(&self, request: AccountRequest<'_>) -> Result<Response<PermitBody>, Refusal> {
         let AccountRequest { method, segments, query, payload } = request;
-        let (candidate, backend) = (self.candidate(), &self.candidate().backend);
-        let api = api(backend);
-        let path = api.path(segments, query).map_err(Refusal::Untranslatable)?;
-        let upstream = self
-            .config
-            .upstream(candidate)
-            .ok_or_else(|| self.unreachable("its configuration is invalid"))?;
-        let endpoint = upstream.sticky_endpoint(None, self.gateway.elapsed_ms());
-        let endpoint = endpoint.ok_or_else(|| self.unreachable("it has no address"))?;
-        let uri = endpoint.uri(&path).map_err(|_| self.unreachable("its URI is invalid"))?;
-        let mut headers = headers::untranslated_headers(
-            &self.headers,
-            (&self.rule, candidate),
-            api.headers(&self.headers),
-        )?;
+        let backend = &self.candidate().backend;
+        let path = api(backend).path(segments, query).map_err(Refusal::Untranslatable)?;
+        let (upstream, endpoint, mut request) = self.begin(method, &path)?;
         let (body, signed, timeout) = match payload {
             Payload::Json(body) => (Segments::from(body.clone()).into(), Some(body.into()), TIMEOUT),
-            Payload::Form(body, length) => {
-                headers.extend(
-                    self.headers
-                        .get(header::CONTENT_TYPE)
-                        .map(|form| (header::CONTENT_TYPE, form.clone()))
-                        .into_iter()
-                        .collect::<HeaderMap>(),
-                );
+            Payload::Form { chunks, length, content_type } => {
+                let headers = request.headers_mut();
+                let content_type = content_type.or_else(|| self.headers.get(header::CONTENT_TYPE).cloned());
+                content_type.map(|value| headers.insert(header::CONTENT_TYPE, value));
                 headers.extend(length.map(|length| (header::CONTENT_LENGTH, HeaderValue::from(length))));
-                (body, None, UPLOAD_TIMEOUT)
+                (UpstreamBody::Channel(chunks), None, UPLOAD_TIMEOUT)
             }
         };
-        let credential = self.authenticate(upstream, (&method, &uri, signed), &mut headers).await?;
-        let mut request = Request::new(body);
-        (*request.method_mut(), *request.uri_mut(), *request.headers_mut()) = (method, uri, headers);
+        let credential = self.authenticate(upstream, &mut request, signed.as_ref()).await?;
+        let request = request.map(|()| body);
         // A failure may be the client's, so it does not count against the circuit breaker.
         let response = with_timeout(Some(timeout), transport::start(endpoint, request)).await;
         let response =
@@ -142,16 +163,15 @@ impl AccountClient {
 
     /// Reads a batch. Gemini's contains all its results, so it may be large, and it counts toward the body memory.
     pub(crate) async fn collect_batch(&self, mut body: PermitBody) -> Result<Bytes, Refusal> {
-        let memory = &self.gateway.limits.body_memory;
         let (mut permit, mut batch, limit) =
-            (memory.empty_permit(), Vec::new(), MAX_BATCH_BYTES.min(memory.limit()));
+            (self.memory.sibling(), Vec::new(), MAX_BATCH_BYTES.min(self.gateway.limits.body_memory));
         let incomplete = || self.invalid("incomplete body");
         while let Some(frame) = with_timeout(Some(TIMEOUT), body.frame()).await.ok_or_else(incomplete)? {
             let chunk = frame.map_err(|_| incomplete())?.into_data().unwrap_or_default();
             if batch.len() + chunk.len() > limit {
                 return Err(self.invalid(OVERSIZED_BATCH));
             }
-            permit.grow(chunk.len()).map_err(|_| Refusal::BodyMemoryFull { limit: memory.limit() })?;
+            permit.grow(chunk.len())?;
             batch.extend_from_slice(&chunk);
         }
         Ok(batch.into())
@@ -189,28 +209,46 @@ impl AccountClient {
     pub(crate) async fn authenticate(
         &self,
         upstream: &Upstream,
-        (method, uri, body): (&Method, &Uri, Option<Segments>),
-        headers: &mut HeaderMap,
+        request: &mut Request<()>,
+        body: Option<&Segments>,
     ) -> Result<Credential, Refusal> {
-        let backend = &self.candidate().backend;
-        if let Some(signer) = &upstream.auth.signer {
-            let body = &body.ok_or_else(|| self.unreachable("uploads cannot be signed for AWS"))?;
-            let client_keys = credentials::client_aws_keys(backend, &self.headers);
-            let client_keys = client_keys.map_err(|reason| headers::no_credential(backend, reason))?;
-            let unsigned = UnsignedRequest { method, uri, body, at: clock::now() };
-            let keys = signer.sign(&unsigned, client_keys.as_ref(), headers).await;
-            let keys = keys.map_err(|_| self.unreachable("no valid AWS credentials are available"))?;
-            return Ok(keys.map_or(Credential::ClientOrNone, Credential::Signature));
-        } else if credentials::client_key(backend, &self.headers).is_some() {
-            return Ok(Credential::ClientOrNone);
-        } else if let Some(tokens) = &upstream.auth.tokens {
-            let token = with_timeout(Some(TIMEOUT), tokens.current()).await.and_then(Result::ok);
-            let token = token.ok_or_else(|| self.unreachable("no valid access token is available"))?;
-            return Ok(Credential::from_token(token, backend, headers));
-        }
-        let (keys, now_ms) = (upstream.auth.keys.as_ref(), self.gateway.elapsed_ms());
-        let key = keys.and_then(|keys| keys.choose_with(KeyAffinity::Required(self.key), "", now_ms));
-        Credential::from_key(key, backend, headers).map_err(|reason| headers::no_credential(backend, reason))
+        let mut headers = std::mem::take(request.headers_mut());
+        let unsigned = CredentialRequest {
+            backend: &self.candidate().backend,
+            client: &self.headers,
+            method: request.method(),
+            uri: request.uri(),
+            body,
+            affinity: KeyAffinity::Required(self.key),
+            model: "",
+            timeout: Some(TIMEOUT),
+        };
+        let credential = unsigned.apply(&self.gateway, upstream, &mut headers).await;
+        *request.headers_mut() = headers;
+        credential.map_err(|error| match error {
+            CredentialError::TimedOut => self.unreachable("no valid access token is available"),
+            CredentialError::Refused(refusal) => *refusal,
+        })
+    }
+
+    /// Starts a request to `path`, without the credential.
+    pub(crate) fn begin(
+        &self,
+        method: Method,
+        path: &str,
+    ) -> Result<(&Upstream, &tollgate_upstream::Endpoint, Request<()>), Refusal> {
+        let candidate = self.candidate();
+        let upstream = self
+            .config
+            .upstream(candidate)
+            .ok_or_else(|| self.unreachable("its configuration is invalid"))?;
+        let endpoint = upstream.sticky_endpoint(None, self.gateway.elapsed_ms());
+        let endpoint = endpoint.ok_or_else(|| self.unreachable("it has no address"))?;
+        let (mut request, required) = (Request::new(()), api(&candidate.backend).headers(&self.headers));
+        *request.method_mut() = method;
+        *request.uri_mut() = endpoint.uri(path).map_err(|_| self.unreachable("its URI is invalid"))?;
+        *request.headers_mut() = untranslated_headers(&self.headers, (&self.rule, candidate), required)?;
+        Ok((upstream, endpoint, request))
     }
 
     pub(crate) fn unreachable(&self, reason: &'static str) -> Refusal {

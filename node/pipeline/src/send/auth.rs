@@ -6,19 +6,23 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use http::{HeaderMap, Method, StatusCode, Uri};
+use tollgate_api::edit::Segments;
 use tollgate_api::error::{ApiError, ErrorKind};
 use tollgate_crds::{AwsKeys, Backend};
 use tollgate_runtime::clock;
 use tollgate_upstream::aws::{Signer, UnsignedRequest};
 use tollgate_upstream::credentials::{self, NoCredential};
-use tollgate_upstream::keys::KeyGuard;
-use tollgate_upstream::tokens::{Token, Tokens};
+use tollgate_upstream::keys::{KeyAffinity, KeyGuard};
+use tollgate_upstream::tokens::Token;
 use tollgate_upstream::{Endpoint, Upstream};
 
-use super::error::{AttemptError, RetryDecision};
+use super::error::AttemptError;
 use super::{Attempt, milliseconds, with_timeout};
 use crate::call::upstream_request::OutgoingRequest;
+use crate::gateway::Gateway;
+use crate::headers::no_credential;
 use crate::refusal::Refusal;
+use crate::retry::Cause;
 
 /// How long a key that is invalid or out of credit is skipped while other keys are available.
 const REJECTED_KEY_PAUSE: Duration = Duration::from_secs(30);
@@ -40,6 +44,81 @@ pub(crate) enum Credential {
     Key(KeyGuard),
     Token(Token),
     Signature(Arc<AwsKeys>),
+}
+
+/// An otherwise complete request that needs the backend's credential.
+pub(crate) struct CredentialRequest<'a> {
+    pub(crate) backend: &'a Backend,
+    /// The client's headers, which may have a credential of its own.
+    pub(crate) client: &'a HeaderMap,
+    pub(crate) method: &'a Method,
+    pub(crate) uri: &'a Uri,
+    /// `None` for a body that is still arriving, and so cannot be signed.
+    pub(crate) body: Option<&'a Segments>,
+    pub(crate) affinity: KeyAffinity,
+    /// Keys that are paused for this model are avoided.
+    pub(crate) model: &'a str,
+    /// How long to wait for an access token.
+    pub(crate) timeout: Option<Duration>,
+}
+
+/// Why a request has no credential.
+pub(crate) enum CredentialError {
+    /// No access token arrived in time.
+    TimedOut,
+    Refused(Box<Refusal>),
+}
+
+impl CredentialRequest<'_> {
+    /// Signs the request, or adds a token or a key, unless the client has sent its own.
+    pub(crate) async fn apply(
+        &self,
+        gateway: &Gateway,
+        upstream: &Upstream,
+        headers: &mut HeaderMap,
+    ) -> Result<Credential, CredentialError> {
+        let backend = self.backend;
+        if let Some(signer) = &upstream.auth.signer {
+            return Box::pin(self.sign(signer, headers)).await;
+        } else if credentials::client_key(backend, self.client).is_some() {
+            return Ok(Credential::ClientOrNone);
+        } else if let Some(tokens) = &upstream.auth.tokens {
+            let token = Box::pin(with_timeout(self.timeout, tokens.current()))
+                .await
+                .ok_or(CredentialError::TimedOut)?;
+            let token = token.map_err(|reason| {
+                tracing::warn!(backend = %backend.name, %reason, "cannot get an access token for the backend");
+                self.unreachable("no valid access token is available")
+            })?;
+            return Ok(Credential::from_token(token, backend, headers));
+        }
+        let keys = upstream.auth.keys.as_ref();
+        let key = keys.and_then(|keys| keys.choose_with(self.affinity, self.model, gateway.elapsed_ms()));
+        Credential::from_key(key, backend, headers).map_err(|reason| self.missing(reason))
+    }
+
+    async fn sign(&self, signer: &Signer, headers: &mut HeaderMap) -> Result<Credential, CredentialError> {
+        let body = self.body.ok_or_else(|| self.unreachable("uploads cannot be signed for AWS"))?;
+        let client_keys =
+            credentials::client_aws_keys(self.backend, self.client).map_err(|reason| self.missing(reason))?;
+        let unsigned = UnsignedRequest { method: self.method, uri: self.uri, body, at: clock::now() };
+        let keys = signer.sign(&unsigned, client_keys.as_ref(), headers).await.map_err(|error| {
+            tracing::debug!(backend = %self.backend.name, %error, "cannot sign the request");
+            self.unreachable("AWS request signing failed")
+        })?;
+        Ok(keys.map_or(Credential::ClientOrNone, Credential::Signature))
+    }
+
+    fn unreachable(&self, reason: &'static str) -> CredentialError {
+        CredentialError::Refused(Box::new(Refusal::Unreachable {
+            backend: self.backend.name.to_string(),
+            reason,
+        }))
+    }
+
+    fn missing(&self, reason: NoCredential) -> CredentialError {
+        CredentialError::Refused(Box::new(no_credential(self.backend, reason)))
+    }
 }
 
 impl Credential {
@@ -95,59 +174,28 @@ pub(crate) fn pause_rejected(key: &KeyGuard, now_ms: u64) {
 }
 
 impl Attempt<'_> {
-    /// Adds the backend's credential to the request. The request must be otherwise complete, because it may be signed.
+    /// Adds the backend's credential to the request.
     pub(crate) async fn authenticate(
         &self,
-        (upstream, endpoint): (&Upstream, &Endpoint),
+        upstream: &Upstream,
+        endpoint: &Endpoint,
         uri: &Uri,
         outgoing: &mut OutgoingRequest<'_>,
     ) -> Result<Credential, AttemptError> {
-        if let Some(signer) = &upstream.auth.signer {
-            return Box::pin(self.sign(signer, uri, outgoing)).await;
-        }
-        let backend = &self.candidate().backend;
-        if credentials::client_key(backend, &self.call.headers).is_some() {
-            return Ok(Credential::ClientOrNone);
-        }
-        if let Some(tokens) = &upstream.auth.tokens {
-            let token = Box::pin(self.access_token(tokens, endpoint)).await?;
-            return Ok(Credential::from_token(token, backend, &mut outgoing.headers));
-        }
-        let (affinity, now_ms) = (self.plan.affinity.key(self.index), self.gateway.elapsed_ms());
-        let key =
-            upstream.auth.keys.as_ref().and_then(|keys| keys.choose_with(affinity, &self.model, now_ms));
-        Credential::from_key(key, backend, &mut outgoing.headers)
-            .map_err(|_| self.unreachable("its API key is not a valid header value"))
-    }
-
-    /// Returns the current access token for the backend.
-    async fn access_token(&self, tokens: &Tokens, endpoint: &Endpoint) -> Result<Token, AttemptError> {
-        let token = with_timeout(self.read_timeout(), tokens.current())
-            .await
-            .ok_or_else(|| self.timed_out(endpoint))?;
-        token.map_err(|reason| {
-            let backend = self.backend_name();
-            tracing::warn!(%backend, %reason, "cannot get an access token for the backend");
-            let refusal = Refusal::Unreachable { backend, reason: "no valid access token is available" };
-            AttemptError::new(refusal, RetryDecision::OtherBackend)
+        let request = CredentialRequest {
+            backend: &self.candidate().backend,
+            client: &self.call.headers,
+            method: &Method::POST,
+            uri,
+            body: Some(&outgoing.body),
+            affinity: self.plan.affinity.key(self.index),
+            model: &self.model,
+            timeout: upstream.auth.tokens.as_ref().and_then(|_| self.read_timeout()),
+        };
+        request.apply(self.gateway, upstream, &mut outgoing.headers).await.map_err(|error| match error {
+            CredentialError::TimedOut => self.timed_out(endpoint),
+            CredentialError::Refused(refusal) => AttemptError::new(*refusal, Cause::Backend),
         })
-    }
-
-    async fn sign(
-        &self,
-        signer: &Signer,
-        uri: &Uri,
-        outgoing: &mut OutgoingRequest<'_>,
-    ) -> Result<Credential, AttemptError> {
-        let OutgoingRequest { headers, body, client_aws_keys, .. } = outgoing;
-        let unsigned = UnsignedRequest { method: &Method::POST, uri, body, at: clock::now() };
-        let keys = signer.sign(&unsigned, *client_aws_keys, headers).await.map_err(|error| {
-            tracing::debug!(backend = %self.candidate().backend.name, %error, "cannot sign the request");
-            let reason = "AWS request signing failed";
-            let refusal = Refusal::Unreachable { backend: self.backend_name(), reason };
-            AttemptError::new(refusal, RetryDecision::OtherBackend)
-        })?;
-        Ok(keys.map_or(Credential::ClientOrNone, Credential::Signature))
     }
 
     /// Converts an error response into the client's error. A 401 for a gateway credential is not passed through,
@@ -176,13 +224,13 @@ impl Attempt<'_> {
         Refusal::EarlyStreamError(error)
     }
 
-    /// If `status` means that the credential was rejected, records that and returns the retry decision.
+    /// If `status` means that the credential was rejected, records that and returns the cause.
     pub(crate) fn record_rejection(
         &self,
         call: &UpstreamCall<'_>,
         status: StatusCode,
         retry_after: Option<Duration>,
-    ) -> Option<RetryDecision> {
+    ) -> Option<Cause> {
         let is_unauthorized = status == StatusCode::UNAUTHORIZED;
         let is_rejected = is_unauthorized || status == StatusCode::PAYMENT_REQUIRED;
         match &call.credential {
@@ -192,19 +240,15 @@ impl Attempt<'_> {
                 tracing::warn!(%backend, key = number, %status, "the backend rejected an API key");
                 let now_ms = self.gateway.elapsed_ms();
                 key.record_rejection(now_ms, milliseconds(retry_after.unwrap_or(REJECTED_KEY_PAUSE)));
-                Some(if keys.all_paused(&self.model, now_ms) {
-                    RetryDecision::OtherBackend
-                } else {
-                    RetryDecision::WithAnotherKey
-                })
+                Some(if keys.all_paused(&self.model, now_ms) { Cause::Backend } else { Cause::Key })
             }
             Credential::Token(token) => is_unauthorized.then(|| {
                 call.upstream.auth.tokens.iter().for_each(|tokens| tokens.report_rejected(token));
-                RetryDecision::OtherBackend
+                Cause::Backend
             }),
             Credential::Signature(keys) => (is_unauthorized || status == StatusCode::FORBIDDEN).then(|| {
                 call.upstream.auth.signer.iter().for_each(|signer| signer.report_rejected(keys));
-                RetryDecision::OtherBackend
+                Cause::Backend
             }),
             Credential::ClientOrNone => None,
         }

@@ -8,6 +8,7 @@ use tollgate_ratelimit::Usage;
 
 use crate::billing::AttemptState;
 use crate::refusal::Refusal;
+use crate::retry::{Cause, Remedy};
 
 /// A failed attempt.
 pub(crate) struct AttemptError {
@@ -17,9 +18,8 @@ pub(crate) struct AttemptError {
     pub(crate) progress: AttemptProgress,
     /// The fields that the gateway added and the backend rejected.
     pub(crate) rejected_fields: Additions,
-    /// The gateway's output cap, if the backend rejected it as too high.
-    pub(crate) rejected_cap: Option<u64>,
-    pub(crate) retry: RetryDecision,
+    pub(crate) cause: Cause,
+    pub(crate) remedy: Option<Remedy>,
 }
 
 /// How far a failed attempt got, which decides whether it is charged.
@@ -30,22 +30,6 @@ pub(crate) enum AttemptProgress {
     Rejected,
     /// The backend received the request and may have processed all of it.
     Started,
-}
-
-#[derive(Clone, Copy, PartialEq, Eq)]
-pub(crate) enum RetryDecision {
-    /// Do not retry: the request is invalid or its deadline has passed.
-    Never,
-    /// Retry at a context window fallback: the prompt is too long for this model.
-    WithLargerContext,
-    /// Retry the same backend immediately with another API key.
-    WithAnotherKey,
-    /// Retry the same backend immediately, because it did not read the request.
-    OnAnotherConnection,
-    /// Retry only at another backend, for example after a rate limit or a timeout.
-    OtherBackend,
-    /// Retry at another backend, or at the same one after a backoff.
-    AnyBackend,
 }
 
 impl From<AttemptProgress> for AttemptState {
@@ -60,17 +44,17 @@ impl From<AttemptProgress> for AttemptState {
 
 impl AttemptError {
     pub(crate) fn permanent(refusal: Refusal) -> Self {
-        Self::new(refusal, RetryDecision::Never)
+        Self::new(refusal, Cause::Request)
     }
 
-    pub(crate) const fn new(refusal: Refusal, retry: RetryDecision) -> Self {
+    pub(crate) const fn new(refusal: Refusal, cause: Cause) -> Self {
         Self {
             refusal,
             spent: None,
             progress: AttemptProgress::NotSent,
             rejected_fields: Additions::NONE,
-            rejected_cap: None,
-            retry,
+            cause,
+            remedy: None,
         }
     }
 
@@ -87,6 +71,15 @@ impl AttemptError {
     /// Marks the attempt as started, because the backend had begun to respond.
     pub(crate) fn mid_response(self) -> Self {
         Self { progress: AttemptProgress::Started, ..self }
+    }
+
+    /// The failure of a whole attempt, after one of its parts has used up the keys and the remedies.
+    pub(crate) fn of_part(self) -> Self {
+        Self {
+            cause: if self.cause == Cause::Key { Cause::Backend } else { self.cause },
+            remedy: None,
+            ..self
+        }
     }
 
     /// Whether the status is one that servers return for an unknown path. OpenAI also returns 404 for a missing object:

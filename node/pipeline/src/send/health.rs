@@ -11,8 +11,9 @@ use tollgate_upstream::credentials;
 use tollgate_upstream::keys::KeyGuard;
 
 use super::auth::UpstreamCall;
-use super::error::{AttemptError, AttemptProgress, RetryDecision};
+use super::error::{AttemptError, AttemptProgress};
 use super::{Attempt, milliseconds};
+use crate::retry::Cause;
 
 /// How long a model is avoided after a 429 without `Retry-After`.
 const DEFAULT_PAUSE: Duration = Duration::from_secs(1);
@@ -25,30 +26,30 @@ impl Attempt<'_> {
         breaker.models.record_success(&self.model, self.gateway.elapsed_ms());
     }
 
-    /// Records an error status in the circuit breaker and returns the retry decision.
+    /// Records an error status in the circuit breaker and returns the cause.
     pub(crate) fn record_error_status(
         &self,
         call: &UpstreamCall<'_>,
         status: StatusCode,
         retry_after: Option<Duration>,
-    ) -> RetryDecision {
+    ) -> Cause {
         let breaker = &call.endpoint.breaker;
-        let retry = match status.as_u16() {
-            _ if let Some(retry) = self.record_rejection(call, status, retry_after) => retry,
+        let cause = match status.as_u16() {
+            _ if let Some(cause) = self.record_rejection(call, status, retry_after) => cause,
             429 => return self.record_rate_limit(breaker, call.credential.key(), retry_after),
             503 | 529 => return self.record_overload(breaker),
             // Not Implemented and HTTP Version Not Supported: retrying the same backend cannot help.
-            501 | 505 => return RetryDecision::OtherBackend,
+            501 | 505 => return Cause::Backend,
             408 | 500..=599 => return self.record_failure(breaker),
-            status if self.plan.rule.retry_policy.statuses.contains(&status) => RetryDecision::AnyBackend,
+            status if self.plan.rule.retry_policy.statuses.contains(&status) => Cause::Transient,
             // Another backend may have the credit or the model that this one lacks.
-            402..=404 => RetryDecision::OtherBackend,
+            402..=404 => Cause::Backend,
             // Bedrock returns 424 when the model failed but the service is healthy.
-            424 => RetryDecision::AnyBackend,
-            _ => RetryDecision::Never,
+            424 => Cause::Transient,
+            _ => Cause::Request,
         };
         self.record_success(breaker);
-        retry
+        cause
     }
 
     /// Records an error event that arrived before any output was sent to the client.
@@ -58,46 +59,47 @@ impl Attempt<'_> {
         key: Option<&KeyGuard>,
         error: &ApiError,
     ) -> AttemptError {
-        let retry = match error.kind {
+        let cause = match error.kind {
             ErrorKind::InvalidRequest | ErrorKind::TooLarge if error.is_context_overflow() => {
                 self.record_success(breaker);
-                RetryDecision::WithLargerContext
+                Cause::ContextOverflow
             }
             // One caller's prompts must not open the circuit breaker for everybody.
-            ErrorKind::Upstream if error.is_generation_failure() => RetryDecision::AnyBackend,
+            ErrorKind::Upstream if error.is_generation_failure() => Cause::Transient,
             ErrorKind::InvalidRequest | ErrorKind::TooLarge => {
                 self.record_success(breaker);
-                RetryDecision::Never
+                Cause::Request
             }
             ErrorKind::Authentication | ErrorKind::Permission | ErrorKind::NotFound => {
                 self.record_success(breaker);
-                RetryDecision::OtherBackend
+                Cause::Backend
             }
             ErrorKind::QuotaExhausted if error.is_account_limit() => self.record_account_limit(breaker, key),
             ErrorKind::RateLimited | ErrorKind::QuotaExhausted => self.record_rate_limit(breaker, key, None),
             ErrorKind::Overloaded => self.record_overload(breaker),
             ErrorKind::Timeout | ErrorKind::Upstream | ErrorKind::Internal => self.record_failure(breaker),
         };
+        let cause = if cause == Cause::Key { Cause::KeyInResponse } else { cause };
         let refusal = self.event_refusal(key, error);
-        AttemptError { progress: AttemptProgress::Rejected, ..AttemptError::new(refusal, retry) }
+        AttemptError { progress: AttemptProgress::Rejected, ..AttemptError::new(refusal, cause) }
     }
 
-    /// The retry decision for a prompt that exceeds the context window. If the rule has no context window fallback, a
+    /// The cause to report for a prompt that exceeds the context window. If the rule has no context window fallback, a
     /// policy that retries this status still applies.
-    pub(crate) fn retry_on_overflow(&self, status_retry: RetryDecision) -> RetryDecision {
-        if status_retry == RetryDecision::Never || self.failover.has_context_fallback() {
-            RetryDecision::WithLargerContext
+    pub(crate) fn retry_on_overflow(&self, status_cause: Cause) -> Cause {
+        if status_cause == Cause::Request || self.failover.has_context_fallback() {
+            Cause::ContextOverflow
         } else {
-            status_retry
+            status_cause
         }
     }
 
     /// Avoids a provider account that has no credit or has reached a spend limit.
-    pub(crate) fn record_account_limit(&self, breaker: &Breaker, key: Option<&KeyGuard>) -> RetryDecision {
+    pub(crate) fn record_account_limit(&self, breaker: &Breaker, key: Option<&KeyGuard>) -> Cause {
         let (candidate, now_ms) = (self.candidate(), self.gateway.elapsed_ms());
         breaker.record_success();
         if credentials::client_key(&candidate.backend, &self.call.headers).is_some() {
-            return RetryDecision::OtherBackend; // The account is the client's own.
+            return Cause::Backend; // The account is the client's own.
         }
         tracing::warn!(backend = %candidate.backend.name, "the provider account has no credit or has reached a spend limit");
         let keys = self.plan.config.upstream(candidate).and_then(|upstream| upstream.auth.keys.as_ref());
@@ -105,11 +107,7 @@ impl Attempt<'_> {
             return self.record_rate_limit(breaker, None, Some(KEYLESS_ACCOUNT_PAUSE));
         };
         key.record_account_limit(now_ms);
-        if keys.all_paused(&self.model, now_ms) {
-            RetryDecision::OtherBackend
-        } else {
-            RetryDecision::WithAnotherKey
-        }
+        if keys.all_paused(&self.model, now_ms) { Cause::Backend } else { Cause::Key }
     }
 
     fn record_rate_limit(
@@ -117,7 +115,7 @@ impl Attempt<'_> {
         breaker: &Breaker,
         key: Option<&KeyGuard>,
         retry_after: Option<Duration>,
-    ) -> RetryDecision {
+    ) -> Cause {
         let (now_ms, pause_ms) =
             (self.gateway.elapsed_ms(), milliseconds(retry_after.unwrap_or(DEFAULT_PAUSE)));
         breaker.record_success();
@@ -125,23 +123,19 @@ impl Attempt<'_> {
             self.plan.config.upstream(self.candidate()).and_then(|upstream| upstream.auth.keys.as_ref());
         let Some((key, keys)) = key.zip(keys.filter(|keys| keys.has_multiple())) else {
             breaker.models.entry(&self.model, now_ms).pause(now_ms, pause_ms);
-            return RetryDecision::OtherBackend;
+            return Cause::Backend;
         };
         key.record_rate_limit(&self.model, now_ms, pause_ms);
-        if keys.all_paused(&self.model, now_ms) {
-            RetryDecision::OtherBackend
-        } else {
-            RetryDecision::WithAnotherKey
-        }
+        if keys.all_paused(&self.model, now_ms) { Cause::Backend } else { Cause::Key }
     }
 
-    fn record_overload(&self, breaker: &Breaker) -> RetryDecision {
+    fn record_overload(&self, breaker: &Breaker) -> Cause {
         breaker.record_success();
         self.record_failure(&breaker.models.entry(&self.model, self.gateway.elapsed_ms()))
     }
 
-    fn record_failure(&self, breaker: &Breaker) -> RetryDecision {
+    fn record_failure(&self, breaker: &Breaker) -> Cause {
         breaker.record_failure(self.gateway.elapsed_ms());
-        RetryDecision::AnyBackend
+        Cause::Transient
     }
 }

@@ -25,6 +25,7 @@ use crate::call::response::{Content, ModelResponse};
 use crate::call::upstream_request::PreparedRequest;
 use crate::headers::hop;
 use crate::refusal::SHOULD_RETRY;
+use crate::retry::Remedy;
 
 /// JSON responses up to this size are buffered. Text completions are smaller than this.
 const MAX_SHORT_BYTES: usize = 256 * 1024;
@@ -181,7 +182,7 @@ impl Attempt<'_> {
             headers.insert(header::CONTENT_TYPE, HeaderValue::from_static(client_type));
         }
         let idle_timeout = self.plan.rule.stream_idle_timeout;
-        let deadline = self.deadline;
+        let deadline = self.tracking.deadline;
         headers.extend(processor.dropped().header_value().map(|names| (dropped::HEADER, names)));
         ModelResponse {
             status,
@@ -201,7 +202,7 @@ impl Attempt<'_> {
         &self,
         response: Response<UpstreamResponse>,
         call: &UpstreamCall<'_>,
-        PreparedRequest { response_context, added_fields: added, output_cap, .. }: &PreparedRequest,
+        PreparedRequest { response_context, added_fields: added, output_cap, may_fall_back_to_chat, .. }: &PreparedRequest,
     ) -> AttemptError {
         let status = response.status();
         let retry_after = parse_retry_after(response.headers());
@@ -214,26 +215,29 @@ impl Attempt<'_> {
         let effective_status = exchange::effective_status(status, &body);
         let is_account_limit =
             status.is_client_error() && ApiError::from_response(status, &body).is_account_limit();
-        let retry = if is_account_limit {
+        let cause = if is_account_limit {
             self.record_account_limit(&call.endpoint.breaker, call.credential.key())
         } else {
             self.record_error_status(call, effective_status, retry_after)
         };
         let is_too_long = matches!(status.as_u16(), 400 | 413 | 422) && exchange::exceeds_context(&body);
-        let retry = if is_too_long { self.retry_on_overflow(retry) } else { retry };
+        let cause = if is_too_long { self.retry_on_overflow(cause) } else { cause };
         let rejected_fields = added.named_in(status, &body);
         let rejected_cap = output_cap.filter(|_| exchange::is_cap_too_large(status, &body));
-        self.was_sent.store(false, Ordering::Relaxed); // A retry has not been sent yet.
+        let remedy =
+            rejected_cap.map(Remedy::SmallerCap).or(rejected_fields.is_any().then_some(Remedy::FewerFields));
+        self.tracking.was_sent.store(false, Ordering::Relaxed); // A retry has not been sent yet.
         let body = response_context.error(status, call.credential.redact(body), self.request_id);
         let mut headers = hop::error_headers(&head.headers);
         headers.extend(is_account_limit.then_some((SHOULD_RETRY, HeaderValue::from_static("false"))));
         let refusal = self.client_refusal(call, (status, effective_status), (headers, body));
-        AttemptError {
+        let error = AttemptError {
             progress: AttemptProgress::Rejected,
             rejected_fields,
-            rejected_cap,
-            ..AttemptError::new(refusal, retry)
-        }
+            ..AttemptError::new(refusal, cause)
+        };
+        let is_other_api = *may_fall_back_to_chat && error.is_unknown_path();
+        AttemptError { remedy: if is_other_api { Some(Remedy::ChatApi) } else { remedy }, ..error }
     }
 }
 

@@ -74,19 +74,13 @@ impl Attempt<'_> {
                     buffered_bytes += buffered[before..].iter().map(Bytes::len).sum::<usize>();
                 }
                 Wake::GraceEnded => {
-                    let has_fallback =
-                        self.failover.fallback().is_some() || self.failover.has_context_fallback();
+                    let has_fallback = self.failover.has_fallback() || self.failover.has_context_fallback();
                     if !has_fallback || !self.call.peek.stream {
                         break;
                     }
                     let mut headers = headers::response_headers(headers, processor.mode());
                     if let Some(report) = admission.budget_report() {
-                        report.write(
-                            &self.gateway.member,
-                            self.endpoint.dialect(),
-                            Charged::No,
-                            &mut headers,
-                        );
+                        report.write(self.endpoint.dialect(), Charged::No, &mut headers);
                     }
                     let _an_earlier_attempt_may_have_set_them =
                         self.failover.client.early_headers.set(headers);

@@ -81,12 +81,12 @@ impl SendError {
             Self::Connection(error) | Self::StaleConnection(error) => error,
             Self::Timeout(timeout) => return Refusal::UpstreamTimeout { backend, timeout },
         };
-        tracing::debug!(%backend, %error, source = ?std::error::Error::source(&error), "upstream request failed");
-        let reason = if error.is_connect() {
-            tls_error::describe(&error).unwrap_or("the connection failed")
-        } else {
-            CLOSED
-        };
-        Refusal::Unreachable { backend, reason }
+        Refusal::Unreachable { reason: describe(&backend, &error), backend }
     }
+}
+
+/// Logs a failure, and returns what a client may know about it.
+pub(crate) fn describe(backend: &str, error: &ClientError) -> &'static str {
+    tracing::debug!(%backend, %error, source = ?std::error::Error::source(error), "upstream request failed");
+    if error.is_connect() { tls_error::describe(error).unwrap_or("the connection failed") } else { CLOSED }
 }

@@ -3,6 +3,7 @@
 use std::time::Duration;
 
 use bytes::Bytes;
+use http::request::Parts;
 use http::{Method, StatusCode, Uri, header};
 use tokio_tungstenite::tungstenite::Error;
 use tokio_tungstenite::tungstenite::client::IntoClientRequest as _;
@@ -16,8 +17,7 @@ use tower_service::Service as _;
 use super::account::AccountClient;
 use super::auth::{self, Credential};
 use super::with_timeout;
-use crate::headers::{self, hop};
-use crate::objects::api;
+use crate::headers::hop;
 use crate::refusal::Refusal;
 
 const HANDSHAKE_TIMEOUT: Duration = Duration::from_secs(15);
@@ -34,20 +34,11 @@ pub(crate) struct ProviderSocket {
 impl AccountClient {
     /// Connects to `path`, which includes the query.
     pub(crate) async fn open_websocket(&self, path: &str) -> Result<ProviderSocket, Refusal> {
-        let (candidate, backend) = (self.candidate(), &self.candidate().backend);
-        let upstream = self
-            .config
-            .upstream(candidate)
-            .ok_or_else(|| self.unreachable("its configuration is invalid"))?;
-        let endpoint = upstream.sticky_endpoint(None, self.gateway.elapsed_ms());
-        let endpoint = endpoint.ok_or_else(|| self.unreachable("it has no address"))?;
-        let uri = endpoint.uri(path).map_err(|_| self.unreachable("its URI is invalid"))?;
-        let required = api(backend).headers(&self.headers);
-        let mut headers = headers::untranslated_headers(&self.headers, (&self.rule, candidate), required)?;
-        headers.remove(header::CONTENT_TYPE);
-        let signed = (&Method::GET, &uri, Some(Bytes::new().into()));
-        let credential = self.authenticate(upstream, signed, &mut headers).await?;
-
+        let backend = &self.candidate().backend;
+        let (upstream, _, mut head) = self.begin(Method::GET, path)?;
+        head.headers_mut().remove(header::CONTENT_TYPE);
+        let credential = self.authenticate(upstream, &mut head, Some(&Bytes::new().into())).await?;
+        let (Parts { uri, headers, .. }, ()) = head.into_parts();
         let request = uri.to_string().replacen("http", "ws", 1).into_client_request();
         let mut request = request.map_err(|_| self.unreachable("its URI is invalid"))?;
         request.headers_mut().extend(headers);

@@ -7,8 +7,8 @@ use http::Uri;
 use tollgate_api::mcp::Message;
 
 use super::{Closed, Connection};
-use crate::gateway::Gateway;
 use crate::mcp::session::BackendSession;
+use crate::mcp::state::McpGateway;
 use crate::mcp::transport::{
     CALL_TIMEOUT, EventReader, Failure, Outgoing, SHORT_TIMEOUT, Target, is_event_stream,
 };
@@ -21,7 +21,7 @@ pub(super) struct MessageEndpoint {
 
 /// Opens the event stream.
 pub(super) async fn connect(
-    gateway: &Gateway,
+    gateway: &McpGateway,
     target: &Target,
 ) -> Result<(MessageEndpoint, EventReader), Failure> {
     let outgoing = Outgoing::get(&BackendSession::default(), None);

@@ -35,18 +35,16 @@ use tokio::sync::{Semaphore, mpsc, watch};
 use tollgate_api::mcp::{Fields, Kind, Message, ParamHeaders};
 
 use super::session::BackendSession;
-use super::state::lock;
+use super::state::{McpGateway, lock};
 use super::transport::{Failure, SHORT_TIMEOUT, Target, within};
-use crate::gateway::Gateway;
 use mux::Mux;
-use programs::Installed;
-use subscriptions::Subscriptions;
-
-pub(super) use operation::{Action, Client, Event, Events, Operation, Spec};
+pub(crate) use operation::{Action, Client, Event, Events, Operation, Spec};
 pub(super) use peers::{Placement, broadcast, dispatch, node_of_principal};
 pub use peers::{apply_notice, deliver_response, relay_handler};
 pub(crate) use pool::Pool;
 pub use pool::maintain;
+use programs::Installed;
+use subscriptions::Subscriptions;
 pub(super) use subscriptions::selects_list_change;
 pub(super) use waiters::{QuestionId, Waiters};
 
@@ -55,7 +53,7 @@ const MAX_QUESTIONS: usize = 64;
 
 /// One connection to a server.
 struct Connection {
-    gateway: Arc<Gateway>,
+    gateway: Arc<McpGateway>,
     transport: Transport,
     /// The address and the credentials of the latest request.
     target: Mutex<Arc<Target>>,
@@ -92,7 +90,7 @@ enum Closed {
 
 impl Connection {
     fn new(
-        gateway: &Arc<Gateway>,
+        gateway: &Arc<McpGateway>,
         transport: Transport,
         target: Target,
         subscriptions: Subscriptions,

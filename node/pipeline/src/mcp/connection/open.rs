@@ -9,8 +9,8 @@ use tollgate_crds::McpTransport;
 use super::operation::start_receiving;
 use super::pool::Slot;
 use super::{Closed, Connection, Transport, legacy_sse, process, streamable, subscriptions};
-use crate::gateway::Gateway;
 use crate::mcp::session::BackendSession;
+use crate::mcp::state::McpGateway;
 use crate::mcp::transport::negotiate::{self, Negotiated};
 use crate::mcp::transport::{Failure, SHORT_TIMEOUT, Target, within};
 
@@ -19,7 +19,7 @@ const START_TIMEOUT: Duration = Duration::from_mins(2);
 
 /// `negotiated` replaces the handshake with a Streamable HTTP server.
 pub(super) async fn open(
-    gateway: &Arc<Gateway>,
+    gateway: &Arc<McpGateway>,
     slot: &Slot,
     target: Target,
     negotiated: Option<BackendSession>,
@@ -102,7 +102,7 @@ async fn handshake(
             connection.request(negotiate::initialize_request(&slot.key.capabilities), timeout).await?;
         if let Some(info) = response.result_fields() {
             within(SHORT_TIMEOUT, connection.write(&negotiate::initialized(), None)).await?;
-            return Ok((info, false));
+            return Ok::<_, Failure>((info, false));
         }
         let discovered = connection.request(negotiate::discover_request(), SHORT_TIMEOUT).await.ok();
         let info = discovered.as_ref().and_then(negotiate::stateless_info);

@@ -12,9 +12,8 @@ use tollgate_api::mcp::{Fields, Kind, Message};
 use super::exchange::{Exchange, call_owner};
 use super::waiters::Reply;
 use super::{Closed, Connection, QuestionId, Transport, streamable, subscriptions};
-use crate::gateway::Gateway;
 use crate::mcp::session::BackendSession;
-use crate::mcp::state::lock;
+use crate::mcp::state::{McpGateway, lock};
 use crate::mcp::transport::{Failure, SHORT_TIMEOUT, Target};
 
 /// The max number of events queued for a slow client.
@@ -83,7 +82,7 @@ pub(crate) type Events = BoxStream<'static, Event>;
 
 impl Operation {
     /// Starts the operation on this node.
-    pub(super) fn start(self, gateway: &Arc<Gateway>) -> Events {
+    pub(super) fn start(self, gateway: &Arc<McpGateway>) -> Events {
         let (events, mut receiver) = mpsc::channel(EVENT_QUEUE_CAPACITY);
         let waiters = &gateway.mcp.waiters;
         match self {
@@ -117,7 +116,7 @@ impl Operation {
 
 const EXPIRED: &str = "requestState has expired, was already used, or belongs to another request; repeat the request without it";
 
-async fn run(gateway: Arc<Gateway>, spec: Box<Spec>, action: Action, mut events: mpsc::Sender<Event>) {
+async fn run(gateway: Arc<McpGateway>, spec: Box<Spec>, action: Action, mut events: mpsc::Sender<Event>) {
     let result = match action {
         Action::Connect => describe(&gateway, &spec, &events).await,
         Action::Notify(message) => return notify(&gateway, &spec, message).await,
@@ -142,7 +141,11 @@ async fn run(gateway: Arc<Gateway>, spec: Box<Spec>, action: Action, mut events:
     }
 }
 
-async fn describe(gateway: &Arc<Gateway>, spec: &Spec, events: &mpsc::Sender<Event>) -> Result<(), Failure> {
+async fn describe(
+    gateway: &Arc<McpGateway>,
+    spec: &Spec,
+    events: &mpsc::Sender<Event>,
+) -> Result<(), Failure> {
     let connection = gateway.mcp.pool.slot(spec)?.connect(gateway, spec).await?;
     let info = connection.negotiated.get().map(|(info, _)| info.clone()).unwrap_or_default();
     for event in [Event::Ready(gateway.member.node.id()), Event::Info(info)] {
@@ -151,7 +154,7 @@ async fn describe(gateway: &Arc<Gateway>, spec: &Spec, events: &mpsc::Sender<Eve
     Ok(())
 }
 
-async fn serve(gateway: &Arc<Gateway>, spec: &Spec, exchange: &mut Exchange) -> Result<(), Failure> {
+async fn serve(gateway: &Arc<McpGateway>, spec: &Spec, exchange: &mut Exchange) -> Result<(), Failure> {
     let slot = gateway.mcp.pool.slot(spec)?;
     let connection = tokio::select! {
         connection = slot.connect(gateway, spec) => connection?,
@@ -182,7 +185,7 @@ async fn serve(gateway: &Arc<Gateway>, spec: &Spec, exchange: &mut Exchange) -> 
     exchange.run(&connection).await
 }
 
-async fn notify(gateway: &Arc<Gateway>, spec: &Spec, message: Message) {
+async fn notify(gateway: &Arc<McpGateway>, spec: &Spec, message: Message) {
     let connection = gateway.mcp.pool.slot(spec).ok().and_then(|slot| slot.current());
     let Some(connection) =
         connection.filter(|connection| !connection.is_shared() && !connection.is_stateless())
@@ -198,7 +201,7 @@ async fn notify(gateway: &Arc<Gateway>, spec: &Spec, message: Message) {
 
 /// Streams until a connection fails. After an idle connection is closed, it continues with the next one.
 async fn listen(
-    gateway: &Arc<Gateway>,
+    gateway: &Arc<McpGateway>,
     spec: &Spec,
     filter: Option<Fields>,
     events: &mpsc::Sender<Event>,

@@ -4,8 +4,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
-use futures_util::StreamExt as _;
-use futures_util::stream;
+use futures_util::{StreamExt as _, stream};
 use serde_json::value::RawValue;
 use tokio::task::JoinHandle;
 use tollgate_api::mcp::Message;
@@ -14,8 +13,8 @@ use tollgate_crds::McpTransport;
 
 use super::waiters::Reply;
 use super::{Action, Event, Events, Operation, QuestionId};
-use crate::gateway::Gateway;
 use crate::mcp::session::hash;
+use crate::mcp::state::McpGateway;
 use crate::mcp::transport::Failure;
 use crate::peer::{McpNotice, PeerRequest};
 
@@ -34,14 +33,18 @@ pub(crate) enum Placement {
 }
 
 /// The node of this region that holds a principal's session. Rendezvous hashing moves few sessions when nodes change.
-pub(crate) fn node_of_principal(gateway: &Gateway, principal: &str) -> Option<u64> {
+pub(crate) fn node_of_principal(gateway: &McpGateway, principal: &str) -> Option<u64> {
     let local = &gateway.member.node;
     let nearby = local.presumed_live(|_, member| member.region == local.member().region).into_iter();
     nearby.max_by_key(|node| hash([principal.as_bytes(), &node.to_le_bytes()]))
 }
 
 /// Starts an operation.
-pub(crate) async fn dispatch(gateway: &Arc<Gateway>, operation: Operation, placement: Placement) -> Events {
+pub(crate) async fn dispatch(
+    gateway: &Arc<McpGateway>,
+    operation: Operation,
+    placement: Placement,
+) -> Events {
     let local = gateway.member.node.id();
     let (Placement::Prefer(Some(home)) | Placement::Require(home)) = placement else {
         return start_anywhere(gateway, operation).await;
@@ -63,7 +66,7 @@ pub(crate) async fn dispatch(gateway: &Arc<Gateway>, operation: Operation, place
 }
 
 /// Starts an operation locally or, if this node lacks the stdio server, on the first node that has it.
-async fn start_anywhere(gateway: &Arc<Gateway>, operation: Operation) -> Events {
+async fn start_anywhere(gateway: &Arc<McpGateway>, operation: Operation) -> Events {
     if !can_serve(gateway, &operation) {
         let local = &gateway.member.node;
         for node in local.presumed_live(|node, _| node != local.id()) {
@@ -75,14 +78,14 @@ async fn start_anywhere(gateway: &Arc<Gateway>, operation: Operation) -> Events 
     operation.start(gateway)
 }
 
-fn can_serve(gateway: &Gateway, operation: &Operation) -> bool {
+fn can_serve(gateway: &McpGateway, operation: &Operation) -> bool {
     let Operation::Use(spec, _) = operation else { return true };
     spec.target.transport != McpTransport::Stdio
         || gateway.mcp.pool.programs.require(&spec.target.server).is_ok()
 }
 
 /// Returns `None` if the operation may be tried elsewhere.
-async fn start_on(gateway: &Gateway, node: u64, operation: &Operation) -> Option<Events> {
+async fn start_on(gateway: &McpGateway, node: u64, operation: &Operation) -> Option<Events> {
     let interrupted = || Failure::Interrupted("the node that holds its connection failed".to_owned());
     let request = Bytes::from(serde_json::to_vec(operation).expect("an operation is plain JSON"));
     let inquiry = gateway.member.node.inquiry().clone();
@@ -108,7 +111,7 @@ fn failed(failure: Failure) -> Events {
 }
 
 /// Serves the operations of other nodes.
-pub fn relay_handler(gateway: Arc<Gateway>) -> RelayHandler {
+pub fn relay_handler(gateway: Arc<McpGateway>) -> RelayHandler {
     Arc::new(move |request| {
         let operation = serde_json::from_slice::<Operation>(&request).ok().filter(|operation| {
             can_serve(&gateway, operation)
@@ -124,7 +127,7 @@ pub fn relay_handler(gateway: Arc<Gateway>) -> RelayHandler {
 }
 
 /// Applies a notice on this node. Returns whether it concerned something here.
-pub fn apply_notice(gateway: &Gateway, notice: McpNotice) -> bool {
+pub fn apply_notice(gateway: &McpGateway, notice: McpNotice) -> bool {
     match notice {
         McpNotice::Cancelled { session, request } => gateway.mcp.waiters.cancel(&session, &request),
         McpNotice::SessionEnded(session) => {
@@ -137,7 +140,7 @@ pub fn apply_notice(gateway: &Gateway, notice: McpNotice) -> bool {
 }
 
 /// Delivers a client's response that a released node has received. That node does not say whose it is.
-pub fn deliver_response(gateway: &Gateway, response: &RawValue) -> bool {
+pub fn deliver_response(gateway: &McpGateway, response: &RawValue) -> bool {
     Message::read(response.get().as_bytes()).is_ok_and(|message| {
         let (id, reply) = (QuestionId::of_message(&message), Reply { message, events: None });
         id.is_some_and(|id| gateway.mcp.waiters.deliver(id, |_| true, reply))
@@ -145,7 +148,7 @@ pub fn deliver_response(gateway: &Gateway, response: &RawValue) -> bool {
 }
 
 /// Sends a request to all other nodes, also if the result is not awaited. The result is whether it concerned one.
-pub(crate) fn broadcast(gateway: &Gateway, request: &PeerRequest) -> JoinHandle<bool> {
+pub(crate) fn broadcast(gateway: &McpGateway, request: &PeerRequest) -> JoinHandle<bool> {
     let query = gateway.member.node.inquiry().clone().query_all(request.encode(), PEER_TIMEOUT);
     gateway.member.runtime().spawn(async {
         query.await.iter().any(|reply| reply.response.as_ref().is_ok_and(|response| response == "true"))

@@ -12,8 +12,7 @@ use tollgate_crds::McpTransport;
 use super::programs::{Installed, Programs};
 use super::subscriptions::Subscriptions;
 use super::{Closed, Connection, Spec, open, process};
-use crate::gateway::Gateway;
-use crate::mcp::state::lock;
+use crate::mcp::state::{McpGateway, lock};
 use crate::mcp::transport::Failure;
 
 /// The max number of connections on one node.
@@ -197,7 +196,7 @@ fn evict(connections: &[Arc<Connection>]) -> bool {
 }
 
 /// Closes idle connections, and stops the processes whose configuration has changed. Never returns.
-pub async fn maintain(gateway: Arc<Gateway>) {
+pub async fn maintain(gateway: Arc<McpGateway>) {
     loop {
         sleep(MAINTENANCE_INTERVAL).await;
         gateway.mcp.pool.programs.reload();
@@ -214,7 +213,7 @@ impl Slot {
     /// Returns the connection, and opens it if needed. Opening continues if the caller stops waiting.
     pub(super) async fn connect(
         self: &Arc<Self>,
-        gateway: &Arc<Gateway>,
+        gateway: &Arc<McpGateway>,
         spec: &Spec,
     ) -> Result<Arc<Connection>, Failure> {
         let (mut current, mut is_new) = (None, false);

@@ -10,8 +10,7 @@ use tokio::sync::{Notify, mpsc, oneshot};
 use tollgate_api::mcp::Message;
 
 use super::Event;
-use crate::gateway::Gateway;
-use crate::mcp::state::lock;
+use crate::mcp::state::{McpGateway, lock};
 
 /// The encryption scope of `requestState`. It is not a valid route name.
 const STATE_SCOPE: &str = "requestState";
@@ -44,20 +43,20 @@ pub(super) struct Reply {
 /// Waits for one reply. Dropping it withdraws the question.
 pub(super) struct Waiter {
     pub(super) id: QuestionId,
-    gateway: Arc<Gateway>,
+    gateway: Arc<McpGateway>,
     reply: oneshot::Receiver<Reply>,
 }
 
 /// Makes a request cancellable until it is dropped.
 pub(super) struct Running {
     pub(super) cancelled: Arc<Notify>,
-    gateway: Arc<Gateway>,
+    gateway: Arc<McpGateway>,
     key: RequestKey,
 }
 
 impl Waiters {
     /// Registers a question that only `owner` may answer.
-    pub(super) fn register(&self, gateway: &Arc<Gateway>, owner: String) -> Waiter {
+    pub(super) fn register(&self, gateway: &Arc<McpGateway>, owner: String) -> Waiter {
         let (id, (sender, reply)) =
             (QuestionId { token: rand::random(), node: Some(gateway.member.node.id()) }, oneshot::channel());
         lock(&self.questions).insert(id.token, (owner, sender));
@@ -76,7 +75,7 @@ impl Waiters {
         lock(&self.questions).remove(&id.token);
     }
 
-    pub(super) fn track(&self, gateway: &Arc<Gateway>, session: &str, request: &RawValue) -> Running {
+    pub(super) fn track(&self, gateway: &Arc<McpGateway>, session: &str, request: &RawValue) -> Running {
         let (key, cancelled) = ((session.to_owned(), request.get().to_owned()), Arc::new(Notify::new()));
         lock(&self.running).insert(key.clone(), Arc::clone(&cancelled));
         Running { cancelled, gateway: Arc::clone(gateway), key }
@@ -128,12 +127,12 @@ impl QuestionId {
     }
 
     /// The question that a stateless client's `requestState` refers to, if the gateway issued it.
-    pub(crate) fn of_request_state(gateway: &Gateway, state: &str) -> Option<Self> {
+    pub(crate) fn of_request_state(gateway: &McpGateway, state: &str) -> Option<Self> {
         Self::parse(&gateway.mcp.cipher.decrypt::<String>(STATE_SCOPE, state)?)
     }
 
     /// It is encrypted, so that it differs from the state of a server that is itself a Tollgate.
-    pub(super) fn to_request_state(self, gateway: &Gateway) -> String {
+    pub(super) fn to_request_state(self, gateway: &McpGateway) -> String {
         gateway.mcp.cipher.encrypt(STATE_SCOPE, &self.to_string())
     }
 

@@ -6,8 +6,8 @@ use serde_json::json;
 use tollgate_api::mcp::{Fields, Message, SESSION_VERSIONS, STATELESS, add_stateless_meta};
 
 use super::{Failure, Outgoing, SESSION_HEADER, SHORT_TIMEOUT, Target, header_str, read_response, within};
-use crate::gateway::Gateway;
 use crate::mcp::session::BackendSession;
+use crate::mcp::state::McpGateway;
 
 /// A session, and the server's description of itself.
 pub(crate) struct Negotiated {
@@ -17,7 +17,7 @@ pub(crate) struct Negotiated {
 
 /// Sends `request`, an `initialize`. If the server rejects it, tries `server/discover`.
 pub(crate) async fn initialize(
-    gateway: &Gateway,
+    gateway: &McpGateway,
     target: &Target,
     request: &Message,
 ) -> Result<Negotiated, Failure> {
@@ -44,7 +44,7 @@ pub(crate) async fn initialize(
 }
 
 /// Sends `server/discover` and caches whether the server is stateless. Returns `None` if it is not.
-pub(crate) async fn discover(gateway: &Gateway, target: &Target) -> Result<Option<Fields>, Failure> {
+pub(crate) async fn discover(gateway: &McpGateway, target: &Target) -> Result<Option<Fields>, Failure> {
     let mut response = send_discover(gateway, target).await?;
     // Retry once if the error lists the stateless version as supported.
     let data = response.as_ref().and_then(Message::error).and_then(|error| error.object("data"));
@@ -57,7 +57,7 @@ pub(crate) async fn discover(gateway: &Gateway, target: &Target) -> Result<Optio
 }
 
 /// Fails if the outcome says nothing about the server's protocol.
-async fn send_discover(gateway: &Gateway, target: &Target) -> Result<Option<Message>, Failure> {
+async fn send_discover(gateway: &McpGateway, target: &Target) -> Result<Option<Message>, Failure> {
     let request = discover_request();
     let outgoing = Outgoing::post(&request, &BackendSession::stateless());
     let attempt = async {
@@ -76,7 +76,7 @@ async fn send_discover(gateway: &Gateway, target: &Target) -> Result<Option<Mess
 /// Whether a response with `status` means that the server has forgotten the session or changed its protocol. The
 /// specification requires 404, but many servers send 400, and both have other causes. A second request tells them apart.
 pub(super) async fn is_lost(
-    gateway: &Gateway,
+    gateway: &McpGateway,
     target: &Target,
     session: &BackendSession,
     status: StatusCode,

@@ -3,23 +3,17 @@
 use std::time::Duration;
 
 use http::uri::PathAndQuery;
-use http::{HeaderMap, HeaderName, HeaderValue, Request, Response, Uri, header};
+use http::{HeaderMap, HeaderName, HeaderValue, Response, Uri, header};
 use serde::{Deserialize, Deserializer, Serialize, Serializer};
-use tollgate_api::edit::Segments;
-use tollgate_crds::{McpTransport, ResourceName};
-use tollgate_runtime::clock;
-use tollgate_upstream::aws::UnsignedRequest;
-use tollgate_upstream::body::UpstreamBody;
-use tollgate_upstream::{Endpoint, Upstream};
+use tollgate_crds::McpTransport;
 
 use super::{Failure, Outgoing, header_str, negotiate};
 use crate::call::response::PermitBody;
-use crate::gateway::Gateway;
 use crate::mcp::session::BackendSession;
-use crate::refusal::Refusal;
-use crate::send::transport::{self, SendError};
+use crate::mcp::state::McpGateway;
+use crate::send::tool_server::{ToolError, ToolRequest, ToolServer};
 
-/// The max number of attempts for one request, counting redirects and stale connections.
+/// The max number of attempts for one request, counting redirects.
 const MAX_ATTEMPTS: usize = 5;
 const USER_AGENT: HeaderValue = HeaderValue::from_static(concat!("tollgate/", env!("CARGO_PKG_VERSION")));
 
@@ -30,8 +24,7 @@ pub(crate) struct Target {
     pub key: String,
     /// The server's name.
     pub server: String,
-    /// The backend's namespace and name.
-    pub backend: (String, String),
+    pub(crate) backend: ToolServer,
     pub(crate) transport: McpTransport,
     pub path: String,
     /// An API key as `name=value`, for the query.
@@ -47,7 +40,7 @@ impl Target {
     /// Sends a request in a session, and fails with `SessionLost` if the session cannot be used any more.
     pub(crate) async fn send_in(
         &self,
-        gateway: &Gateway,
+        gateway: &McpGateway,
         (session, outgoing): (&BackendSession, &Outgoing),
         timeout: Duration,
     ) -> Result<Response<PermitBody>, Failure> {
@@ -57,7 +50,7 @@ impl Target {
             {
                 Err(Failure::SessionLost)
             }
-            Err(Failure::NotSent(_)) if self.has_other_replica(gateway, &session.address) => {
+            Err(Failure::NotSent(_)) if self.backend.has_other_replica(gateway, &session.address) => {
                 Err(Failure::SessionLost)
             }
             result => result.map(|(response, _)| response),
@@ -68,31 +61,32 @@ impl Target {
     /// address that was used.
     pub(crate) async fn send(
         &self,
-        gateway: &Gateway,
+        gateway: &McpGateway,
         (address, outgoing): (&str, &Outgoing),
         timeout: Duration,
     ) -> Result<(Response<PermitBody>, String), Failure> {
-        let config = gateway.config.latest();
-        let upstream = config.upstreams.get(&self.backend_name()).ok_or(Failure::NoEndpoint)?;
-        let endpoint = upstream.sticky_endpoint(Some(address), gateway.elapsed_ms());
-        let endpoint = endpoint.ok_or(Failure::NoEndpoint)?;
+        let (mut headers, mut address) = (self.headers.clone(), address.to_owned());
+        headers.extend(outgoing.headers.clone());
+        headers.entry(header::USER_AGENT).or_insert(USER_AGENT);
         let path = outgoing.path.clone().or_else(|| gateway.mcp.redirects.get(&self.key));
         let mut path = path.unwrap_or_else(|| self.path.clone());
         for _ in 0..MAX_ATTEMPTS {
-            let request = self.build((upstream, endpoint), &path, outgoing).await?;
-            let response = match transport::send(gateway, endpoint, request, Some(timeout)).await {
-                Ok(response) => response,
-                Err(SendError::StaleConnection(_)) => continue,
-                Err(error) => return Err(failure(error)),
+            let full_path = match self.query.as_ref().filter(|query| !path.contains(*query)) {
+                Some(query) => format!("{path}{}{query}", if path.contains('?') { '&' } else { '?' }),
+                None => path,
             };
-            endpoint.breaker.record_success();
+            let (method, body) = (&outgoing.method, &outgoing.body);
+            let request =
+                ToolRequest { address: &address, method, path: &full_path, headers: &headers, body, timeout };
+            let response;
+            (response, address) = self.backend.send(gateway, request).await?;
             if let Some(rejection) = self.rejection(&response) {
                 return Err(rejection);
             } else if !response.status().is_redirection() {
-                return Ok((response, endpoint.address().to_owned()));
+                return Ok((response, address));
             }
             let location = header_str(response.headers(), header::LOCATION).unwrap_or_default();
-            path = same_origin_path(location, endpoint.address()).ok_or_else(|| {
+            path = same_origin_path(location, &address).ok_or_else(|| {
                 Failure::NotSent("it redirects to another host or port; configure that address".to_owned())
             })?;
             // Only this redirect is remembered: it is common, and a server that changes its mind redirects back.
@@ -100,7 +94,7 @@ impl Target {
                 gateway.mcp.redirects.insert(self.key.clone(), path.clone());
             }
         }
-        Err(Failure::NotSent("too many redirects or closed connections".to_owned()))
+        Err(Failure::NotSent("too many redirects".to_owned()))
     }
 
     /// Only a client whose token the server got can answer a challenge (MCP, "Authorization": 401 for a missing or
@@ -117,60 +111,17 @@ impl Target {
             _ => None,
         }
     }
-
-    async fn build(
-        &self,
-        (upstream, endpoint): (&Upstream, &Endpoint),
-        path: &str,
-        outgoing: &Outgoing,
-    ) -> Result<Request<UpstreamBody>, Failure> {
-        let uri = match self.query.as_ref().filter(|query| !path.contains(*query)) {
-            Some(query) => {
-                endpoint.uri(&format!("{path}{}{query}", if path.contains('?') { '&' } else { '?' }))
-            }
-            None => endpoint.uri(path),
-        };
-        let uri = uri.map_err(|_| Failure::NotSent("its URI is invalid".to_owned()))?;
-        let mut headers = self.headers.clone();
-        headers.extend(outgoing.headers.clone());
-        headers.entry(header::USER_AGENT).or_insert(USER_AGENT);
-        if let Some(signer) = &upstream.auth.signer {
-            let body = Segments::from(outgoing.body.clone());
-            let unsigned =
-                UnsignedRequest { method: &outgoing.method, uri: &uri, body: &body, at: clock::now() };
-            if let Err(error) = Box::pin(signer.sign(&unsigned, None, &mut headers)).await {
-                tracing::warn!(server = %self.server, %error, "cannot sign the request");
-                return Err(Failure::NotSent("AWS request signing failed".to_owned()));
-            }
-        }
-        let mut request = Request::new(UpstreamBody::from(Segments::from(outgoing.body.clone())));
-        (*request.method_mut(), *request.uri_mut()) = (outgoing.method.clone(), uri);
-        *request.headers_mut() = headers;
-        Ok(request)
-    }
-
-    /// Whether a new session could use another replica than the one at `address`.
-    fn has_other_replica(&self, gateway: &Gateway, address: &str) -> bool {
-        let config = gateway.config.latest();
-        let Some(upstream) = config.upstreams.get(&self.backend_name()) else { return false };
-        let next = || upstream.sticky_endpoint(None, gateway.elapsed_ms());
-        !address.is_empty() && [next(), next()].into_iter().flatten().any(|other| other.address() != address)
-    }
-
-    fn backend_name(&self) -> ResourceName {
-        ResourceName::new(self.backend.0.as_str(), self.backend.1.as_str())
-    }
 }
 
-fn failure(error: SendError) -> Failure {
-    let is_connect = matches!(&error, SendError::Connection(error) if error.is_connect());
-    if let SendError::Timeout(timeout) = error {
-        return Failure::Timeout(timeout);
+impl From<ToolError> for Failure {
+    fn from(error: ToolError) -> Self {
+        match error {
+            ToolError::NoEndpoint => Self::NoEndpoint,
+            ToolError::NotSent(reason) => Self::NotSent(reason.to_owned()),
+            ToolError::Interrupted(reason) => Self::Interrupted(reason.to_owned()),
+            ToolError::Timeout(timeout) => Self::Timeout(timeout),
+        }
     }
-    let refusal = error.into_refusal(String::new());
-    let reason =
-        if let Refusal::Unreachable { reason, .. } = refusal { reason } else { "the request failed" };
-    if is_connect { Failure::NotSent(reason.to_owned()) } else { Failure::Interrupted(reason.to_owned()) }
 }
 
 /// The path of a redirect, unless it leaves `address` and so would send the credentials elsewhere. The scheme is

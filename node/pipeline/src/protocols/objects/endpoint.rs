@@ -1,8 +1,4 @@
-//! Serves the endpoints for stored objects. They call no model, so budgets and the ledger ignore them, except for the
-//! creation of a batch. They never take a provider's ID.
-
-use std::sync::Arc;
-use std::time::Instant;
+//! Serves the endpoints for stored objects. They never take a provider's ID.
 
 use bytes::Bytes;
 use http::{HeaderMap, HeaderValue, Method, Response, StatusCode, header};
@@ -11,36 +7,40 @@ use tollgate_api::objects::routes::{Action, Route, Segment};
 use tollgate_api::objects::{fields, names};
 use tollgate_crds::{Candidate, ObjectIds, ObjectPolicy};
 use tollgate_telemetry::context::RequestContext;
-use tollgate_upstream::selection::InFlightGuard;
 
+use super::list::{self, Listing};
+use super::placement::{self, Place};
 use super::upload::Upload;
-use super::{batch, list, placement, resumable};
+use super::{batch, resumable};
 use crate::call::kind::Kind;
-use crate::call::plan::{Plan, Routed};
 use crate::call::response::PermitBody;
 use crate::call::{Call, Incoming, Ingress};
-use crate::detach::detach;
-use crate::driver::grants::{self, Grant};
+use crate::driver::grants::Wanted;
+use crate::driver::{Admitted, Authorized};
+use crate::gateway::Gateway;
 use crate::headers::hop;
 use crate::jobs::deletion;
 use crate::objects::ids::{self, Origin};
 use crate::objects::scope::{OwnIds, Scope};
 use crate::objects::{self, api};
 use crate::protocols::json;
-use crate::protocols::model::UpstreamTarget;
 use crate::refusal::Refusal;
-use crate::relay::unmetered::{ProxiedBody, Source, Unmetered};
-use crate::relay::{ResponseBody, filter, respond};
+use crate::relay::unmetered::Unmetered;
+use crate::relay::{ResponseBody, filter};
 use crate::send::account::{AccountClient, AccountRequest, Payload, TIMEOUT};
-use crate::timeouts::Timeouts;
-use crate::{accept, admit};
 
 /// Query parameters that are not forwarded: the choice of a backend, and Azure's version, which the backend sets.
-pub(super) const GATEWAY_PARAMETERS: [&str; 2] = ["model", "api-version"];
+const GATEWAY_PARAMETERS: [&str; 2] = ["model", "api-version"];
 
 /// Whether the path names an object by one of the gateway's IDs.
 pub(crate) fn has_gateway_id(route: &Route) -> bool {
     first_id(route).is_some_and(ids::is_gateway_id)
+}
+
+/// The query parameters that are forwarded. The client's credentials are not among them.
+pub(super) fn query_of(grant: &Authorized) -> Vec<(String, String)> {
+    let pairs = form_urlencoded::parse(grant.call().uri.query().unwrap_or_default().as_bytes());
+    pairs.into_owned().filter(|(name, _)| !GATEWAY_PARAMETERS.contains(&name.as_str())).collect()
 }
 
 fn first_id(route: &Route) -> Option<&str> {
@@ -49,14 +49,17 @@ fn first_id(route: &Route) -> Option<&str> {
 
 /// Serves one request.
 pub(crate) async fn serve(
-    ingress @ Ingress { gateway, config, .. }: Ingress<'_>,
+    ingress @ Ingress { gateway, .. }: Ingress<'_>,
     incoming: Incoming,
     route: Route,
     context: &mut RequestContext,
 ) -> Result<Response<ResponseBody>, Refusal> {
     context.operation = "objects";
-    let target = UpstreamTarget { kind: Kind::Object(usize::MAX), path_params: None, adapter: None };
-    let mut call = accept::read(incoming, target, ingress, context).await?;
+    let kind = kind_of(&route, incoming.request.method());
+    let mut call = Call::new(ingress, incoming, kind);
+    if route.action == Action::ContinueUpload {
+        return resumable::proceed(ingress, first_id(&route).unwrap_or_default(), call, context).await;
+    }
     let stored_at =
         first_id(&route).map(|id| gateway.cipher().decrypt(id).map(|(origin, _)| origin.account.backend));
     let is_suitable = |candidate: &Candidate| {
@@ -64,28 +67,27 @@ pub(crate) async fn serve(
             && stored_at
                 .is_none_or(|backend| backend == Some(gateway.cipher().backend(&candidate.backend.name)))
     };
-    let mut rules = grants::rules_with(ingress, &call.host, is_suitable);
-    grants::remove_other_tenants(ingress, (&call, stored_at.flatten()), &mut rules).await;
-    let _slot = gateway
-        .slots
-        .reserve()
-        .map_err(|tollgate_ratelimit::Refused::Busy { limit }| Refusal::Busy { limit })?;
-    if route.action == Action::ContinueUpload {
-        return resumable::proceed(ingress, (first_id(&route).unwrap_or_default(), &rules), call, context)
-            .await;
-    }
-    let mut grants = grants::grants(ingress, (&call, rules), context).await?;
+    let wanted = Wanted { is_suitable: &is_suitable, stored_at: stored_at.flatten() };
+    let mut grants = ingress.grants(&mut call, wanted, context).await?;
     if grants.is_empty() {
-        let missing = Box::pin(grants::missing_backend(ingress, &call, first_id(&route))).await;
+        let missing = Box::pin(placement::missing_backend(ingress, &call, first_id(&route))).await;
         return Err(missing.unwrap_or_else(|| not_found(&route, None)));
     }
-    let unread = call.unread_body.take().ok_or_else(|| not_found(&route, None))?;
-    let (mut input, _memory) = match route.action {
+    let mut input = match route.action {
         Action::List(max_limit) => {
-            placement::keep_rule_of_model(ingress, (&call, None), &mut grants);
-            return list::serve(ingress, (&route, max_limit), &grants, &resumable::base_url(&call)).await;
+            placement::keep_rule_of_model(ingress, &call, None, &mut grants);
+            return list::serve(
+                ingress,
+                Listing { route: &route, max_limit, base_url: &resumable::base_url(&call) },
+                grants,
+                context,
+            )
+            .await;
         }
-        Action::Upload => (Input::Form(Upload::start(gateway, &call.headers, unread.body).await?), None),
+        Action::Upload => {
+            let body = call.take_body();
+            Input::Form(Upload::start(gateway, &call.headers, body).await?)
+        }
         Action::Object
         | Action::Items
         | Action::Named
@@ -99,17 +101,59 @@ pub(crate) async fn serve(
                     "this endpoint takes only uncompressed bodies",
                 )));
             }
-            let (body, memory) = unread.read(gateway, config, call.listener).await?;
-            (Input::Json(body), Some(memory))
+            ingress.read_body(&mut call).await?;
+            Input::Json(std::mem::take(&mut call.body))
         }
     };
-    let request = ObjectRequest::new(ingress, (&route, &call), grants, &mut input)?;
-    context.set_rule(&request.account.rule);
-    context.begin_attempt(&request.account.rule, request.account.candidate, "");
+    let place = place(ingress, &route, &call, &mut grants, &input)?;
+    let mut grant = grants.swap_remove(place.grant);
+    grant.select(place.rule, place.candidate);
+    let target = Resolved::new(gateway, &route, &grant, place, &mut input)?;
+    let admitted = grant.admit(context).await?;
+    let request =
+        ObjectRequest { route: &route, call: &call, account: admitted.account(place.key, context), target };
     if matches!(route.action, Action::CreateBatch | Action::Batch) {
-        return Box::pin(request.run_batch((ingress, input), &call, context)).await;
+        return Box::pin(request.run_batch(ingress, admitted, input, context)).await;
     }
-    request.run(input, &call, context).await
+    request.run(admitted, input, context).await
+}
+
+fn kind_of(route: &Route, method: &Method) -> Kind {
+    let is_cancel = matches!(route.segments.last(), Some(Segment::Text(last)) if last.ends_with("cancel"));
+    if route.action == Action::CreateBatch {
+        Kind::NewBatch
+    } else if is_cancel || [Method::GET, Method::HEAD, Method::DELETE].contains(method) {
+        Kind::ObjectRead
+    } else {
+        Kind::ObjectWrite
+    }
+}
+
+/// Finds the account of the object in the path, or chooses one for a new object.
+fn place(
+    ingress: Ingress<'_>,
+    route: &Route,
+    call: &Call,
+    grants: &mut [Authorized],
+    input: &Input,
+) -> Result<Place, Refusal> {
+    if let Some(id) = first_id(route) {
+        let cipher = ingress.gateway.cipher();
+        let place = cipher.decrypt(id).and_then(|(Origin { account, .. }, _)| {
+            let candidate = objects::candidate_of(cipher, grants[0].rule(), account)?;
+            Some(Place { grant: 0, rule: 0, candidate, key: account.key })
+        });
+        return place.ok_or_else(|| not_found(route, None));
+    }
+    let (model, body) = match input {
+        Input::Form(upload) => (upload.model().map(str::to_owned), Bytes::new()),
+        Input::Json(body) if route.action == Action::CreateBatch => {
+            (batch::model(route, body)?, body.clone())
+        }
+        Input::Json(body) => (None, body.clone()),
+    };
+    let model = placement::keep_rule_of_model(ingress, call, model.as_deref(), grants);
+    placement::of_new(ingress, route.dialect, &body, grants).ok_or_else(|| not_found(route, model))
 }
 
 enum Input {
@@ -117,46 +161,33 @@ enum Input {
     Form(Upload),
 }
 
-/// A request whose IDs have been checked and replaced.
-struct ObjectRequest<'a> {
-    route: &'a Route,
-    plan: Plan,
+/// The path and the query of a request, with the provider's IDs.
+struct Resolved {
     scope: Scope,
-    account: AccountClient,
     /// The origin of the object in the path, or of the new one.
     origin: Origin,
     segments: Vec<String>,
     query: Vec<(String, String)>,
 }
 
-impl<'a> ObjectRequest<'a> {
+/// An admitted request.
+struct ObjectRequest<'a> {
+    route: &'a Route,
+    call: &'a Call,
+    account: AccountClient,
+    target: Resolved,
+}
+
+impl Resolved {
+    /// Checks and replaces the IDs in the path, the query and `input`.
     fn new(
-        ingress @ Ingress { gateway, config, .. }: Ingress<'_>,
-        (route, call): (&'a Route, &Call),
-        mut grants: Vec<Grant>,
+        gateway: &Gateway,
+        route: &Route,
+        grant: &Authorized,
+        Place { candidate, key, .. }: Place,
         input: &mut Input,
     ) -> Result<Self, Refusal> {
-        let (at, rule, candidate, key) = if let Some(id) = first_id(route) {
-            let (rule, stored) =
-                (&grants[0].rules[0], gateway.cipher().decrypt(id).map(|(origin, _)| origin.account));
-            let found = stored
-                .and_then(|account| Some((objects::candidate_of(gateway, rule, account)?, account.key)));
-            let (candidate, key) = found.ok_or_else(|| not_found(route, None))?;
-            (0, rule, candidate, key)
-        } else {
-            let (model, body) = match &*input {
-                Input::Form(upload) => (upload.model().map(str::to_owned), Bytes::new()),
-                Input::Json(body) if route.action == Action::CreateBatch => {
-                    (batch::model(route, body)?, body.clone())
-                }
-                Input::Json(body) => (None, body.clone()),
-            };
-            let model = placement::keep_rule_of_model(ingress, (call, model.as_deref()), &mut grants);
-            placement::of_new(ingress, (route.dialect, &body), &grants)
-                .ok_or_else(|| not_found(route, model))?
-        };
-        let rule = Arc::clone(rule);
-        let Grant { caller, headers, mut query, .. } = grants.swap_remove(at);
+        let (rule, caller, mut query) = (grant.rule(), grant.caller(), query_of(grant));
         let policy = ObjectPolicy { ids: ObjectIds::GatewayOnly, ..rule.objects };
         let mut scope = Scope::new(gateway.cipher(), &caller.consumer, policy);
         let (mut segments, mut origin) = (Vec::new(), None);
@@ -169,7 +200,7 @@ impl<'a> ObjectRequest<'a> {
                 })?,
             });
         }
-        query.retain(|(name, _)| !GATEWAY_PARAMETERS.contains(&name.as_str()));
+
         for (name, value) in query.iter_mut().filter(|(_, value)| ids::is_gateway_id(value)) {
             *value = scope.open(value, Some(name))?.1;
         }
@@ -177,21 +208,19 @@ impl<'a> ObjectRequest<'a> {
         if let Input::Json(body) = input {
             *body = scope.resolve(&normalize(route, body, &gateway.cipher().name_prefix(origin))?)?;
         }
-        let plan = Plan { is_free: true, ..Plan::new(Arc::clone(config), Arc::clone(&rule), caller) };
-        let account = AccountClient {
-            gateway: Arc::clone(gateway),
-            config: Arc::clone(config),
-            rule,
-            candidate,
-            key,
-            headers,
-        };
-        Ok(Self { route, plan, scope, account, origin, segments, query })
+        Ok(Self { scope, origin, segments, query })
     }
+}
 
+impl ObjectRequest<'_> {
     /// Sends the request to the account.
-    async fn send(&self, method: &Method, input: Input) -> Result<Response<PermitBody>, Refusal> {
-        let Self { route, scope, account, origin, segments, query, .. } = self;
+    async fn send(&self, input: Input) -> Result<Response<PermitBody>, Refusal> {
+        let Self {
+            route,
+            call: Call { method, .. },
+            account,
+            target: Resolved { scope, origin, segments, query },
+        } = self;
         let segments: Vec<&str> = segments.iter().map(String::as_str).collect();
         let request =
             |payload| AccountRequest { method: method.clone(), segments: &segments, query, payload };
@@ -208,7 +237,7 @@ impl<'a> ObjectRequest<'a> {
                     if account.is_azure() {
                         upload.add_content_type();
                     }
-                    let prefix = account.gateway.cipher().name_prefix(*origin);
+                    let prefix = account.gateway().cipher().name_prefix(*origin);
                     upload.send(&prefix, |payload| account.send(request(payload))).await
                 }
             }
@@ -216,7 +245,7 @@ impl<'a> ObjectRequest<'a> {
         let sent = sent.await;
         // Its cost may be estimated from the time until it is settled, so it does not wait for the next poll.
         if let Some(job) = cancelled {
-            detach(async move { drop(job.settle_if_ended().await) });
+            job.settle_soon();
         }
         sent.map_err(|refusal| {
             let is_missing = matches!(refusal, Refusal::Upstream { status: StatusCode::NOT_FOUND, .. });
@@ -230,18 +259,19 @@ impl<'a> ObjectRequest<'a> {
 
     async fn run_batch(
         self,
-        (ingress, input): (Ingress<'_>, Input),
-        call: &Call,
+        ingress: Ingress<'_>,
+        admitted: Admitted,
+        input: Input,
         context: &mut RequestContext,
     ) -> Result<Response<ResponseBody>, Refusal> {
-        let Self { route, scope, account, origin, .. } = &self;
+        let Self { route, call, account, target: Resolved { scope, origin, .. } } = &self;
         let batch = match input {
             Input::Json(body) if route.action == Action::CreateBatch => {
                 let new = batch::NewBatch { route, call, account, scope, origin: *origin, body };
-                new.create(ingress, context).await.map_err(|refusal| scope.explain(refusal))?
+                new.create(ingress, admitted, context).await.map_err(|refusal| scope.explain(refusal))?
             }
             Input::Json(_) | Input::Form(_) => {
-                account.collect_batch(self.send(&call.method, input).await?.into_body()).await?
+                account.collect_batch(self.send(input).await?.into_body()).await?
             }
         };
         Ok(json(batch::present(
@@ -254,21 +284,16 @@ impl<'a> ObjectRequest<'a> {
 
     async fn run(
         self,
+        mut admitted: Admitted,
         input: Input,
-        call: &Call,
         context: &mut RequestContext,
     ) -> Result<Response<ResponseBody>, Refusal> {
-        let response = self.send(&call.method, input).await?;
-        let Self { route, plan, scope, account, origin, .. } = self;
-        let mut response = relay(
-            response,
-            (&account, route.action),
-            Routed { gateway: &account.gateway, plan: &plan, call },
-            context,
-        )
-        .await?;
-        rewrite_file_name(response.headers_mut(), &account.gateway.cipher().name_prefix(origin));
-        resumable::rewrite_url(response.headers_mut(), (&account.gateway, call), origin);
+        admitted.start_attempt();
+        let response = async { relay(self.send(input).await?, &self.account, self.route.action).await }.await;
+        let mut response = admitted.respond(response, context)?;
+        let Self { route, call, account, target: Resolved { scope, origin, .. } } = self;
+        rewrite_file_name(response.headers_mut(), &account.gateway().cipher().name_prefix(origin));
+        resumable::rewrite_url(response.headers_mut(), (account.gateway(), call), origin);
         Ok(match route.action {
             Action::Download => response,
             Action::Items => filter::with_ids(response, scope.into_rewriter(origin, OwnIds::Unchanged)),
@@ -287,28 +312,22 @@ impl<'a> ObjectRequest<'a> {
 /// Streams events and files, and reads any other body whole.
 async fn relay(
     response: Response<PermitBody>,
-    (account, action): (&AccountClient, Action),
-    routed: Routed<'_>,
-    context: &mut RequestContext,
-) -> Result<Response<ResponseBody>, Refusal> {
+    account: &AccountClient,
+    action: Action,
+) -> Result<Response<Unmetered>, Refusal> {
     let (mut head, upstream) = response.into_parts();
     head.headers =
         hop::client_visible(&head.headers).map(|(name, value)| (name.clone(), value.clone())).collect();
     let is_stream = filter::is_event_stream(&head.headers);
     let body = if is_stream || action == Action::Download {
         // A model may reason for a long time without an event.
-        let timeouts = Timeouts::new(None, Some(TIMEOUT * 5), Instant::now());
-        Unmetered::Stream(Source::Http(Box::new(ProxiedBody {
-            upstream,
-            timeouts,
-            _in_flight: InFlightGuard::default(),
-        })))
+        Unmetered::relay(upstream, TIMEOUT * 5)
     } else {
         Unmetered::Complete(account.collect(upstream).await?)
     };
     let mut response = Response::new(body);
     (*response.status_mut(), *response.headers_mut()) = (head.status, head.headers);
-    respond::unmetered(Ok(response), admit::reserve(routed, context).await?, context)
+    Ok(response)
 }
 
 fn not_found(route: &Route, model: Option<String>) -> Refusal {
@@ -326,7 +345,7 @@ fn normalize(route: &Route, body: &Bytes, name_prefix: &str) -> Result<Bytes, Re
     } else if route.action == Action::CreateBatch {
         Ok(body.clone())
     } else {
-        names::parse(body).map(|_| body.clone())
+        names::parse(body).map(|()| body.clone())
     };
     result.map_err(Refusal::Malformed)
 }

@@ -2,8 +2,6 @@
 //! that the caller can reach, and keeps the objects whose names it has marked for the caller. Batches have no
 //! name, so the ledger remembers their owners. Their result files belong to the same owners.
 
-use std::sync::Arc;
-
 use futures_util::{StreamExt as _, TryStreamExt as _, stream};
 use hashbrown::{HashMap, HashSet};
 use http::{Response, StatusCode};
@@ -12,16 +10,16 @@ use tollgate_api::endpoint::Dialect;
 use tollgate_api::objects::batches;
 use tollgate_api::objects::list::{self, Format, Parameter, Query};
 use tollgate_api::objects::routes::{Route, Segment};
-use tollgate_crds::{ObjectIds, ObjectPolicy};
+use tollgate_crds::ObjectPolicy;
+use tollgate_telemetry::context::RequestContext;
 
-use super::batch;
-use super::endpoint::GATEWAY_PARAMETERS;
+use super::{batch, endpoint};
 use crate::call::Ingress;
-use crate::driver::grants::Grant;
+use crate::driver::Authorized;
 use crate::jobs;
+use crate::objects::ObjectCipher;
 use crate::objects::ids::{self, BackendId, Origin};
 use crate::objects::scope::{OwnIds, Scope};
-use crate::objects::{ObjectCipher, api};
 use crate::protocols::json;
 use crate::refusal::Refusal;
 use crate::relay::ResponseBody;
@@ -33,40 +31,37 @@ const MAX_PAGES: usize = 100;
 const MAX_BATCHES_PER_PAGE: u32 = 100;
 const CONCURRENT_ACCOUNTS: usize = 8;
 
+/// A request for a list.
+#[derive(Clone, Copy)]
+pub(super) struct Listing<'a> {
+    pub(super) route: &'a Route,
+    /// The max number of objects in one page.
+    pub(super) max_limit: u32,
+    pub(super) base_url: &'a str,
+}
+
 /// Responds with one page.
 pub(super) async fn serve(
-    Ingress { gateway, config, .. }: Ingress<'_>,
-    (route, max_limit): (&Route, u32),
-    grants: &[Grant],
-    base_url: &str,
+    Ingress { gateway, .. }: Ingress<'_>,
+    Listing { route, max_limit, base_url }: Listing<'_>,
+    grants: Vec<Authorized>,
+    context: &mut RequestContext,
 ) -> Result<Response<ResponseBody>, Refusal> {
-    let mut pairs = grants.first().map(|grant| grant.query.clone()).unwrap_or_default();
-    pairs.retain(|(name, _)| !GATEWAY_PARAMETERS.contains(&name.as_str()));
+    let pairs = grants.first().map(endpoint::query_of).unwrap_or_default();
     let query = Query::read(pairs, max_limit).map_err(Refusal::Malformed)?;
     if route.collection == "batches" || (route.collection, route.dialect) == ("files", Dialect::OpenAi) {
         jobs::catch_up(gateway).await;
     }
-    let (mut reads, mut seen) = (Vec::new(), HashSet::new());
-    for (grant, rule) in grants.iter().flat_map(|grant| grant.rules.iter().map(move |rule| (grant, rule))) {
-        for (index, candidate) in rule.candidates.iter().enumerate() {
-            let is_new = rule.objects.ids != ObjectIds::Provider
-                && api(&candidate.backend).serves(route.dialect)
-                && seen.insert(&candidate.backend.name);
-            let Some(upstream) = config.upstream(candidate).filter(|_| is_new) else { continue };
-            for key in upstream.auth.keys.as_ref().map_or_else(|| vec![0], |keys| keys.numbers().collect()) {
-                let (gateway, config, rule) = (Arc::clone(gateway), Arc::clone(config), Arc::clone(rule));
-                let scope = Scope::new(gateway.cipher(), &grant.caller.consumer, ObjectPolicy::default());
-                let account = AccountClient {
-                    gateway,
-                    config,
-                    rule,
-                    candidate: index,
-                    key,
-                    headers: grant.headers.clone(),
-                };
-                reads.push(Reader { account, scope, route, base_url }.read(&query, max_limit));
+    let (mut reads, mut seen, mut slots) = (Vec::new(), HashSet::new(), Vec::new());
+    for grant in grants {
+        let scope = Scope::new(gateway.cipher(), &grant.caller().consumer, ObjectPolicy::default());
+        let admitted = grant.admit(context).await?;
+        for account in admitted.accounts(route.dialect) {
+            if seen.insert((account.candidate().backend.name.clone(), account.key())) {
+                reads.push(Reader { account, scope: scope.clone(), route, base_url }.read(&query, max_limit));
             }
         }
+        slots.push(admitted);
     }
     let mut objects: Vec<Value> = stream::iter(reads).buffered(CONCURRENT_ACCOUNTS).try_concat().await?;
     // Several keys may belong to one account.
@@ -127,7 +122,7 @@ impl Reader<'_> {
     }
 
     fn cipher(&self) -> &ObjectCipher {
-        self.account.gateway.cipher()
+        self.account.gateway().cipher()
     }
 
     fn backend(&self) -> BackendId {
@@ -145,7 +140,7 @@ impl Reader<'_> {
     }
 
     fn batches(&self) -> Known {
-        self.open(self.scope.owners().flat_map(|owner| jobs::ids_of(&self.account.gateway, owner)))
+        self.open(self.scope.owners().flat_map(|owner| jobs::ids_of(self.account.gateway(), owner)))
     }
 
     fn origin_of_name(&self, name: &str) -> Option<Origin> {

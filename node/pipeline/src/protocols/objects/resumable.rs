@@ -1,11 +1,9 @@
 //! Google's resumable uploads. An authenticated request starts one and gets a URL for the content. The SDKs send no key
 //! to that URL, so its ID authorizes the upload, as it does at Google.
 
-use std::sync::Arc;
-
 use http::uri::Authority;
 use http::{HeaderMap, HeaderName, HeaderValue, Method, Response, header};
-use tollgate_crds::{ObjectPolicy, Protocol, Rule};
+use tollgate_crds::{ObjectPolicy, Protocol};
 use tollgate_identity::consumer::Consumer;
 use tollgate_telemetry::context::RequestContext;
 
@@ -13,12 +11,11 @@ use super::upload::Upload;
 use crate::call::{Call, Ingress};
 use crate::gateway::Gateway;
 use crate::headers::hop;
-use crate::objects;
 use crate::objects::ids::Origin;
 use crate::objects::scope::{OwnIds, Scope};
 use crate::refusal::Refusal;
 use crate::relay::{ResponseBody, filter};
-use crate::send::account::{AccountClient, AccountRequest};
+use crate::send::account::AccountRequest;
 
 const UPLOAD_URL: HeaderName = HeaderName::from_static("x-goog-upload-url");
 
@@ -42,32 +39,18 @@ pub(super) fn base_url(call: &Call) -> String {
     format!("{}://{host}", if is_tls { "https" } else { "http" })
 }
 
-/// Forwards a part of the upload `id`. `rules` have its backend.
+/// Forwards a part of the upload `id`.
 pub(super) async fn proceed(
-    Ingress { gateway, config, .. }: Ingress<'_>,
-    (id, rules): (&str, &[Arc<Rule>]),
+    ingress @ Ingress { gateway, .. }: Ingress<'_>,
+    id: &str,
     mut call: Call,
     context: &mut RequestContext,
 ) -> Result<Response<ResponseBody>, Refusal> {
-    let unknown = || Refusal::unknown_object(id, None);
-    let opened = gateway.cipher().decrypt(id).filter(|(_, query)| query.contains("upload_id="));
-    let ((origin, query), rule) = opened.zip(rules.first()).ok_or_else(unknown)?;
-    let candidate = objects::candidate_of(gateway, rule, origin.account).ok_or_else(unknown)?;
-    let upload = Upload::unchanged(gateway, call.unread_body.take().ok_or_else(unknown)?.body);
     "/upload/v1beta/files".clone_into(&mut context.path); // The ID is a credential, so it must not be logged.
-    context.set_rule(rule);
-    context.begin_attempt(rule, candidate, "");
-    let is_forwarded =
-        |name: &HeaderName| name.as_str().starts_with("x-goog-upload-") || name == header::CONTENT_TYPE;
-    let headers = call.headers.iter().filter(|(name, _)| is_forwarded(name));
-    let account = AccountClient {
-        gateway: Arc::clone(gateway),
-        config: Arc::clone(config),
-        rule: Arc::clone(rule),
-        candidate,
-        key: origin.account.key,
-        headers: headers.map(|(name, value)| (name.clone(), value.clone())).collect(),
-    };
+    let (authorized, origin, query) = ingress.authorize_upload_part(&mut call, id).await?;
+    let admitted = authorized.admit(context).await?;
+    let account = admitted.account(origin.account.key, context);
+    let upload = Upload::unchanged(gateway, call.take_body());
     let query: Vec<_> = form_urlencoded::parse(query.as_bytes()).into_owned().collect();
     let request = |payload| AccountRequest {
         method: Method::POST,

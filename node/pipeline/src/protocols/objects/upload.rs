@@ -5,12 +5,12 @@ use std::time::Duration;
 use bytes::Bytes;
 use http::{HeaderMap, header};
 use http_body_util::BodyExt as _;
-use hyper::body::{Body as _, Incoming};
+use hyper::body::Body as _;
 use tokio::sync::mpsc;
 use tollgate_api::error::Malformed;
 use tollgate_api::objects::upload::{Head, HeadReader};
-use tollgate_upstream::body::UpstreamBody;
 
+use crate::call::ClientBody;
 use crate::gateway::Gateway;
 use crate::refusal::Refusal;
 use crate::send::account::Payload;
@@ -27,7 +27,7 @@ pub(super) struct Upload {
 }
 
 struct Rest {
-    body: Incoming,
+    body: ClientBody,
     received: usize,
     idle_timeout: Duration,
 }
@@ -37,7 +37,7 @@ impl Upload {
     pub(super) async fn start(
         gateway: &Gateway,
         headers: &HeaderMap,
-        body: Incoming,
+        body: ClientBody,
     ) -> Result<Self, Refusal> {
         if body.size_hint().lower() > MAX_BYTES as u64 {
             return Err(Refusal::TooLarge { limit: MAX_BYTES });
@@ -54,7 +54,7 @@ impl Upload {
     }
 
     /// Takes a body that is forwarded as it is.
-    pub(super) fn unchanged(gateway: &Gateway, body: Incoming) -> Self {
+    pub(super) fn unchanged(gateway: &Gateway, body: ClientBody) -> Self {
         Self { head: None, rest: Rest { body, received: 0, idle_timeout: gateway.limits.client_timeout } }
     }
 
@@ -89,7 +89,7 @@ impl Upload {
             Ok(())
         };
         tokio::select! {
-            response = send(Payload::Form(UpstreamBody::Channel(chunks), length)) => response,
+            response = send(Payload::Form { chunks, length, content_type: None }) => response,
             Err(refusal) = copy => Err(refusal),
         }
     }

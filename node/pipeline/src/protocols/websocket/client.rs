@@ -1,22 +1,21 @@
-//! The client of a connection, and the first pipeline steps of each of its turns.
+//! The client of a connection, whose handshake supplies everything but the body of each turn.
 
 use std::net::SocketAddr;
 use std::sync::Arc;
 
 use bytes::Bytes;
-use http::Request;
-use tollgate_api::endpoint::Dialect;
+use http::{Method, Request};
+use tollgate_api::endpoint::{Dialect, Endpoint};
 use tollgate_config::ActiveConfig;
-use tollgate_crds::Protocol;
 use tollgate_identity::consumer::Consumer;
 use tollgate_telemetry::context::RequestContext;
-use tollgate_upstream::ext_auth::CheckedRequest;
 
-use crate::call::plan::Plan;
-use crate::call::{Call, Ingress};
+use crate::call::kind::Kind;
+use crate::call::{Call, CallContent, Ingress};
+use crate::driver::Authorized;
+use crate::driver::identify::ExternalCheck;
 use crate::gateway::Gateway;
 use crate::refusal::Refusal;
-use crate::{authenticate, route};
 
 /// What a connection keeps of its handshake.
 pub(super) struct Client {
@@ -38,37 +37,34 @@ impl Client {
 
     /// Checks that some model route accepts the client.
     pub(super) async fn authenticate(&self, context: &mut RequestContext) -> Result<(), Refusal> {
-        let Call { method, host, uri, headers, body, source, inbound_port, .. } = &self.handshake;
-        let (path, is_tls) = (
-            uri.path_and_query().map_or("/", |path| path.as_str()),
-            inbound_port.protocol == Protocol::Https,
-        );
-        let checked = CheckedRequest { method, host, path, headers, body, source: *source, is_tls };
         let config = self.gateway.config.latest();
-        let identity =
-            authenticate::authenticate_for_listener(self.ingress(&config), (headers, uri), Some(checked));
+        let identity = self.ingress(&config).authenticate(&self.handshake, ExternalCheck::Now);
         context.consumer = identity.await?.map(|record| Consumer::Authenticated(record.consumer));
         Ok(())
     }
 
-    /// Accepts, authenticates and routes a turn, whose `body` is a Responses request.
-    pub(super) async fn plan(
+    /// Authorizes a turn, whose `body` is a Responses request.
+    pub(super) async fn authorize(
         &self,
         body: Bytes,
         context: &mut RequestContext,
-    ) -> Result<(Plan, Call), Refusal> {
+    ) -> Result<Authorized, Refusal> {
         let config = self.gateway.config.latest();
         let ingress = self.ingress(&config);
-        let mut call = self.handshake.turn(ingress, body, context)?;
-        if context.span.is_none() {
-            context.span = self.gateway.telemetry.begin_span(&mut call.headers);
+        context.request_bytes = body.len();
+        if body.len() > ingress.max_body_bytes() {
+            return Err(Refusal::TooLarge { limit: ingress.max_body_bytes() });
         }
-        let caller = authenticate::caller(&self.gateway, &config, &mut call, context).await?;
-        let (plan, _) = route::plan(ingress, caller, &mut call, context).await?;
-        Ok((plan, call))
+        let mut call = self.handshake.without_body().of_kind(Kind::Model(Endpoint::Responses));
+        (call.method, call.listener) = (Method::POST, ingress.listener);
+        let peek = tollgate_api::peek::peek(Endpoint::Responses, &body).map_err(Refusal::Malformed)?;
+        call.set_content(CallContent { body, peek })?;
+        context.original_model.clone_from(&call.peek.model);
+        context.span = self.gateway.telemetry.begin_span(&mut call.headers);
+        ingress.authorize(call, context).await
     }
 
-    fn ingress<'a>(&'a self, config: &'a Arc<ActiveConfig>) -> Ingress<'a> {
+    pub(super) fn ingress<'a>(&'a self, config: &'a Arc<ActiveConfig>) -> Ingress<'a> {
         let listener = config.snapshot.find_listener(self.handshake.inbound_port, &self.handshake.host);
         Ingress { gateway: &self.gateway, config, listener }
     }

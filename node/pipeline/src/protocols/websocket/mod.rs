@@ -16,10 +16,8 @@ use tokio::sync::watch;
 use tokio_tungstenite::tungstenite::handshake::derive_accept_key;
 use tollgate_telemetry::context::RequestContext;
 
-use super::model::UpstreamTarget;
-use crate::accept;
 use crate::call::kind::Kind;
-use crate::call::{self, Incoming, Ingress};
+use crate::call::{Call, Incoming, Ingress};
 use crate::headers::hop;
 use crate::refusal::Refusal;
 use crate::relay::ResponseBody;
@@ -64,16 +62,14 @@ pub(crate) async fn handle(
     context.operation = "websocket";
     let (upgrade, mut response) = handshake(&mut incoming.request).ok_or(Refusal::NoWebSocket)?;
     *incoming.request.headers_mut() = turn_headers(incoming.request.headers(), incoming.request.uri());
-    let (peer, target) =
-        (incoming.peer, UpstreamTarget { kind: Kind::Http, path_params: None, adapter: None });
-    let mut handshake = accept::read(incoming, target, ingress, context).await?;
-    handshake.unread_body = None;
+    let (peer, kind) = (incoming.peer, if api == Api::Realtime { Kind::Realtime } else { Kind::Lookup });
+    let handshake = Call::new(ingress, incoming, kind).without_body();
     let client = Client { gateway: Arc::clone(ingress.gateway), handshake, peer };
     let provider = match api {
         Api::Responses => client.authenticate(context).await.map(|()| None)?,
-        Api::Realtime => Some(realtime::Link::open(&client, context).await?),
+        Api::Realtime => Some(realtime::open(&client, ingress, context).await?),
     };
-    let max_bytes = call::max_body_bytes(ingress.gateway, ingress.config, ingress.listener);
+    let max_bytes = ingress.max_body_bytes();
     let start: Start = Box::new(move |draining| {
         Box::pin(async move {
             let Some(socket) = Socket::open(upgrade, &client.gateway, max_bytes, draining).await else {

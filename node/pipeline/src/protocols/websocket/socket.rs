@@ -19,8 +19,8 @@ use tokio_tungstenite::tungstenite::protocol::{CloseFrame, Role, WebSocketConfig
 use tokio_tungstenite::tungstenite::{Error, Message, Utf8Bytes};
 
 use super::event::Failure;
-use crate::body_memory::MemoryPermit;
 use crate::gateway::Gateway;
+use crate::pools::{Full, Permit, Resource, Shortage};
 use crate::refusal::Refusal;
 
 const TICK: Duration = Duration::from_secs(1);
@@ -50,7 +50,7 @@ pub(super) struct Socket {
 /// What happened on the client's side.
 pub(super) enum Input {
     /// A message, and the permit for its memory.
-    Text(Utf8Bytes, MemoryPermit),
+    Text(Utf8Bytes, Permit),
     /// A second has passed.
     Tick,
     /// The connection must close once its running turns have ended.
@@ -69,7 +69,7 @@ impl Socket {
     ) -> Option<Self> {
         let io = TokioIo::new(timeout(CLOSE_TIMEOUT, upgrade).await.ok()?.ok()?);
         let (permit, max_counted) =
-            (gateway.limits.body_memory.empty_permit(), max_bytes.saturating_mul(2) + 2 * READ_BUFFER_BYTES);
+            (gateway.body_memory.empty_permit(), max_bytes.saturating_mul(2) + 2 * READ_BUFFER_BYTES);
         let io = CountedIo { io, permit, max_counted, is_broken: false };
         let config = WebSocketConfig::default()
             .read_buffer_size(READ_BUFFER_BYTES)
@@ -107,7 +107,7 @@ impl Socket {
             match message {
                 Some(Ok(Message::Text(text))) => {
                     self.last_message = Instant::now();
-                    let empty = self.gateway.limits.body_memory.empty_permit();
+                    let empty = self.gateway.body_memory.empty_permit();
                     return Input::Text(text, std::mem::replace(&mut self.stream.get_mut().permit, empty));
                 }
                 Some(Ok(Message::Ping(_) | Message::Pong(_) | Message::Frame(_))) => {}
@@ -187,7 +187,14 @@ impl Socket {
         let (refusal, code) = if matches!(error, Error::Capacity(_)) {
             (Refusal::TooLarge { limit: self.max_bytes }, CloseCode::Size)
         } else if matches!(error, Error::Io(error) if error.kind() == io::ErrorKind::OutOfMemory) {
-            (Refusal::BodyMemoryFull { limit: self.gateway.limits.body_memory.limit() }, CloseCode::Again)
+            (
+                Refusal::Full(Full {
+                    resource: Resource::Memory,
+                    limit: self.gateway.body_memory.limit(),
+                    shortage: Shortage::Node,
+                }),
+                CloseCode::Again,
+            )
         } else {
             (Refusal::UnreadableBody { reason: error.to_string() }, CloseCode::Protocol)
         };
@@ -205,7 +212,7 @@ async fn drain(draining: &mut Option<watch::Receiver<bool>>) {
 /// Counts the bytes of an incomplete message as body memory.
 struct CountedIo {
     io: TokioIo<Upgraded>,
-    permit: MemoryPermit,
+    permit: Permit,
     /// Control frames are counted too, so the size limit of a message does not bound the permit.
     max_counted: usize,
     /// A write has failed, for example because the client stopped reading.
@@ -220,7 +227,7 @@ impl AsyncRead for CountedIo {
     ) -> Poll<io::Result<()>> {
         if self.is_broken {
             return Poll::Ready(Err(io::ErrorKind::BrokenPipe.into()));
-        } else if self.permit.bytes() > self.max_counted {
+        } else if self.permit.amount() > self.max_counted {
             return Poll::Ready(Err(io::Error::other("too many control frames")));
         }
         let before = buffer.filled().len();

@@ -1,26 +1,21 @@
-//! Puts each request of a batch through the steps that a request of its own would pass before it is sent: authentication,
-//! routing, model limits, the cost estimate and the rule's changes to the body.
+//! Passes each line of a batch through the driver, as a call of its own.
 
-use std::sync::Arc;
+use std::borrow::Cow;
 
 use bytes::Bytes;
-use http::HeaderValue;
-use tollgate_api::bound::{self, ImageRule};
 use tollgate_api::endpoint::Endpoint;
 use tollgate_api::error::Malformed;
 use tollgate_api::objects::batches;
 use tollgate_api::peek::{self, PathParams, Peek};
 use tollgate_telemetry::context::RequestContext;
 
-use crate::billing::job::JobCost;
 use crate::call::kind::Kind;
-use crate::call::plan::{Matched, Plan, Routed};
-use crate::call::upstream_request::RequestOptions;
-use crate::call::{Call, Ingress, MAX_MODEL_BYTES, MODEL_HEADER};
+use crate::call::{Call, CallContent, Ingress};
+use crate::driver::Authorized;
+use crate::driver::batch::BatchCost;
+use crate::objects;
 use crate::objects::ids::ProviderAccount;
 use crate::refusal::Refusal;
-use crate::translate::{self, ClientRequest};
-use crate::{authenticate, objects};
 
 const MAX_MODELS: usize = 16;
 
@@ -35,15 +30,21 @@ pub(super) struct Checker<'a> {
     path_model: Option<&'a str>,
     models: Vec<Model>,
     count: u64,
-    pub(super) cost: JobCost,
+    pub(super) cost: BatchCost,
 }
 
-/// What the requests to one model share.
+/// The API that a batch's lines call.
+#[derive(Clone, Copy)]
+pub(super) struct LineApi<'a> {
+    pub(super) endpoint: Endpoint,
+    /// Gemini's model.
+    pub(super) path_model: Option<&'a str>,
+}
+
+/// What the lines for one model share.
 struct Model {
-    plan: Plan,
-    /// The latest request, after authentication.
-    call: Call,
-    candidate: usize,
+    /// The latest line.
+    line: Authorized,
     upstream: String,
     end_user: Option<String>,
 }
@@ -51,8 +52,9 @@ struct Model {
 impl<'a> Checker<'a> {
     pub(super) fn new(
         ingress: Ingress<'a>,
-        (call, account): (&'a Call, ProviderAccount),
-        (endpoint, path_model): (Endpoint, Option<&'a str>),
+        call: &'a Call,
+        account: ProviderAccount,
+        LineApi { endpoint, path_model }: LineApi<'a>,
     ) -> Self {
         Self {
             ingress,
@@ -62,13 +64,13 @@ impl<'a> Checker<'a> {
             path_model,
             models: Vec::new(),
             count: 0,
-            cost: JobCost::default(),
+            cost: BatchCost::default(),
         }
     }
 
     /// Forgets the requests, but not the models.
     pub(super) fn restart(&mut self) {
-        (self.count, self.cost) = (0, JobCost::default());
+        (self.count, self.cost) = (0, BatchCost::default());
     }
 
     /// The first model's name at the provider. `None` if the batch is empty.
@@ -86,40 +88,30 @@ impl<'a> Checker<'a> {
         if self.count > batches::MAX_REQUESTS {
             return Err(invalid(format!("a batch can have at most {} requests", batches::MAX_REQUESTS)));
         }
-        let (peek, endpoint) = (self.peek(&body)?, self.endpoint);
-        let end_user = peek.end_user(&body).map(std::borrow::Cow::into_owned);
-        let known = self.models.iter().position(|model| model.call.peek.model == peek.model);
-        if known.is_none() {
-            let model = self.route((&body, peek.clone()), end_user.clone(), context).await?;
+        let request = CallContent { peek: self.peek(&body)?, body };
+        let end_user = request.peek.end_user(&request.body).map(Cow::into_owned);
+        let known = self.models.iter().position(|model| model.line.call().peek.model == request.peek.model);
+        if let Some(index) = known {
+            self.models[index].line.authorize_next(self.ingress, self.call, request, context).await?;
+        } else {
+            let model = self.add_model(request, end_user.clone(), context).await?;
             self.models.push(model);
         }
-        let index = known.unwrap_or(self.models.len() - 1);
-        let Model { plan, call, candidate, upstream, end_user: first_end_user } = &mut self.models[index];
+        let Model { line, upstream, end_user: first_end_user } =
+            &self.models[known.unwrap_or(self.models.len() - 1)];
         let is_trusted =
-            plan.caller.consumer.authenticated().is_some_and(|known| known.trusted_for_end_users);
-        if is_trusted && plan.config.snapshot.quota.budgets.uses_end_user() && end_user != *first_end_user {
+            line.caller().consumer.authenticated().is_some_and(|known| known.trusted_for_end_users);
+        if is_trusted
+            && self.ingress.config.snapshot.quota.budgets.uses_end_user()
+            && end_user != *first_end_user
+        {
             return Err(invalid(
                 "a budget counts per end user, so a batch must name one end user for each model",
             ));
         } else if self.path_model.is_some() {
-            check_named_models(&body, upstream)?;
+            check_named_models(&line.call().body, upstream)?;
         }
-        if plan.caller.limits_models() {
-            let request = bound::bound_peeked(endpoint, &peek, &body, ImageRule::UNKNOWN);
-            request.other_models().try_for_each(|model| plan.caller.authorize(&plan.rule, model))?;
-        }
-        (plan.terms, call.peek, call.body) = (peek.terms, peek, body);
-        let output_cap =
-            self.cost.add(Routed { gateway: self.ingress.gateway, plan, call }, *candidate).await?;
-        let (source, options) = (
-            ClientRequest { call, endpoint, body: &call.body },
-            RequestOptions { output_cap, ..RequestOptions::default() },
-        );
-        let prepared = translate::prepare(source, &plan.rule, &plan.rule.candidates[*candidate], options)?;
-        if prepared.is_translated {
-            return Err(invalid("the backend needs this request translated, and batches are not translated"));
-        }
-        Ok(prepared.body.concat())
+        line.add_to_batch(self.candidate(line)?, &mut self.cost).await
     }
 
     fn peek(&self, body: &[u8]) -> Result<Peek, Refusal> {
@@ -130,41 +122,39 @@ impl<'a> Checker<'a> {
         let peek = peek.map_err(Refusal::Malformed)?;
         if peek.stream || peek.background {
             return Err(invalid("a request in a batch cannot set `stream` or `background`"));
-        } else if peek.model.len() > MAX_MODEL_BYTES {
-            return Err(invalid(format!("`model` is longer than {MAX_MODEL_BYTES} bytes")));
         }
         Ok(peek)
     }
 
-    async fn route(
+    async fn add_model(
         &self,
-        (body, peek): (&Bytes, Peek),
+        request: CallContent,
         end_user: Option<String>,
         context: &mut RequestContext,
     ) -> Result<Model, Refusal> {
-        let (Ingress { gateway, config, .. }, model) = (self.ingress, peek.model.clone());
-        let unknown = || Refusal::UnknownModel { model: model.escape_debug().to_string() };
-        let mut call = self.call.without_body(gateway);
-        call.headers.insert(MODEL_HEADER, HeaderValue::from_str(&model).map_err(|_| unknown())?);
-        (call.kind, call.peek, call.body) = (Kind::Model(self.endpoint), peek, body.clone());
-        let mut caller = authenticate::caller(gateway, config, &mut call, context).await?;
-        let Some(Matched::Model(_, rule)) = caller.rule.take() else { return Err(unknown()) };
-        caller.authorize(&rule, &model)?;
-        let candidate = objects::candidate_of(gateway, &rule, self.account).ok_or_else(|| {
-            invalid(format!("another backend serves the model `{model}`; use one backend per batch, and upload a batch's file with `?model=`"))
-        })?;
-        let upstream = rule.candidates[candidate].model(&model).into_owned();
+        let mut call = self.call.without_body().of_kind(Kind::BatchLine(self.endpoint));
+        call.set_content(request)?;
+        let line = self.ingress.authorize(call, context).await?;
+        let model = &line.call().peek.model;
+        let upstream = line.rule().candidates[self.candidate(&line)?].model(model).into_owned();
         if self.models.len() == MAX_MODELS {
             return Err(invalid(format!("a batch can use at most {MAX_MODELS} models")));
         } else if let Some(other) = self.models.iter().find(|other| other.upstream == upstream) {
             // Their results could not be told apart.
+            let other = &other.line.call().peek.model;
             return Err(invalid(format!(
-                "`{}` and `{model}` are the same model; use one name in a batch",
-                other.call.peek.model
+                "`{other}` and `{model}` are the same model; use one name in a batch"
             )));
         }
-        let plan = Plan { is_batch: true, ..Plan::new(Arc::clone(config), rule, caller) };
-        Ok(Model { plan, call, candidate, upstream, end_user })
+        Ok(Model { line, upstream, end_user })
+    }
+
+    /// The candidate of the line's rule that has the batch's account.
+    fn candidate(&self, line: &Authorized) -> Result<usize, Refusal> {
+        objects::candidate_of(self.ingress.gateway.cipher(), line.rule(), self.account).ok_or_else(|| {
+            let model = &line.call().peek.model;
+            invalid(format!("another backend serves the model `{model}`; use one backend per batch, and upload a batch's file with `?model=`"))
+        })
     }
 }
 

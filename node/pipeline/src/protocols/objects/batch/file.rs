@@ -4,13 +4,12 @@
 use std::time::{Duration, Instant};
 
 use bytes::Bytes;
-use http::{HeaderValue, Method, StatusCode, header};
+use http::{HeaderValue, Method, StatusCode};
 use serde_json::Value;
 use tokio::sync::mpsc;
 use tollgate_api::objects::batches;
 use tollgate_api::objects::upload::FILE_TYPE_HEADER;
 use tollgate_telemetry::context::RequestContext;
-use tollgate_upstream::body::UpstreamBody;
 
 use super::check::{Checker, invalid, locate};
 use crate::jobs::lines::Lines;
@@ -65,7 +64,7 @@ impl InputFile<'_> {
         let id = file["id"].as_str().unwrap_or_default().to_owned();
         let processed = self.wait_until_processed(&id, file).await;
         if processed.is_err() {
-            delete(self.account, &id).await;
+            self.account.delete_file(&id).await;
         }
         processed.map(|()| Some(id))
     }
@@ -95,7 +94,7 @@ impl InputFile<'_> {
     }
 
     async fn open(&self) -> Result<Lines<'_>, Refusal> {
-        Lines::open(self.account, &["files", self.id, "content"], self.account.gateway.limits.body_bytes)
+        Lines::open(self.account, &["files", self.id, "content"], self.account.gateway().limits.body_bytes)
             .await
     }
 
@@ -145,12 +144,12 @@ impl InputFile<'_> {
         head.push(format!("{part}\"file\"; filename=\"{name}\"\r\n{FILE_TYPE_HEADER}\r\n\r\n"));
         let head = head.concat();
         let tail = format!("\r\n--{boundary}--\r\n");
-        let mut account = self.account.clone();
+        let account = self.account;
         let content_type = HeaderValue::try_from(format!("multipart/form-data; boundary={boundary}"));
-        account.headers.insert(header::CONTENT_TYPE, content_type.expect("the boundary is hexadecimal"));
+        let content_type = Some(content_type.expect("the boundary is hexadecimal"));
         let (sender, chunks) = mpsc::channel(QUEUED_LINES);
         let payload =
-            Payload::Form(UpstreamBody::Channel(chunks), Some(length + (head.len() + tail.len()) as u64));
+            Payload::Form { chunks, length: Some(length + (head.len() + tail.len()) as u64), content_type };
         let feed = async {
             let (mut lines, mut next) = (self.open().await?, Some(Bytes::from(head)));
             // If the provider stops reading, its response tells why.
@@ -174,11 +173,4 @@ impl InputFile<'_> {
         let is_stored = is_complete && file["id"].is_string();
         is_stored.then_some(file).ok_or_else(|| account.invalid("it did not store the batch's input"))
     }
-}
-
-/// Deletes a copy that no batch uses.
-pub(super) async fn delete(account: &AccountClient, id: &str) {
-    let (segments, payload) = (&["files", id], Payload::Json(Bytes::new()));
-    let _expires_anyway =
-        account.send(AccountRequest { method: Method::DELETE, segments, query: &[], payload }).await;
 }

@@ -5,26 +5,23 @@ mod check;
 mod file;
 
 use std::ops::Range;
-use std::sync::Arc;
 
 use bytes::Bytes;
-use http::Method;
 use serde_json::Value;
 use tollgate_api::endpoint::Dialect;
 use tollgate_api::objects::batches::{self, Input};
 use tollgate_api::objects::routes::{Route, Segment};
 use tollgate_telemetry::context::RequestContext;
 
-use crate::billing::job::JobCost;
 use crate::call::{Call, Ingress};
-use crate::jobs::{self, Job, JobKind, ReserveError};
+use crate::driver::Admitted;
+use crate::jobs::submission::Submission;
 use crate::objects::ObjectCipher;
 use crate::objects::ids::Origin;
 use crate::objects::scope::{OwnIds, Scope};
 use crate::refusal::Refusal;
-use crate::send::account::{AccountClient, AccountRequest, Payload};
-use crate::send::transport::CLOSED;
-use check::{Checker, invalid, locate};
+use crate::send::account::AccountClient;
+use check::{Checker, LineApi, invalid, locate};
 use file::InputFile;
 
 /// A request to create a batch, whose IDs have been checked and replaced.
@@ -56,26 +53,24 @@ impl NewBatch<'_> {
     pub(super) async fn create(
         self,
         ingress: Ingress<'_>,
-        context: &mut RequestContext,
+        admitted: Admitted,
+        context: &RequestContext,
     ) -> Result<Bytes, Refusal> {
         let Self { route, call, account, scope, origin, body } = self;
         let gateway = ingress.gateway;
-        if !jobs::are_supported(gateway) {
-            return Err(jobs::no_quorum("batches need data format 6; finish the upgrade of all nodes").into());
-        } else if account.has_client_credentials() {
-            return Err(invalid(
-                "a batch cannot use your own provider key, because the gateway could not read its usage later",
-            ));
-        }
+        account.check_batches()?;
+        // The lines are logged when the batch is settled.
+        let lines = &mut context.unrecorded();
         let (endpoint, input) = batches::input(route.dialect, &body).map_err(Refusal::Malformed)?;
         let model = path_model(route);
-        let mut checker = Checker::new(ingress, (call, origin.account), (endpoint, model.as_deref()));
+        let mut checker =
+            Checker::new(ingress, call, origin.account, LineApi { endpoint, path_model: model.as_deref() });
         let (mut changes, mut copy) = (Vec::new(), None);
         match input {
             Input::Inline(requests) => {
                 for (index, range) in requests.into_iter().enumerate() {
                     tokio::task::consume_budget().await;
-                    let request = checker.check(body.slice(range.clone()), context).await;
+                    let request = checker.check(body.slice(range.clone()), lines).await;
                     changes.push((
                         range,
                         request.map_err(|refusal| locate(refusal, &format!("request {}", index + 1)))?,
@@ -85,7 +80,7 @@ impl NewBatch<'_> {
             Input::File(id, range) => {
                 let file =
                     InputFile { account, id: &id, scope, name_prefix: gateway.cipher().name_prefix(origin) };
-                copy = file.check(&mut checker, context).await?;
+                copy = file.check(&mut checker, lines).await?;
                 changes.extend(copy.as_deref().map(|copy| (range, Value::from(copy).to_string().into())));
             }
         }
@@ -102,76 +97,9 @@ impl NewBatch<'_> {
             path: path.into_iter().map(str::to_owned).collect(),
             body: splice(&body, &changes),
             copy,
+            endpoint: checker.endpoint,
         };
-        let job =
-            Job::new(gateway, (JobKind::Batch, checker.endpoint, Some(origin.owner)), &checker.cost, context);
-        // The submission must end even if the client disconnects, and a draining node must wait for it.
-        let slot = gateway
-            .slots
-            .reserve()
-            .map_err(|tollgate_ratelimit::Refused::Busy { limit }| Refusal::Busy { limit })?;
-        let cost = checker.cost;
-        let submitted = tokio::spawn(async move { (submission.run(job, cost).await, slot).0 });
-        submitted.await.unwrap_or_else(|_| Err(jobs::no_quorum("this node is stopping").into()))
-    }
-}
-
-/// A checked batch.
-struct Submission {
-    account: AccountClient,
-    origin: Origin,
-    path: Vec<String>,
-    body: Bytes,
-    /// The provider's ID of the input file, if the gateway uploaded it.
-    copy: Option<String>,
-}
-
-impl Submission {
-    async fn run(self, mut job: Job, mut cost: JobCost) -> Result<Bytes, Refusal> {
-        let gateway = Arc::clone(&self.account.gateway);
-        let refusal =
-            match job.reserve(&mut cost, gateway.admission_wait() + gateway.limits.contention_wait).await {
-                Ok(()) => match self.send().await {
-                    Ok((batch, id)) => {
-                        job.start(gateway.cipher().encrypt(self.origin, &id)).await;
-                        return Ok(batch);
-                    }
-                    // The batch may exist, so its reservation stays.
-                    Err(
-                        refusal @ (Refusal::UpstreamTimeout { .. }
-                        | Refusal::InvalidResponse { .. }
-                        | Refusal::Unreachable { reason: CLOSED, .. }),
-                    ) => {
-                        return Err(refusal);
-                    }
-                    Err(refusal) => {
-                        job.release().await;
-                        refusal
-                    }
-                },
-                Err(ReserveError::Refused(refusal)) => refusal,
-                Err(ReserveError::Unknown) => {
-                    tokio::spawn(job.release());
-                    jobs::no_quorum("the cluster did not respond in time").into()
-                }
-            };
-        if let Some(copy) = &self.copy {
-            file::delete(&self.account, copy).await;
-        }
-        Err(refusal)
-    }
-
-    /// Returns the new batch and the provider's ID of it.
-    async fn send(&self) -> Result<(Bytes, String), Refusal> {
-        let (segments, payload): (Vec<&str>, _) =
-            (self.path.iter().map(String::as_str).collect(), Payload::Json(self.body.clone()));
-        let response = self
-            .account
-            .send(AccountRequest { method: Method::POST, segments: &segments, query: &[], payload })
-            .await?;
-        let batch = self.account.collect(response.into_body()).await?;
-        let id = batches::id(&serde_json::from_slice(&batch).unwrap_or_default()).map(str::to_owned);
-        Ok((batch, id.ok_or_else(|| self.account.invalid("it is not a batch"))?))
+        admitted.submit_batch(submission, checker.cost, context).await
     }
 }
 

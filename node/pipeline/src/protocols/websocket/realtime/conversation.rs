@@ -5,7 +5,7 @@ use tollgate_api::canonical::Usage;
 use tollgate_api::modalities::{Modalities, Tokens};
 use tollgate_api::usage_details::CallUsage;
 
-use super::turn::Demand;
+use crate::driver::realtime::TurnSize;
 
 /// Base64 characters per second of 24 kHz 16-bit PCM, and of 8 kHz G.711.
 const PCM_CHARS_PER_S: u64 = 64_000;
@@ -41,8 +41,8 @@ pub(super) struct Conversation {
 
 impl Conversation {
     /// The size of the next response. Its own `max_output_tokens`, a number or `inf`, replaces the session's.
-    pub(super) fn demand(&self, max_output_tokens: Option<Value>) -> Demand {
-        Demand {
+    pub(super) fn demand(&self, max_output_tokens: Option<Value>) -> TurnSize {
+        TurnSize {
             input_tokens: self.known_tokens.saturating_add(self.new_tokens).max(1),
             output_tokens: max_output_tokens.map_or(self.max_output_tokens, |own| own.as_u64()),
         }

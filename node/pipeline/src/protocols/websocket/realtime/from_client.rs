@@ -1,13 +1,16 @@
 //! Checks each event of the client, and admits those that lead to a response.
 
+use bytes::Bytes;
 use http::StatusCode;
 use serde_json::Value;
+use tokio_tungstenite::tungstenite::Utf8Bytes;
 use tokio_tungstenite::tungstenite::protocol::frame::coding::CloseCode;
 
 use super::Session;
 use super::conversation::transcription_models;
-use super::link::OPERATION;
-use super::turn::{Demand, Turn};
+use super::turn::Turn;
+use crate::driver::realtime::{Cleared, TurnSize};
+use crate::mcp::connection::Event;
 use crate::protocols::websocket::event::{Failure, Object, invalid};
 use crate::refusal::Refusal;
 
@@ -16,37 +19,67 @@ const MAX_TURNS: usize = 32;
 /// A standby reservation covers this much input that has not arrived yet: one minute of audio.
 const STANDBY_TOKENS: u64 = 600;
 
+/// What to send to the provider.
+pub(super) enum Forward {
+    Event(Cleared, String),
+    /// A closing session lets the client only stop a response.
+    Cancel(Option<String>),
+}
+
 impl Session<'_> {
-    /// Returns the event for the provider.
-    pub(super) async fn on_client_event(&mut self, text: &str) -> Result<String, Failure> {
+    /// Returns what the provider gets.
+    pub(super) async fn on_client_event(&mut self, text: &Utf8Bytes) -> Result<Forward, Failure> {
         let (kind, mut event) = Object::parse_event(text).map_err(|refusal| self.refuse(refusal))?;
-        let event_id: Value = event.get("event_id").unwrap_or_default();
-        let checked = match &*kind {
-            "response.cancel" => Ok(()),
+        let (event_id, text): (Value, Bytes) =
+            (event.get("event_id").unwrap_or_default(), text.clone().into());
+        let cleared = match &*kind {
+            "response.cancel" if self.ending.is_some() => {
+                return Ok(Forward::Cancel(event.get("response_id")));
+            }
             // The error that ends the connection is already waiting, so the client does not get this one.
             _ if self.ending.is_some() => {
                 Err(Failure::with_code(StatusCode::SERVICE_UNAVAILABLE, "closing", "")
                     .closing(CloseCode::Away))
             }
-            "response.create" => self.on_create(&mut event, event_id.clone()).await,
-            "input_audio_buffer.append" => {
-                self.conversation.add_audio(event.raw("audio").map_or(0, str::len));
-                self.reserve_standby().await
-            }
-            "input_audio_buffer.commit" => self.reserve_standby().await,
-            "session.update" | "transcription_session.update" => self.on_update(&mut event).await,
-            _ => {
-                self.conversation.add_content("", &event.get("item").unwrap_or_default());
-                Ok(())
-            }
+            "response.create" => self.on_create(&mut event, text, event_id.clone()).await,
+            _ => self.on_other(&kind, &mut event, text).await,
         };
-        checked.map(|()| event.to_json()).map_err(|mut failure| {
+        cleared.map(|cleared| Forward::Event(cleared, event.to_json())).map_err(|mut failure| {
             failure.event["error"]["event_id"] = event_id;
             failure
         })
     }
 
-    async fn on_create(&mut self, event: &mut Object, event_id: Value) -> Result<(), Failure> {
+    /// Handles an event that requests no response.
+    async fn on_other(&mut self, kind: &str, event: &mut Object, text: Bytes) -> Result<Cleared, Failure> {
+        let (mut context, config) = (self.context(), self.client.gateway.config.latest());
+        let cleared = match self
+            .link
+            .clear(self.client.ingress(&config), &self.client.handshake, text, &mut context)
+            .await
+        {
+            Ok(cleared) => cleared,
+            Err(refusal) => return Err(Failure::of_turn(refusal, context)),
+        };
+        context.discard();
+        match kind {
+            "input_audio_buffer.append" => {
+                self.conversation.add_audio(event.raw("audio").map_or(0, str::len));
+                self.reserve_standby().await?;
+            }
+            "input_audio_buffer.commit" => self.reserve_standby().await?,
+            "session.update" | "transcription_session.update" => self.on_update(event)?,
+            _ => self.conversation.add_content("", &event.get("item").unwrap_or_default()),
+        }
+        Ok(cleared)
+    }
+
+    async fn on_create(
+        &mut self,
+        event: &mut Object,
+        text: Bytes,
+        event_id: Value,
+    ) -> Result<Cleared, Failure> {
         if self.turns.len() >= MAX_TURNS {
             let message = format!("a session can have at most {MAX_TURNS} unfinished responses");
             return Err(Failure::with_code(StatusCode::TOO_MANY_REQUESTS, "too_many_responses", message));
@@ -58,7 +91,7 @@ impl Session<'_> {
         // The response's own instructions and input do not stay in the conversation.
         self.conversation.new_tokens = earlier_tokens;
         self.standby.take().into_iter().for_each(Turn::release);
-        let mut turn = self.admit(demand).await?;
+        let (mut turn, cleared) = self.admit(demand, text).await?;
         if let Some(max_output) = turn.start() {
             response.set("max_output_tokens", &max_output);
         }
@@ -66,25 +99,20 @@ impl Session<'_> {
         (turn.new_tokens, turn.client_event_id) =
             (if reads_conversation { earlier_tokens } else { 0 }, event_id);
         // The provider's errors name this ID. The client's own need not be unique.
-        event.set("event_id", &turn.context.request_id());
+        event.set("event_id", &turn.call.context().request_id());
         event.set("response", &response);
         self.turns.push(turn);
-        Ok(())
+        Ok(cleared)
     }
 
-    async fn on_update(&mut self, event: &mut Object) -> Result<(), Failure> {
+    fn on_update(&mut self, event: &mut Object) -> Result<(), Failure> {
         let session = self.settings(event, "session")?;
         event.set("session", &session);
         let session: Value = event
             .get("session")
             .ok_or_else(|| self.refuse(invalid("session", "`session` is nested too deeply")))?;
         for model in transcription_models(&session) {
-            let mut context = self.client.context(OPERATION);
-            let planned = self.link.authorize(self.client, Demand::SMALLEST, &mut context).await;
-            match planned.and_then(|(plan, ..)| plan.caller.authorize(&plan.rule, model)) {
-                Ok(()) => context.discard(),
-                Err(refusal) => return Err(Failure::of_turn(refusal, context)),
-            }
+            self.link.authorize_model(model).map_err(|refusal| self.refuse(refusal))?;
         }
         self.conversation.add_content("", &session);
         Ok(())
@@ -96,11 +124,13 @@ impl Session<'_> {
         let mut settings =
             settings.ok_or_else(|| self.refuse(invalid(name, format!("`{name}` must be an object"))))?;
         let known =
-            [Some(&self.link.model), Some(&self.link.backend_model), self.conversation.model.as_ref()];
-        let is_known = settings.get::<String>("model").is_some_and(|model| known.contains(&Some(&model)));
+            [Some(self.link.model()), Some(self.link.backend_model()), self.conversation.model.as_deref()];
+        let is_known = settings.get::<String>("model").is_some_and(|model| known.contains(&Some(&*model)));
         if settings.raw("model").is_some() && !is_known {
-            let message =
-                format!("this session's model is `{}`; open a new connection to change it", self.link.model);
+            let message = format!(
+                "this session's model is `{}`; open a new connection to change it",
+                self.link.model()
+            );
             return Err(self.refuse(invalid(&format!("{name}.model"), message)));
         }
         settings.remove("model");
@@ -116,13 +146,13 @@ impl Session<'_> {
             return Ok(());
         }
         self.standby.take().into_iter().for_each(Turn::release);
-        let demand = Demand { input_tokens: demand.input_tokens.saturating_add(STANDBY_TOKENS), ..demand };
-        let standby = self.admit(demand).await;
+        let demand = TurnSize { input_tokens: demand.input_tokens.saturating_add(STANDBY_TOKENS), ..demand };
+        let standby = self.admit(demand, Bytes::new()).await.map(|(turn, _)| turn);
         self.standby = Some(standby.map_err(|failure| failure.closing(CloseCode::Policy))?);
         Ok(())
     }
 
     fn refuse(&self, refusal: Refusal) -> Failure {
-        Failure::of_turn(refusal, self.client.context(OPERATION))
+        Failure::of_turn(refusal, self.context())
     }
 }

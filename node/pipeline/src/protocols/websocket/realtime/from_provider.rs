@@ -1,5 +1,6 @@
 //! Meters the provider's events, and settles each response when it ends.
 
+use bytes::Bytes;
 use serde_json::Value;
 use tokio_tungstenite::tungstenite::Utf8Bytes;
 use tokio_tungstenite::tungstenite::protocol::frame::coding::CloseCode;
@@ -8,8 +9,9 @@ use tollgate_api::usage_details::CallUsage;
 use tollgate_telemetry::context::EndReason;
 
 use super::conversation::read_usage;
-use super::turn::{Demand, Turn, response_stats};
+use super::turn::{Turn, response_stats};
 use super::{End, Session};
+use crate::driver::realtime::TurnSize;
 
 impl Session<'_> {
     /// Returns the event for the client.
@@ -33,7 +35,11 @@ impl Session<'_> {
                 if let Some(reported) = &reported {
                     self.conversation.record_response(&reported.usage, turn.new_tokens);
                 }
-                let end = if turn.context.is_abandoned { EndReason::ClientGone } else { EndReason::Complete };
+                let end = if turn.call.context().is_abandoned {
+                    EndReason::ClientGone
+                } else {
+                    EndReason::Complete
+                };
                 turn.settle(reported, &mut self.conversation, end);
             }
             "input_audio_buffer.committed" => self.conversation.record_commit(),
@@ -43,7 +49,8 @@ impl Session<'_> {
             }
             "error" => {
                 let is_cause = |turn: &Turn| {
-                    turn.response_id.is_none() && event["error"]["event_id"] == turn.context.request_id()
+                    turn.response_id.is_none()
+                        && event["error"]["event_id"] == turn.call.context().request_id()
                 };
                 if let Some(index) = self.turns.iter().position(is_cause) {
                     let mut turn = self.turns.remove(index);
@@ -58,7 +65,7 @@ impl Session<'_> {
                 if let Some((turn, delta)) = turn.zip(event["delta"].as_str())
                     && turn.observe(kind, delta, &self.conversation)
                 {
-                    self.cancel(response_id).await?;
+                    self.link.cancel(Some(response_id)).await?;
                 }
             }
         }
@@ -69,8 +76,8 @@ impl Session<'_> {
     /// Settles transcriptions as a request of their own, unless a response will take them.
     pub(super) async fn settle_transcriptions(&mut self) -> Result<(), End> {
         if !self.conversation.transcriptions.is_empty() && self.turns.is_empty() {
-            let mut turn = self.unrequested_turn(Demand::SMALLEST).await?;
-            turn.context.operation = "realtime_transcription";
+            let mut turn = self.unrequested_turn(TurnSize::SMALLEST).await?;
+            turn.call.context_mut().operation = "realtime_transcription";
             turn.settle(Some(CallUsage::default()), &mut self.conversation, EndReason::Complete);
         }
         Ok(())
@@ -96,7 +103,7 @@ impl Session<'_> {
             let turn = self.unrequested_turn(self.conversation.demand(None)).await;
             if turn.is_err() {
                 self.refused.push(response_id.to_owned());
-                let _the_session_ends_anyway = self.cancel(response_id).await;
+                let _the_session_ends_anyway = self.link.cancel(Some(response_id)).await;
             }
             let mut turn = turn?;
             turn.new_tokens = self.conversation.new_tokens;
@@ -108,10 +115,10 @@ impl Session<'_> {
     }
 
     /// Starts a turn for work that the provider has begun by itself. The session ends if it is refused.
-    async fn unrequested_turn(&mut self, demand: Demand) -> Result<Turn, End> {
+    async fn unrequested_turn(&mut self, demand: TurnSize) -> Result<Turn, End> {
         let turn = match self.standby.take() {
             Some(standby) => Ok(standby),
-            None => self.admit(demand).await,
+            None => self.admit(demand, Bytes::new()).await.map(|(turn, _)| turn),
         };
         let mut turn = turn.map_err(|failure| End::Local(Some(failure.closing(CloseCode::Policy))))?;
         turn.cancel_at_tokens = turn.start();

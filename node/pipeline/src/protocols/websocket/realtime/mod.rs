@@ -15,35 +15,35 @@ mod turn;
 
 use std::time::Duration;
 
+use bytes::Bytes;
 use futures_util::{SinkExt as _, StreamExt as _};
 use http::StatusCode;
-use serde_json::json;
 use tokio::time::timeout;
 use tokio_tungstenite::tungstenite::Message;
 use tokio_tungstenite::tungstenite::protocol::CloseFrame;
 use tokio_tungstenite::tungstenite::protocol::frame::coding::CloseCode;
 use tollgate_api::usage_details::CallUsage;
-use tollgate_telemetry::context::EndReason;
+use tollgate_telemetry::context::{EndReason, RequestContext};
 
 use super::client::Client;
 use super::event::Failure;
 use super::socket::{Input, Socket};
+use crate::driver::realtime::{Cleared, LinkLost, RealtimeLink, TurnSize};
 use crate::jobs::unreserved::Payer;
 use crate::refusal::Refusal;
-use crate::send::websocket::ProviderSocket;
 use conversation::Conversation;
-pub(super) use link::Link;
-use turn::{Demand, Turn};
+use from_client::Forward;
+pub(super) use link::open;
+use turn::Turn;
 
-/// The max time for a write to the provider, and for its reaction to `response.create`.
+/// The max time for the provider's reaction to `response.create`.
 const PROVIDER_TIMEOUT: Duration = Duration::from_secs(30);
 /// How long the provider has to report the usage of the responses that are cancelled when a session ends.
 const USAGE_TIMEOUT: Duration = Duration::from_secs(5);
 
 struct Session<'a> {
     client: &'a Client,
-    link: Link,
-    provider: ProviderSocket,
+    link: RealtimeLink,
     conversation: Conversation,
     /// The responses that are requested or running, oldest first.
     turns: Vec<Turn>,
@@ -65,11 +65,17 @@ enum End {
     ProviderFailed,
 }
 
+impl From<LinkLost> for End {
+    fn from(_: LinkLost) -> Self {
+        Self::ProviderFailed
+    }
+}
+
 /// Serves a session until either side closes it.
-pub(super) async fn serve(client: &Client, mut socket: Socket, (link, provider): (Link, ProviderSocket)) {
+pub(super) async fn serve(client: &Client, mut socket: Socket, link: RealtimeLink) {
     let (conversation, turns, refused, payer) = Default::default();
     let mut session =
-        Session { client, link, provider, conversation, turns, standby: None, refused, payer, ending: None };
+        Session { client, link, conversation, turns, standby: None, refused, payer, ending: None };
     let end = loop {
         if let Err(end) = session.step(&mut socket).await {
             break end;
@@ -97,15 +103,16 @@ impl Session<'_> {
             return Err(End::Local(self.ending.take()));
         }
         tokio::select! {
-            message = self.provider.stream.next() => match message {
-                Some(Ok(Message::Text(text))) => socket.send(self.on_provider_event(text).await?).await,
-                Some(Ok(Message::Ping(_) | Message::Pong(_) | Message::Frame(_))) => {}
-                Some(Ok(Message::Close(frame))) => return Err(End::ProviderClosed(frame)),
-                Some(Ok(Message::Binary(_)) | Err(_)) | None => return Err(End::ProviderFailed),
+            message = self.link.next() => match message? {
+                Message::Text(text) => socket.send(self.on_provider_event(text).await?).await,
+                Message::Ping(_) | Message::Pong(_) | Message::Frame(_) => {}
+                Message::Close(frame) => return Err(End::ProviderClosed(frame)),
+                Message::Binary(_) => return Err(End::ProviderFailed),
             },
             input = socket.next() => match input {
                 Input::Text(text, _permit) => match self.on_client_event(&text).await {
-                    Ok(event) => self.send(event).await?,
+                    Ok(Forward::Event(cleared, event)) => self.link.send(cleared, event).await?,
+                    Ok(Forward::Cancel(id)) => self.link.cancel(id.as_deref()).await?,
                     Err(failure) if failure.close.is_some() => _ = self.ending.get_or_insert(failure),
                     Err(failure) => socket.send(failure.event.to_string()).await,
                 },
@@ -123,17 +130,16 @@ impl Session<'_> {
         if let Some(failure) = socket.idle_failure() {
             return Err(End::Local(Some(failure)));
         }
-        let is_ignored =
-            |turn: &mut Turn| turn.response_id.is_none() && turn.context.started.elapsed() > PROVIDER_TIMEOUT;
+        let is_ignored = |turn: &mut Turn| {
+            turn.response_id.is_none() && turn.call.context().started.elapsed() > PROVIDER_TIMEOUT
+        };
         self.turns.extract_if(.., is_ignored).for_each(Turn::reject);
         if self.ending.is_none() && socket.is_check_due() {
-            let mut context = self.client.context(link::OPERATION);
-            match self.link.authorize(self.client, Demand::SMALLEST, &mut context).await {
+            let mut context = self.context();
+            match self.authorize(Bytes::new(), &mut context).await {
                 Ok(_)
                 | Err(
-                    Refusal::JwksUnavailable { .. }
-                    | Refusal::ExternalAuthFailed { .. }
-                    | Refusal::BodyMemoryFull { .. },
+                    Refusal::JwksUnavailable { .. } | Refusal::ExternalAuthFailed { .. } | Refusal::Full(_),
                 ) => context.discard(),
                 Err(refusal) => {
                     self.ending = Some(Failure::of_turn(refusal, context).closing(CloseCode::Policy));
@@ -143,19 +149,29 @@ impl Session<'_> {
         Ok(())
     }
 
-    async fn admit(&mut self, demand: Demand) -> Result<Turn, Failure> {
-        let turn = self.link.admit(self.client, demand).await?;
-        self.payer = Payer::of(&self.client.gateway, &turn.admission, &turn.context);
-        Ok(turn)
+    /// The context of one turn or event.
+    fn context(&self) -> RequestContext {
+        let mut context = self.client.context(link::OPERATION);
+        self.link.model().clone_into(&mut context.original_model);
+        context
     }
 
-    async fn send(&mut self, event: String) -> Result<(), End> {
-        let sent = timeout(PROVIDER_TIMEOUT, self.provider.stream.send(Message::text(event))).await;
-        if matches!(sent, Ok(Ok(()))) { Ok(()) } else { Err(End::ProviderFailed) }
+    async fn authorize(&mut self, event: Bytes, context: &mut RequestContext) -> Result<Cleared, Refusal> {
+        let config = self.client.gateway.config.latest();
+        self.link.authorize(self.client.ingress(&config), &self.client.handshake, event, context).await
     }
 
-    async fn cancel(&mut self, response_id: &str) -> Result<(), End> {
-        self.send(json!({"type": "response.cancel", "response_id": response_id}).to_string()).await
+    /// Reserves for one response. `event` is empty unless the client has asked for it.
+    async fn admit(&mut self, demand: TurnSize, event: Bytes) -> Result<(Turn, Cleared), Failure> {
+        let mut context = self.context();
+        context.request_bytes = event.len();
+        let admitted = async {
+            let cleared = self.authorize(event, &mut context).await?;
+            Ok((self.link.admit(&cleared, demand, &mut context).await?, cleared))
+        };
+        let (call, cleared) = admitted.await.map_err(|refusal| Failure::of_turn(refusal, context))?;
+        self.payer = call.payer(&self.client.gateway);
+        Ok((Turn::new(call, demand), cleared))
     }
 
     /// Settles every turn: with the provider's usage if it still arrives, and otherwise with an estimate.
@@ -173,7 +189,7 @@ impl Session<'_> {
             self.charge_unreserved(Some(CallUsage::default()));
         }
         self.standby.take().into_iter().for_each(Turn::release);
-        let _may_be_closed = timeout(USAGE_TIMEOUT, self.provider.stream.close(None)).await;
+        self.link.close().await;
     }
 
     async fn read_final_usage(&mut self) -> Result<(), End> {
@@ -181,22 +197,22 @@ impl Session<'_> {
         // to this one shows that none is left.
         let mut has_audio = self.conversation.has_audio;
         if has_audio {
-            self.send(json!({"type": "input_audio_buffer.clear"}).to_string()).await?;
+            self.link.clear_audio().await?;
         }
         while has_audio
             || self.turns.len() + self.refused.len() > 0
             || self.conversation.open_transcriptions > 0
         {
-            while let Some(turn) =
-                self.turns.iter_mut().find(|turn| turn.response_id.is_some() && !turn.context.is_abandoned)
+            while let Some(turn) = self
+                .turns
+                .iter_mut()
+                .find(|turn| turn.response_id.is_some() && !turn.call.context().is_abandoned)
             {
-                turn.context.is_abandoned = true;
+                turn.call.context_mut().is_abandoned = true;
                 let id = turn.response_id.clone().unwrap_or_default();
-                self.cancel(&id).await?;
+                self.link.cancel(Some(&id)).await?;
             }
-            if let Message::Text(text) =
-                self.provider.stream.next().await.and_then(Result::ok).ok_or(End::ProviderFailed)?
-            {
+            if let Message::Text(text) = self.link.next().await? {
                 has_audio &= !text.contains("\"input_audio_buffer.cleared\"");
                 // A refusal does not stop the reading, because the session is already ending.
                 if matches!(self.on_provider_event(text).await, Err(End::ProviderFailed)) {

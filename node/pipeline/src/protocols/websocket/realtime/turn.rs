@@ -1,42 +1,23 @@
-//! One response of a Realtime session, from its reservation to its settlement.
+//! One response of a Realtime session: what it has produced, in case the provider reports no usage.
 
-use std::sync::atomic::Ordering;
 use std::time::Instant;
 
-use http::StatusCode;
 use serde_json::Value;
 use tollgate_api::bound::TYPICAL_BYTES_PER_TOKEN;
 use tollgate_api::canonical::Usage;
 use tollgate_api::exchange::ResponseStats;
 use tollgate_api::usage_details::{CallUsage, UsageDetails};
-use tollgate_telemetry::context::{EndReason, RequestContext};
+use tollgate_telemetry::context::EndReason;
 use tollgate_telemetry::timing::OutputTiming;
 
 use super::conversation::Conversation;
-use crate::billing::{Admission, AttemptState};
 use crate::call::MAX_MODEL_BYTES;
+use crate::driver::realtime::{RealtimeTurn, TurnSize};
 
-/// The highest numeric `max_output_tokens` that the API accepts. Its default, `inf`, is the model's maximum, which can be
-/// higher (`openai`, `realtime_session_create_request.py`).
-pub(super) const MAX_CAP: u64 = 4_096;
-
-/// The most tokens that a response is expected to read and write.
-#[derive(Clone, Copy)]
-pub(super) struct Demand {
-    pub(super) input_tokens: u64,
-    /// `None` stands for the model's maximum.
-    pub(super) output_tokens: Option<u64>,
-}
-
-impl Demand {
-    pub(super) const SMALLEST: Self = Self { input_tokens: 1, output_tokens: Some(16) };
-}
-
-/// An admitted response. If it is dropped after `start`, an estimate is charged.
+/// An admitted response.
 pub(super) struct Turn {
-    pub(super) admission: Admission,
-    pub(super) context: RequestContext,
-    pub(super) demand: Demand,
+    pub(super) call: RealtimeTurn,
+    pub(super) demand: TurnSize,
     /// The provider's ID, once it has created the response.
     pub(super) response_id: Option<String>,
     /// The `event_id` of the client's `response.create`.
@@ -51,10 +32,9 @@ pub(super) struct Turn {
 }
 
 impl Turn {
-    pub(super) fn new(admission: Admission, context: RequestContext, demand: Demand) -> Self {
+    pub(super) fn new(call: RealtimeTurn, demand: TurnSize) -> Self {
         Self {
-            admission,
-            context,
+            call,
             demand,
             response_id: None,
             client_event_id: Value::Null,
@@ -68,60 +48,35 @@ impl Turn {
 
     /// Records that the provider has the request. Returns the max output tokens, if a budget limits them.
     pub(super) fn start(&mut self) -> Option<u64> {
-        self.admission.start_attempt();
-        self.admission.was_sent.store(true, Ordering::Relaxed);
-        (self.context.started, self.context.status) = (Instant::now(), StatusCode::OK);
-        let reserved = self.admission.max_output()?;
-        if self.demand.output_tokens.is_some() || reserved <= MAX_CAP {
-            return Some(reserved);
-        }
-        (!self.admission.covers_longest_response()).then_some(MAX_CAP)
+        self.call.start(self.demand)
     }
 
-    /// Releases a reservation that was never used.
     pub(super) fn release(self) {
-        self.context.discard();
+        self.call.release();
     }
 
-    /// Ends a turn for which the provider created no response. It costs nothing.
-    pub(super) fn reject(mut self) {
-        self.admission.fail_attempt(AttemptState::Rejected);
-        (self.context.status, self.context.end) =
-            (StatusCode::BAD_REQUEST, EndReason::Refused("upstream_error"));
+    pub(super) fn reject(self) {
+        self.call.reject();
     }
 
     /// Counts the output in a delta event of type `kind`. Returns true, once, if the response must be cancelled.
     pub(super) fn observe(&mut self, kind: &str, delta: &str, conversation: &Conversation) -> bool {
         *(if kind.ends_with("audio.delta") { &mut self.audio_chars } else { &mut self.text_bytes }) +=
             delta.len() as u64;
-        self.context.reply_bytes += delta.len() as u64;
+        self.call.context_mut().reply_bytes += delta.len() as u64;
         self.timing.record(Instant::now());
         let output = self.observed(conversation).usage.output;
         let is_over = self.cancel_at_tokens.take_if(|limit| output >= *limit).is_some();
         if is_over {
-            self.context.record_truncation(self.admission.exhausted_budget());
+            self.call.record_truncation();
         }
         is_over
     }
 
     /// Charges the `reported` usage, or else an estimate, and the conversation's transcriptions since the last turn.
-    pub(super) fn settle(
-        mut self,
-        reported: Option<CallUsage>,
-        conversation: &mut Conversation,
-        end: EndReason,
-    ) {
+    pub(super) fn settle(self, reported: Option<CallUsage>, conversation: &mut Conversation, end: EndReason) {
         let stats = response_stats(reported, self.observed(conversation), conversation);
-        let mut counted = self.admission.count(&stats);
-        if self.context.end != EndReason::Truncated {
-            self.context.end = end;
-        }
-        if let Some(exhausted) = self.admission.capped_by(&counted).filter(|_| end == EndReason::Complete) {
-            self.context.record_truncation(exhausted);
-        }
-        self.context.cost_nano_usd = self.admission.settle(&mut counted, &stats, self.timing);
-        self.context.record_usage(counted.usage, counted.certainty, self.timing);
-        self.context.response_model = stats.response_model;
+        self.call.settle(&stats, self.timing, end);
     }
 
     fn observed(&self, conversation: &Conversation) -> CallUsage {

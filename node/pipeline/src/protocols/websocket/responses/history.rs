@@ -8,8 +8,7 @@ use serde_json::json;
 use serde_json::value::{RawValue, to_raw_value};
 
 use super::{Lane, MAX_TURNS};
-use crate::body_memory::MemoryPermit;
-use crate::gateway::Limits;
+use crate::pools::Permit;
 use crate::protocols::websocket::event::{Object, invalid};
 use crate::refusal::Refusal;
 
@@ -26,7 +25,7 @@ pub(super) struct History {
     lane: Lane,
     response_id: String,
     conversation: Conversation,
-    _permit: MemoryPermit,
+    _permit: Permit,
 }
 
 /// The items that follow the last stored response.
@@ -104,10 +103,9 @@ impl Conversation {
     }
 
     /// Returns `None` if the node has no memory for it.
-    pub(super) fn into_history(self, lane: Lane, response_id: String, limits: &Limits) -> Option<History> {
-        let mut permit = limits.body_memory.empty_permit();
+    pub(super) fn into_history(self, lane: Lane, response_id: String, memory: &Permit) -> Option<History> {
         let bytes = self.items.iter().map(|item| item.get().len() + size_of::<Box<RawValue>>()).sum();
-        permit.grow(bytes).ok()?;
+        let permit = memory.more(bytes).ok()?;
         Some(History { lane, response_id, conversation: self, _permit: permit })
     }
 }

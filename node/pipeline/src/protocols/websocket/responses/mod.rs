@@ -15,7 +15,7 @@ use tokio::sync::mpsc;
 use super::client::Client;
 use super::event::{self, Failure, Object, invalid};
 use super::socket::{Input, Socket};
-use crate::body_memory::MemoryPermit;
+use crate::pools::Permit;
 use crate::refusal::Refusal;
 use history::{Histories, PREVIOUS};
 use turn::{Output, Turn};
@@ -34,7 +34,7 @@ type Lane = Option<String>;
 struct Create {
     lane: Lane,
     request: Object,
-    _permit: MemoryPermit,
+    _permit: Permit,
 }
 
 struct Connection<'a> {
@@ -85,7 +85,7 @@ impl Connection<'_> {
         Some(create)
     }
 
-    async fn enqueue(&mut self, text: &str, permit: MemoryPermit) {
+    async fn enqueue(&mut self, text: &str, permit: Permit) {
         let mut lane = None;
         let failure = match parse(text, &mut lane) {
             Ok(request) if self.waiting.len() + self.running.len() < MAX_TURNS => {

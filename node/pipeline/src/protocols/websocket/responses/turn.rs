@@ -6,16 +6,12 @@ use http::{Response, StatusCode};
 use http_body_util::BodyExt as _;
 use serde_json::json;
 use tokio::sync::mpsc;
-use tollgate_api::endpoint::Endpoint;
 use tollgate_api::error::ApiError;
 use tollgate_runtime::clock;
 use tollgate_telemetry::context::RequestContext;
 
 use super::history::{Conversation, History, LOCAL_PREFIX, PREVIOUS};
 use super::{Create, Lane, OPERATION};
-use crate::admit;
-use crate::call::plan::Routed;
-use crate::driver::model_call::{self, Admitted};
 use crate::protocols::websocket::client::Client;
 use crate::protocols::websocket::event::{Failure, Object};
 use crate::refusal::Refusal;
@@ -91,14 +87,12 @@ impl<'a> Turn<'a> {
         let (body, stored_id) = (request.to_json().into(), request.get::<String>(PREVIOUS));
         drop((create, previous));
 
-        let (gateway, (plan, call)) = (&self.client.gateway, self.client.plan(body, context).await?);
+        let authorized = self.client.authorize(body, context).await?;
         if is_warmup {
             context.operation = "responses_warmup";
-            return Ok(warmup_response(&call.peek.model));
+            return Ok(warmup_response(&authorized.call().peek.model));
         }
-        let admission = admit::reserve(Routed { gateway, plan: &plan, call: &call }, context).await?;
-        let admitted = Admitted { plan, call, endpoint: Endpoint::Responses, admission };
-        model_call::run(Arc::clone(gateway), admitted, context).await.map_err(|refusal| {
+        authorized.admit(context).await?.call_model(context).await.map_err(|refusal| {
             // A client that has reconnected sends its history again only after this error.
             let is_missing = matches!(&refusal, Refusal::Untranslatable(error) if error.param.as_deref() == Some(PREVIOUS))
                 || matches!(refusal, Refusal::Upstream { status: StatusCode::NOT_FOUND, .. });
@@ -160,7 +154,7 @@ impl<'a> Turn<'a> {
         } else {
             items
         });
-        conversation.into_history(self.lane.clone(), response.get("id")?, &self.client.gateway.limits)
+        conversation.into_history(self.lane.clone(), response.get("id")?, &self.client.handshake.memory)
     }
 
     async fn send(&self, output: Output) {

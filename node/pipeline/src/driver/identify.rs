@@ -1,0 +1,126 @@
+//! Finds out who calls. Each rule defines its own authentication, and authentication can select another rule, so the
+//! two are resolved together.
+
+use std::sync::Arc;
+
+use tollgate_crds::{KeyRecord, RequestScope};
+use tollgate_telemetry::context::RequestContext;
+
+use crate::authenticate::{self, Authentication};
+use crate::call::caller::Caller;
+use crate::call::kind::Kind;
+use crate::call::plan::Matched;
+use crate::call::{Call, Ingress};
+use crate::refusal::Refusal;
+use crate::{inspect, route};
+
+/// A client, and the rule that it was authenticated for.
+pub(super) struct Identified {
+    pub(super) caller: Caller,
+    /// None if no rule matches the call.
+    pub(super) matched: Option<Matched>,
+}
+
+/// Authenticates the client, and asks the external authorization service. If no Consumer is defined and no
+/// SecurityPolicy protects the rule, all clients share one anonymous identity.
+pub(super) async fn caller(
+    ingress: Ingress<'_>,
+    call: &mut Call,
+    context: &mut RequestContext,
+) -> Result<Identified, Refusal> {
+    let config = &**ingress.config;
+    let original = (call.kind == Kind::McpMessage).then(|| Arc::new(call.without_body()));
+    let (auth, mut matched) = authenticate_for_rule(ingress, call).await?;
+    call.is_authenticated = true;
+    let external = matched.as_ref().and_then(Matched::access).and_then(|access| access.external.clone());
+    let changes = match &external {
+        Some(settings) => Some(Box::pin(inspect::check(ingress, settings, call)).await?),
+        None => None,
+    };
+    auth.remove_credentials(config, call);
+    changes.inspect(|changes| changes.apply(&mut call.headers));
+    if let Some(settings) = external.filter(|settings| settings.recomputes_route) {
+        let (before, after) = (matched.take(), route::find(config, call));
+        let scope = |rule: &Matched| (rule.access().map(Arc::as_ptr), rule.route().namespace.clone());
+        if after.as_ref().is_some_and(|after| before.as_ref().map(scope) != Some(scope(after))) {
+            tracing::warn!("extAuth.recomputeRoute selected a route of another SecurityPolicy or namespace");
+            return Err(Refusal::ExternalAuthFailed { status: settings.error_status });
+        }
+        matched = after;
+    }
+    let mut caller = auth.into_caller();
+    context.consumer = Some(caller.consumer.clone());
+    context.api_key.clone_from(&caller.api_key);
+    (caller.consumer, caller.original) =
+        (authenticate::with_end_user(config, call, caller.consumer), original);
+    Ok(Identified { caller, matched })
+}
+
+/// Finds the call's rule and applies its authentication.
+pub(super) async fn authenticate_for_rule(
+    ingress: Ingress<'_>,
+    call: &mut Call,
+) -> Result<(Authentication, Option<Matched>), Refusal> {
+    let mut matched = route::find(ingress.config, call);
+    let access = matched.as_ref().and_then(Matched::access);
+    let scope = RequestScope { listener: call.listener, route: matched.as_ref().map(Matched::route) };
+    let mut auth = authenticate::verify(ingress, access, scope, call).await?;
+    if !auth.headers.is_empty() {
+        authenticate::set_headers(&mut call.headers, &auth.headers);
+        let rematched = route::find(ingress.config, call);
+        let new_access = rematched.as_ref().and_then(Matched::access);
+        let new_scope = RequestScope { route: rematched.as_ref().map(Matched::route), ..scope };
+        let namespace = |scope: RequestScope<'_>| scope.route.map(|route| route.namespace.clone());
+        if new_access.map(Arc::as_ptr) != access.map(Arc::as_ptr) || namespace(new_scope) != namespace(scope)
+        {
+            // The added headers select a rule with different authentication requirements.
+            auth = Box::pin(authenticate::verify(ingress, new_access, new_scope, call)).await?;
+            authenticate::set_headers(&mut call.headers, &auth.headers);
+        }
+        matched = rematched;
+    }
+    Ok((auth, matched))
+}
+
+/// Whether the external authorization service is asked about a call whose rule is not known.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub enum ExternalCheck {
+    Now,
+    /// It is asked once the rule is known, or has been asked.
+    Skipped,
+}
+
+impl Ingress<'_> {
+    /// Accepts a client that meets the requirements of any model rule on the listener. This is for calls whose rule is
+    /// not known, for example because the body has not been read yet. It gives no access to a backend.
+    pub async fn authenticate(self, call: &Call, check: ExternalCheck) -> Result<Option<KeyRecord>, Refusal> {
+        let Self { config, listener, .. } = self;
+        let requirements =
+            listener.map_or(&[][..], |listener| config.snapshot.routes.auth_requirements(listener));
+        let (mut refusal, scope) = (None, RequestScope { listener, route: None });
+        for access in requirements {
+            let mut result = authenticate::verify(self, access.as_ref(), scope, call).await;
+            let external = access.as_ref().and_then(|access| access.external.as_ref());
+            if let Some(settings) = external.filter(|_| result.is_ok() && check == ExternalCheck::Now) {
+                result = inspect::check(self, settings, &call.without_body()).await.and(result);
+            }
+            match result {
+                Ok(auth) => return Ok(auth.identity),
+                Err(error) => refusal = Some(error),
+            }
+        }
+        match refusal {
+            Some(refusal) => Err(refusal),
+            None => authenticate::verify(self, None, scope, call).await.map(|auth| auth.identity),
+        }
+    }
+
+    /// Refuses an unknown client before its call takes memory or CPU.
+    pub async fn require_client(self, call: &mut Call) -> Result<(), Refusal> {
+        if !call.is_authenticated {
+            self.authenticate(call, ExternalCheck::Skipped).await?;
+            call.is_authenticated = true;
+        }
+        Ok(())
+    }
+}

@@ -1,0 +1,137 @@
+//! One body on its way to one backend: translates it, sends it, and changes it as the attempt loop decides.
+
+use std::sync::atomic::Ordering;
+
+use bytes::Bytes;
+use tollgate_api::exchange::ApiSupport;
+use tollgate_upstream::Upstream;
+
+use super::attempts::{self, Exchange};
+use crate::call::plan::Routed;
+use crate::call::response::ModelResponse;
+use crate::call::upstream_request::{PreparedRequest, RequestOptions};
+use crate::refusal::Refusal;
+use crate::retry::{Cause, Next};
+use crate::send::error::AttemptError;
+use crate::send::failover::Failover;
+use crate::send::{Addressed, Attempt, Tracking};
+use crate::translate::{self, ClientRequest};
+
+/// A request body, and the changes that its backend has needed so far.
+pub(super) struct ModelRequest<'a> {
+    routed: Routed<'a>,
+    candidate: usize,
+    body: &'a Bytes,
+    options: RequestOptions,
+    /// The translated request, after one of several addresses has failed.
+    unsent: Option<Box<Addressed<'a>>>,
+    /// The error for the requested API, while Chat Completions is tried instead.
+    unknown_path: Option<Box<AttemptError>>,
+}
+
+/// One of several requests within an attempt.
+struct Part<'a> {
+    attempt: &'a Attempt<'a>,
+    request: ModelRequest<'a>,
+}
+
+impl<'a> ModelRequest<'a> {
+    pub(super) const fn new(
+        routed: Routed<'a>,
+        candidate: usize,
+        body: &'a Bytes,
+        options: RequestOptions,
+    ) -> Self {
+        Self { routed, candidate, body, options, unsent: None, unknown_path: None }
+    }
+
+    pub(super) const fn options(&self) -> RequestOptions {
+        self.options
+    }
+
+    /// Returns when the response has started.
+    pub(super) async fn send(&mut self, attempt: &Attempt<'_>) -> Result<ModelResponse, AttemptError> {
+        let upstream = self.upstream().ok_or_else(|| attempt.unreachable("its configuration is invalid"))?;
+        let addressed = match self.unsent.take() {
+            Some(unsent) => *unsent,
+            None => attempt.address(upstream, self.translate(attempt, upstream)?).await?,
+        };
+        match attempt.request(addressed, &mut self.unsent).await {
+            Ok(response) => {
+                self.unknown_path.as_ref().inspect(|_| upstream.mark_chat_only(attempt.gateway.elapsed_ms()));
+                Ok(response)
+            }
+            // If Chat Completions is unknown too, either the model is, or the backend is not a model server.
+            Err(error) => {
+                Err(self.unknown_path.take_if(|_| error.is_unknown_path()).map_or(error, |first| *first))
+            }
+        }
+    }
+
+    /// OpenAI-compatible servers support only part of the API, and only a request reveals which part. Rejected fields
+    /// are therefore omitted from later calls too.
+    pub(super) fn amend(&mut self, next: Next, error: AttemptError, tracking: &Tracking) {
+        if let Next::Cap(cap) = next {
+            self.options.output_cap = Some(cap);
+        } else if next == Next::FewerFields {
+            self.upstream().inspect(|upstream| upstream.capabilities.record_rejected(error.rejected_fields));
+            self.options.rejected_fields = self.options.rejected_fields.union(error.rejected_fields);
+        } else if next == Next::ChatApi {
+            self.unknown_path = Some(Box::new(AttemptError { remedy: None, ..error }));
+        } else if next == Next::Key {
+            tracking.key_retries.fetch_add(1, Ordering::Relaxed);
+        }
+    }
+
+    fn translate(
+        &mut self,
+        attempt: &Attempt<'_>,
+        upstream: &Upstream,
+    ) -> Result<PreparedRequest, AttemptError> {
+        let api_support = match self.unknown_path {
+            Some(_) => ApiSupport::ChatOnly,
+            None => upstream.api_support(attempt.gateway.elapsed_ms()),
+        };
+        let rejected_fields = self.options.rejected_fields.union(upstream.capabilities.rejected_additions());
+        let options = RequestOptions { api_support, rejected_fields, ..self.options };
+        let source = ClientRequest { call: attempt.call, endpoint: attempt.endpoint, body: self.body };
+        translate::prepare(source, &attempt.plan.rule, attempt.candidate(), options).map_err(|refusal| {
+            // Another backend may support the feature that this one lacks.
+            let cause =
+                if matches!(refusal, Refusal::Untranslatable(_)) { Cause::Backend } else { Cause::Request };
+            self.unknown_path.take().map_or_else(|| AttemptError::new(refusal, cause), |first| *first)
+        })
+    }
+
+    fn upstream(&self) -> Option<&'a Upstream> {
+        let plan = self.routed.plan;
+        plan.config.upstream(&plan.rule.candidates[self.candidate])
+    }
+}
+
+impl Attempt<'_> {
+    /// Sends `body` to this attempt's backend, with its other keys and addresses if needed.
+    pub(super) async fn send_part(&self, body: &Bytes) -> Result<ModelResponse, AttemptError> {
+        let Failover { routed, index, .. } = *self.failover;
+        let mut part = Part {
+            attempt: self,
+            request: ModelRequest::new(routed, index, body, RequestOptions::default()),
+        };
+        attempts::run(&mut part, self.failover.for_part()).await.map_err(AttemptError::of_part)
+    }
+}
+
+impl Exchange for Part<'_> {
+    type Output = ModelResponse;
+
+    async fn send(&mut self, _: &Failover<'_>) -> Result<ModelResponse, AttemptError> {
+        self.request.send(self.attempt).await
+    }
+
+    fn amend(&mut self, next: Next, error: AttemptError) {
+        self.request.amend(next, error, self.attempt.tracking);
+    }
+
+    /// The attempt that the part belongs to is charged as a whole.
+    fn end_attempt(&mut self, _: usize, _: &AttemptError) {}
+}

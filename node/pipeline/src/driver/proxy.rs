@@ -1,0 +1,110 @@
+//! Sends the call of an HTTPRoute. There is no retry, because a streamed body cannot be sent twice.
+
+use std::sync::Arc;
+use std::time::{Duration, Instant};
+
+use http::{HeaderMap, Request, Response, StatusCode};
+use tollgate_api::edit::Segments;
+use tollgate_crds::{Candidate, LoadBalancing, MatchedHttpRule};
+use tollgate_telemetry::context::RequestContext;
+use tollgate_upstream::body::UpstreamBody;
+use tollgate_upstream::selection::{EndpointSelection, InFlightGuard, SelectionError, UpstreamRequest};
+
+use super::{Admitted, Authorized, State};
+use crate::call::response::PermitBody;
+use crate::headers::hop;
+use crate::refusal::Refusal;
+use crate::relay::tunnel::Tunnel;
+use crate::relay::unmetered::{ProxiedBody, Source, Unmetered};
+use crate::send::transport;
+use crate::timeouts::Timeouts;
+
+/// The max time without data from the upstream, before or during its response.
+const IDLE_TIMEOUT: Duration = Duration::from_mins(10);
+
+impl Authorized {
+    /// The rule of the HTTPRoute or MCPRoute that the call matched.
+    pub fn http_rule(&self) -> Option<&MatchedHttpRule> {
+        self.0.http.as_ref()
+    }
+}
+
+impl Admitted {
+    /// Sends the call with this path and these headers. Returns when the response headers have arrived.
+    pub async fn proxy(
+        &mut self,
+        path: &str,
+        mut headers: HeaderMap,
+        context: &mut RequestContext,
+    ) -> Result<Response<Unmetered>, Refusal> {
+        let rule = Arc::clone(&self.state.plan.rule);
+        context.begin_attempt(&rule, self.admission.candidate, "");
+        let upgrade = self.state.call.upgrade.take();
+        upgrade.as_ref().inspect(|upgrade| upgrade.write_headers(&mut headers));
+        let (mut response, in_flight) = self.send_to_endpoint(path, headers).await?;
+        let (status, mut headers) =
+            (response.status(), HeaderMap::with_capacity(response.headers().len() + 2));
+        headers
+            .extend(hop::end_to_end(response.headers()).map(|(name, value)| (name.clone(), value.clone())));
+        let body = if let Some(upgrade) = upgrade.filter(|_| status == StatusCode::SWITCHING_PROTOCOLS) {
+            upgrade.write_headers(&mut headers);
+            Unmetered::Tunnel(Tunnel::new(upgrade, hyper::upgrade::on(&mut response), in_flight))
+        } else {
+            let deadline = rule.request_timeout.map(|timeout| context.started + timeout);
+            let timeouts = Timeouts::new(deadline, Some(IDLE_TIMEOUT), Instant::now());
+            let stream = ProxiedBody { upstream: response.into_body(), timeouts, _in_flight: in_flight };
+            Unmetered::Stream(Source::Http(Box::new(stream)))
+        };
+        let mut response = Response::new(body);
+        (*response.status_mut(), *response.headers_mut()) = (status, headers);
+        Ok(response)
+    }
+
+    async fn send_to_endpoint(
+        &mut self,
+        path: &str,
+        mut headers: HeaderMap,
+    ) -> Result<(Response<PermitBody>, InFlightGuard), Refusal> {
+        let (config, rule) = (Arc::clone(&self.state.plan.config), Arc::clone(&self.state.plan.rule));
+        let candidate @ Candidate { backend, .. } = &rule.candidates[self.admission.candidate];
+        let no_endpoint = || Refusal::NoEndpoint { backend: backend.name.to_string() };
+        let unreachable = |reason| Refusal::Unreachable { backend: backend.name.to_string(), reason };
+        if backend.endpoints.is_empty() && backend.load_balancing == LoadBalancing::RoundRobin {
+            return Err(no_endpoint());
+        }
+        let upstream =
+            config.upstream(candidate).ok_or_else(|| unreachable("its configuration is invalid"))?;
+        // A pool's endpoint is chosen by the prompt, so the body is buffered.
+        if upstream.is_pool() {
+            self.state.read_body().await?;
+        }
+        let State { gateway, call, .. } = &mut *self.state;
+        let (mut buffered, unread, method) =
+            (Segments::from(std::mem::take(&mut call.body)), call.unread_body.take(), &call.method);
+        let outgoing =
+            UpstreamRequest { model: "", method, path, headers: &mut headers, body: &mut buffered };
+        let mut selection = EndpointSelection::select(upstream, gateway.elapsed_ms(), outgoing)
+            .await
+            .map_err(|error| match error {
+                SelectionError::PickerRefused { status, body } => {
+                    Refusal::Upstream { status, headers: Box::default(), body }
+                }
+                SelectionError::PickerUnavailable => unreachable("its endpoint picker is unavailable"),
+                SelectionError::NoEndpoints => no_endpoint(),
+            })?;
+        let endpoint = selection.next().ok_or_else(|| unreachable("it has no address"))?;
+        let mut request = Request::new(unread.map_or_else(|| buffered.into(), UpstreamBody::Streaming));
+        *request.method_mut() = method.clone();
+        *request.uri_mut() = endpoint.uri(path).map_err(|_| unreachable("its URI is invalid"))?;
+        *request.headers_mut() = headers;
+
+        let timeouts = [rule.attempt_timeout, rule.request_timeout];
+        let timeout = timeouts.into_iter().flatten().min().unwrap_or(IDLE_TIMEOUT);
+        self.admission.start_attempt();
+        let response = transport::send(gateway, &endpoint, request, Some(timeout)).await;
+        let response = response.map_err(|error| error.into_refusal(backend.name.to_string()))?;
+        endpoint.breaker.record_success(); // Any status shows that the endpoint is up.
+        let in_flight = selection.record_response(&endpoint, &response);
+        Ok((response, in_flight))
+    }
+}

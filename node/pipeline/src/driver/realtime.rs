@@ -1,0 +1,316 @@
+//! Connects a Realtime session to one backend, and passes its events and turns through the steps.
+
+use std::sync::Arc;
+use std::time::{Duration, Instant};
+
+use bytes::Bytes;
+use futures_util::{SinkExt as _, StreamExt as _};
+use http::StatusCode;
+use serde_json::json;
+use tokio::time::timeout;
+use tokio_tungstenite::tungstenite::Message;
+use tollgate_api::error::Untranslatable;
+use tollgate_api::exchange::ResponseStats;
+use tollgate_api::objects::routes::RealtimeProtocol;
+use tollgate_api::peek::Peek;
+use tollgate_crds::{Candidate, ResourceName};
+use tollgate_telemetry::context::{EndReason, RequestContext};
+use tollgate_telemetry::timing::OutputTiming;
+
+use super::attempts::{self, Exchange};
+use super::{Admitted, Authorized, State, token_count};
+use crate::billing::{Admission, AttemptState};
+use crate::call::kind::Kind;
+use crate::call::response::ClientLink;
+use crate::call::{Call, CallContent, Ingress};
+use crate::gateway::Gateway;
+use crate::jobs::unreserved::Payer;
+use crate::refusal::Refusal;
+use crate::retry::{Cause, Next};
+use crate::send::account::AccountClient;
+use crate::send::error::AttemptError;
+use crate::send::failover::Failover;
+use crate::send::websocket::ProviderSocket;
+use crate::settle::SettlementGuard;
+use crate::{admit, objects};
+
+/// The max time for a write to the provider.
+const WRITE_TIMEOUT: Duration = Duration::from_secs(30);
+const CLOSE_TIMEOUT: Duration = Duration::from_secs(5);
+/// The highest numeric `max_output_tokens` that the API accepts. Its default, `inf`, is the model's maximum, which can be
+/// higher (`openai`, `realtime_session_create_request.py`).
+const MAX_CAP: u64 = 4_096;
+
+/// The most tokens that a response is expected to read and write.
+#[derive(Clone, Copy)]
+pub struct TurnSize {
+    pub input_tokens: u64,
+    /// `None` stands for the model's maximum.
+    pub output_tokens: Option<u64>,
+}
+
+/// A session's connection to its backend. The model and the backend never change.
+pub struct RealtimeLink {
+    /// The latest event that was authorized.
+    latest: Authorized,
+    /// The model's name at the backend.
+    backend_model: String,
+    backend: ResourceName,
+    socket: ProviderSocket,
+}
+
+/// Shows that a client's event has passed the driver. Sending one needs it.
+pub struct Cleared(());
+
+/// The connection to the provider has failed.
+pub struct LinkLost;
+
+/// An admitted response. If it is dropped after `start`, an estimate is charged.
+pub struct RealtimeTurn(SettlementGuard);
+
+/// The attempts to open a session.
+struct Handshake<'a> {
+    state: &'a State,
+    protocol: RealtimeProtocol,
+    admission: &'a mut Admission,
+    context: &'a mut RequestContext,
+}
+
+impl TurnSize {
+    /// What a session must be able to pay for before it opens.
+    pub const SMALLEST: Self = Self { input_tokens: 1, output_tokens: Some(16) };
+
+    fn apply(self, call: &mut Call) {
+        (call.session_tokens, call.peek.output_cap) = (Some(self.input_tokens), self.output_tokens);
+    }
+}
+
+impl Authorized {
+    /// Connects to the first backend that accepts the session, and whose budgets could pay for a short turn.
+    pub async fn connect(
+        mut self,
+        protocol: RealtimeProtocol,
+        context: &mut RequestContext,
+    ) -> Result<RealtimeLink, Refusal> {
+        let has_api =
+            |candidate: &Candidate| !candidate.is_context_fallback && Kind::Realtime.is_served_by(candidate);
+        if !self.rule().candidates.iter().any(has_api) {
+            let message =
+                "the Realtime API needs a backend with OpenAI's API, and this model's route has none";
+            return Err(Refusal::Untranslatable(Untranslatable::at("model", message)));
+        }
+        TurnSize::SMALLEST.apply(&mut self.0.call);
+        let (Admitted { state, mut admission }, client) = (self.admit(context).await?, ClientLink::default());
+        let failover = Failover::new(state.routed(), &client, admission.candidate, admission.skipped.clone());
+        let mut handshake = Handshake { state: &state, protocol, admission: &mut admission, context };
+        let socket = attempts::run(&mut handshake, failover).await.map_err(|error| {
+            context.failed_attempts.pop(); // The last failure is the outcome.
+            error.refusal
+        })?;
+        let candidate = &state.plan.rule.candidates[admission.candidate];
+        let backend_model = candidate.model(&state.call.peek.model).into_owned();
+        Ok(RealtimeLink {
+            backend: candidate.backend.name.clone(),
+            backend_model,
+            socket,
+            latest: Self(state),
+        })
+    }
+}
+
+impl Exchange for Handshake<'_> {
+    type Output = ProviderSocket;
+
+    async fn send(&mut self, failover: &Failover<'_>) -> Result<ProviderSocket, AttemptError> {
+        let (State { gateway, call, plan, .. }, index) = (self.state, failover.index);
+        let open = async {
+            admit::switch_candidate(self.admission, self.state.routed(), index, token_count::count_input)
+                .await?;
+            self.context.begin_attempt(&plan.rule, index, &call.peek.model);
+            let candidate = &plan.rule.candidates[index];
+            let model = candidate.model(&call.peek.model);
+            let path = objects::api(&candidate.backend).realtime_path(&model, self.protocol);
+            let keys = plan.config.upstream(candidate).and_then(|upstream| upstream.auth.keys.as_ref());
+            let key =
+                keys.and_then(|keys| keys.choose(&model, gateway.elapsed_ms())).map_or(0, |key| key.number());
+            let account = AccountClient::new(gateway, plan, call, index, key);
+            account.open_websocket(&path.map_err(Refusal::Untranslatable)?).await
+        };
+        open.await.map_err(|refusal| AttemptError::new(refusal, Cause::Backend))
+    }
+
+    /// A handshake has no body that could be changed.
+    fn amend(&mut self, _: Next, _: AttemptError) {}
+
+    fn end_attempt(&mut self, candidate: usize, error: &AttemptError) {
+        error.refusal.record_failover(candidate, self.context);
+    }
+}
+
+impl RealtimeLink {
+    /// The model's name that the client used.
+    pub fn model(&self) -> &str {
+        &self.latest.call().peek.model
+    }
+
+    pub fn backend_model(&self) -> &str {
+        &self.backend_model
+    }
+
+    /// Checks that the client may use another model within the session.
+    pub fn authorize_model(&self, model: &str) -> Result<(), Refusal> {
+        self.latest.caller().authorize(self.latest.rule(), model)
+    }
+
+    /// Authorizes an event that starts no response. `handshake` has the client's credentials.
+    pub async fn clear(
+        &mut self,
+        ingress: Ingress<'_>,
+        handshake: &Call,
+        event: Bytes,
+        context: &mut RequestContext,
+    ) -> Result<Cleared, Refusal> {
+        let next = session_content(self.model(), event);
+        let result = self.latest.authorize_next(ingress, handshake, next, context).await;
+        self.latest = self.latest.fork(); // Releases the event.
+        result.and_then(|()| self.pin()).map(|_| Cleared(()))
+    }
+
+    /// Checks that the client may still use the session's model and backend, and may send `event`. The event is empty if
+    /// the client has sent nothing.
+    pub async fn authorize(
+        &mut self,
+        ingress: Ingress<'_>,
+        handshake: &Call,
+        event: Bytes,
+        context: &mut RequestContext,
+    ) -> Result<Cleared, Refusal> {
+        let mut call = handshake.without_body();
+        call.listener = ingress.listener;
+        call.set_content(session_content(self.model(), event))?;
+        if context.span.is_none() {
+            context.span = ingress.gateway.telemetry.begin_span(&mut call.headers);
+        }
+        self.latest = ingress.authorize(call, context).await?.fork();
+        self.pin().map(|_| Cleared(()))
+    }
+
+    /// Reserves for one response to the event that was just authorized.
+    pub async fn admit(
+        &mut self,
+        _: &Cleared,
+        size: TurnSize,
+        context: &mut RequestContext,
+    ) -> Result<RealtimeTurn, Refusal> {
+        let (index, mut turn) = (self.pin()?, self.latest.fork());
+        size.apply(&mut turn.0.call);
+        let scarce = admit::scarce_budget(turn.0.routed(), index, MAX_CAP).await?;
+        turn.0.call.peek.output_cap = scarce.map(|_| MAX_CAP).or(size.output_tokens);
+        let Admitted { state, mut admission } = turn.admit(context).await?;
+        scarce.inspect(|budget| admission.record_cap(*budget));
+        context.begin_attempt(&state.plan.rule, index, &state.call.peek.model);
+        Ok(RealtimeTurn(SettlementGuard::new(admission, None, context.take())))
+    }
+
+    /// Forwards a client's event.
+    pub async fn send(&mut self, _: Cleared, event: String) -> Result<(), LinkLost> {
+        self.write(event).await
+    }
+
+    /// Stops a response, or the current one.
+    pub async fn cancel(&mut self, response_id: Option<&str>) -> Result<(), LinkLost> {
+        let mut event = json!({"type": "response.cancel"});
+        response_id.inspect(|id| event["response_id"] = (*id).into());
+        self.write(event.to_string()).await
+    }
+
+    /// Discards the audio that no response has read.
+    pub async fn clear_audio(&mut self) -> Result<(), LinkLost> {
+        self.write(json!({"type": "input_audio_buffer.clear"}).to_string()).await
+    }
+
+    /// The provider's next message. Cancel safe.
+    pub async fn next(&mut self) -> Result<Message, LinkLost> {
+        self.socket.stream.next().await.and_then(Result::ok).ok_or(LinkLost)
+    }
+
+    pub async fn close(&mut self) {
+        let _may_be_closed = timeout(CLOSE_TIMEOUT, self.socket.stream.close(None)).await;
+    }
+
+    async fn write(&mut self, event: String) -> Result<(), LinkLost> {
+        let sent = timeout(WRITE_TIMEOUT, self.socket.stream.send(Message::text(event))).await;
+        if matches!(sent, Ok(Ok(()))) { Ok(()) } else { Err(LinkLost) }
+    }
+
+    /// Finds the session's backend in the latest rule.
+    fn pin(&mut self) -> Result<usize, Refusal> {
+        let State { call, plan, .. } = &mut *self.latest.0;
+        plan.pinned = plan.rule.candidates.iter().position(|candidate| {
+            candidate.backend.name == self.backend && candidate.model(&call.peek.model) == self.backend_model
+        });
+        let reason = "the route no longer has it; open a new connection";
+        plan.pinned.ok_or_else(|| Refusal::Unreachable { backend: self.backend.to_string(), reason })
+    }
+}
+
+/// An event of a session with this model.
+pub(crate) fn session_content(model: &str, event: Bytes) -> CallContent {
+    CallContent { body: event, peek: Peek { model: model.to_owned(), stream: true, ..Peek::default() } }
+}
+
+impl RealtimeTurn {
+    /// Records that the provider has the request. Returns the max output tokens, if a budget limits them.
+    pub fn start(&mut self, size: TurnSize) -> Option<u64> {
+        let context = self.0.context();
+        (context.started, context.status) = (Instant::now(), StatusCode::OK);
+        let admission = self.0.admission.as_mut()?;
+        admission.start_attempt();
+        let reserved = admission.max_output()?;
+        if size.output_tokens.is_some() || reserved <= MAX_CAP {
+            return Some(reserved);
+        }
+        (!admission.covers_longest_response()).then_some(MAX_CAP)
+    }
+
+    pub const fn context(&self) -> &RequestContext {
+        &self.0.context
+    }
+
+    pub fn context_mut(&mut self) -> &mut RequestContext {
+        self.0.context()
+    }
+
+    /// Who pays for responses that the provider starts by itself and that cannot be admitted.
+    pub fn payer(&self, gateway: &Arc<Gateway>) -> Option<Payer> {
+        Payer::of(gateway, self.0.admission()?, self.context())
+    }
+
+    /// Releases a reservation that was never used.
+    pub fn release(mut self) {
+        self.0.context().take().discard();
+    }
+
+    /// Ends a turn for which the provider created no response. It costs nothing.
+    pub fn reject(mut self) {
+        self.0.admission.iter_mut().for_each(|admission| admission.fail_attempt(AttemptState::Rejected));
+        let context = self.0.context();
+        (context.status, context.end) = (StatusCode::BAD_REQUEST, EndReason::Refused("upstream_error"));
+    }
+
+    /// Records that the response is cancelled because it has reached its reservation.
+    pub fn record_truncation(&mut self) {
+        let exhausted = self.0.admission().map(Admission::exhausted_budget).unwrap_or_default();
+        self.0.context().record_truncation(exhausted);
+    }
+
+    /// Charges the response.
+    pub fn settle(mut self, stats: &ResponseStats, timing: OutputTiming, end: EndReason) {
+        let context = self.0.context();
+        if context.end != EndReason::Truncated {
+            context.end = end;
+        }
+        context.is_abandoned = false; // `end` says so already, and a truncation takes precedence.
+        self.0.finish_with(stats, timing);
+    }
+}

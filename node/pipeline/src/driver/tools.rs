@@ -1,0 +1,25 @@
+//! Gives an authorized MCP message its way to the route's servers.
+
+use std::sync::Arc;
+
+use tollgate_crds::McpEndpoint;
+
+use super::{Authorized, State};
+use crate::call::kind::Kind;
+use crate::send::tool_server::ToolServers;
+
+impl Authorized {
+    /// The servers of the MCPRoute that the call matched.
+    pub fn tool_servers(&self) -> Option<ToolServers> {
+        let Some(McpEndpoint::Servers(route)) = &self.http_rule()?.rule.mcp else { return None };
+        Some(ToolServers(Arc::clone(route)))
+    }
+
+    /// Makes the message a call of a tool at the server with this index. Budgets and prices match the tool's name as
+    /// they match a model's.
+    pub fn select_tool(&mut self, servers: &ToolServers, index: usize, tool: &str) {
+        let State { call, plan, .. } = &mut *self.0;
+        (plan.rule, call.kind) = (Arc::clone(&servers.0.rules[index]), Kind::ToolCall);
+        tool.clone_into(&mut call.peek.model);
+    }
+}

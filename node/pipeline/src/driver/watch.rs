@@ -1,0 +1,95 @@
+//! Authenticates the client of a long response again, so that the response ends when its key is revoked.
+
+use std::sync::Arc;
+use std::time::{Duration, Instant};
+
+use tokio::time::sleep;
+use tollgate_config::ActiveConfig;
+use tollgate_identity::consumer::Consumer;
+use tollgate_identity::token::TokenError;
+
+use super::identify;
+use crate::call::caller::Caller;
+use crate::call::plan::Matched;
+use crate::call::{Call, Ingress};
+use crate::gateway::Gateway;
+use crate::refusal::Refusal;
+use crate::route;
+
+/// The time between two looks at the configuration revision.
+const POLL_INTERVAL: Duration = Duration::from_secs(1);
+
+/// The time between two checks of a listener's credential, which can expire.
+const EXPIRY_INTERVAL: Duration = Duration::from_secs(20);
+
+/// What a stream carries.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Watched {
+    /// The response to a request. It may outlast the token and the route that it started with.
+    Call,
+    /// Server-initiated messages.
+    Listener,
+}
+
+/// The client of a response that is still running.
+pub(crate) struct Watch {
+    watched: Watched,
+    consumer: Consumer,
+    /// The call with its credentials.
+    original: Option<Arc<Call>>,
+    revision: u64,
+    checked: Instant,
+}
+
+/// What has become of a client.
+pub(crate) enum Verdict {
+    Unchanged,
+    /// It is still known, but its rule and its rights may have changed.
+    Renewed(Box<(Caller, Matched)>),
+    Revoked,
+}
+
+impl Watch {
+    /// Watches a caller that the configuration with this revision authenticated.
+    pub(crate) fn new(caller: &Caller, revision: u64, watched: Watched) -> Self {
+        let (consumer, original) = (caller.consumer.clone(), caller.original.clone());
+        Self { watched, consumer, original, revision, checked: Instant::now() }
+    }
+
+    /// Waits a moment, then authenticates the client if the result could differ. External authorization is not repeated.
+    pub(crate) async fn next(&mut self, gateway: &Arc<Gateway>) -> Verdict {
+        sleep(POLL_INTERVAL).await;
+        let (config, is_listener) = (gateway.config.latest(), self.watched == Watched::Listener);
+        if config.revision == self.revision && !(is_listener && self.checked.elapsed() >= EXPIRY_INTERVAL) {
+            return Verdict::Unchanged;
+        }
+        (self.revision, self.checked) = (config.revision, Instant::now());
+        match Box::pin(self.authenticate(gateway, &config)).await {
+            Err(Refusal::JwksUnavailable { .. }) => Verdict::Unchanged,
+            Err(Refusal::BadToken { reason }) if !is_listener && reason == TokenError::Expired.reason() => {
+                Verdict::Unchanged
+            }
+            Err(Refusal::ExpiredKey { .. }) | Ok(None) if !is_listener => Verdict::Unchanged,
+            Ok(Some(renewed)) if renewed.0.consumer.name() == self.consumer.name() => {
+                Verdict::Renewed(Box::new(renewed))
+            }
+            Ok(_) | Err(_) => Verdict::Revoked,
+        }
+    }
+
+    /// Returns `None` if no rule matches any more.
+    async fn authenticate(
+        &self,
+        gateway: &Arc<Gateway>,
+        config: &Arc<ActiveConfig>,
+    ) -> Result<Option<(Caller, Matched)>, Refusal> {
+        let Some(mut call) = self.original.as_deref().map(Call::without_body) else { return Ok(None) };
+        call.listener = config.snapshot.find_listener(call.inbound_port, &call.host);
+        if route::find(config, &call).is_none() {
+            return Ok(None);
+        }
+        let ingress = Ingress { gateway, config, listener: call.listener };
+        let (auth, matched) = identify::authenticate_for_rule(ingress, &mut call).await?;
+        Ok(matched.map(|matched| (auth.into_caller(), matched)))
+    }
+}

@@ -1,0 +1,76 @@
+//! Creates a checked batch at its provider, between reserving its job and recording its ID.
+
+use std::sync::Arc;
+
+use bytes::Bytes;
+use http::Method;
+use tollgate_api::endpoint::Endpoint;
+use tollgate_api::objects::batches;
+
+use super::{Job, ReserveError, no_quorum};
+use crate::billing::job::JobCost;
+use crate::objects::ids::Origin;
+use crate::refusal::Refusal;
+use crate::send::account::{AccountClient, AccountRequest, Payload};
+use crate::send::transport::CLOSED;
+
+/// A batch whose lines have passed the driver.
+pub struct Submission {
+    pub account: AccountClient,
+    pub origin: Origin,
+    pub path: Vec<String>,
+    pub body: Bytes,
+    /// The provider's ID of the input file, if the gateway uploaded it.
+    pub copy: Option<String>,
+    /// The API that the lines call.
+    pub endpoint: Endpoint,
+}
+
+impl Submission {
+    pub(crate) async fn run(self, mut job: Job, mut cost: JobCost) -> Result<Bytes, Refusal> {
+        let gateway = Arc::clone(&self.account.gateway);
+        let refusal =
+            match job.reserve(&mut cost, gateway.admission_wait() + gateway.limits.contention_wait).await {
+                Ok(()) => match self.send().await {
+                    Ok((batch, id)) => {
+                        job.start(gateway.cipher().encrypt(self.origin, &id)).await;
+                        return Ok(batch);
+                    }
+                    // The batch may exist, so its reservation stays.
+                    Err(
+                        refusal @ (Refusal::UpstreamTimeout { .. }
+                        | Refusal::InvalidResponse { .. }
+                        | Refusal::Unreachable { reason: CLOSED, .. }),
+                    ) => {
+                        return Err(refusal);
+                    }
+                    Err(refusal) => {
+                        job.release().await;
+                        refusal
+                    }
+                },
+                Err(ReserveError::Refused(refusal)) => refusal,
+                Err(ReserveError::Unknown) => {
+                    tokio::spawn(job.release());
+                    no_quorum("the cluster did not respond in time").into()
+                }
+            };
+        if let Some(copy) = &self.copy {
+            self.account.delete_file(copy).await;
+        }
+        Err(refusal)
+    }
+
+    /// Returns the new batch and the provider's ID of it.
+    async fn send(&self) -> Result<(Bytes, String), Refusal> {
+        let (segments, payload): (Vec<&str>, _) =
+            (self.path.iter().map(String::as_str).collect(), Payload::Json(self.body.clone()));
+        let response = self
+            .account
+            .send(AccountRequest { method: Method::POST, segments: &segments, query: &[], payload })
+            .await?;
+        let batch = self.account.collect(response.into_body()).await?;
+        let id = batches::id(&serde_json::from_slice(&batch).unwrap_or_default()).map(str::to_owned);
+        Ok((batch, id.ok_or_else(|| self.account.invalid("it is not a batch"))?))
+    }
+}

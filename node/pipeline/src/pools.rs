@@ -1,0 +1,311 @@
+//! The node's limited resources, and how much of each a principal holds.
+//!
+//! Anybody may use a pool while it has room, but a principal may hold only seven times what remains free. One principal
+//! alone gets 7/8 of a pool, several together nearly all of it, and a newcomer always finds room. This is the dynamic
+//! threshold of Choudhury and Hahne, "Dynamic queue length thresholds for shared-memory packet switches" (1998).
+
+use std::fmt;
+use std::hash::BuildHasher as _;
+use std::sync::atomic::{AtomicUsize, Ordering};
+use std::sync::{Arc, Mutex, PoisonError};
+
+use hashbrown::{DefaultHashBuilder, HashMap};
+
+/// A principal may hold this many times what is free.
+const SHARE_FACTOR: usize = 7;
+const SHARDS: usize = 16;
+
+/// What a pool limits.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Resource {
+    /// Bytes of request bodies, with their copies and buffers.
+    Memory,
+    Requests,
+    Connections,
+    /// Requests that wait for quota that other requests have reserved.
+    Waiters,
+    /// MCP streams for server-initiated messages.
+    Streams,
+}
+
+/// A limit that all callers of a node share.
+#[derive(Debug)]
+pub struct Pool {
+    resource: Resource,
+    limit: usize,
+    /// What any principal may hold while the pool has room.
+    min_share: usize,
+    used: AtomicUsize,
+}
+
+/// A part of a pool. It is released on drop.
+#[derive(Debug)]
+pub struct Permit {
+    pool: Arc<Pool>,
+    principal: Option<Principal>,
+    amount: usize,
+}
+
+/// What one consumer holds on this node, by resource.
+#[derive(Clone, Debug, Default)]
+pub struct Principal(Arc<[AtomicUsize; Resource::Streams as usize + 1]>);
+
+/// The principals that hold anything, by name.
+#[derive(Default)]
+pub(crate) struct Principals {
+    hasher: DefaultHashBuilder,
+    shards: [Mutex<HashMap<Box<str>, Principal>>; SHARDS],
+}
+
+/// Why a permit was refused.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct Full {
+    pub resource: Resource,
+    pub limit: usize,
+    pub shortage: Shortage,
+}
+
+/// What prevents a permit.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Shortage {
+    /// The pool is used up.
+    Node,
+    /// The rest of the pool is kept for other principals.
+    Share,
+    /// The permit alone would exceed what one principal may hold.
+    Never { needed: usize },
+}
+
+/// Whether a principal may hold `held` of a pool of which `free` then remains.
+pub(crate) const fn is_fair_share(held: usize, free: usize) -> bool {
+    held <= free.saturating_mul(SHARE_FACTOR)
+}
+
+impl Pool {
+    /// A pool of countable things, of which any principal may hold one.
+    pub fn new(resource: Resource, limit: usize) -> Arc<Self> {
+        Self::with_min_share(resource, limit, 1)
+    }
+
+    pub(crate) fn with_min_share(resource: Resource, limit: usize, min_share: usize) -> Arc<Self> {
+        Arc::new(Self { resource, limit, min_share, used: AtomicUsize::new(0) })
+    }
+
+    pub const fn limit(&self) -> usize {
+        self.limit
+    }
+
+    pub fn used(&self) -> usize {
+        self.used.load(Ordering::Relaxed)
+    }
+
+    /// A permit for nothing yet, and for nobody.
+    pub fn empty_permit(self: &Arc<Self>) -> Permit {
+        Permit { pool: Arc::clone(self), principal: None, amount: 0 }
+    }
+
+    /// Takes one unit. Without a principal, only the pool's limit applies.
+    pub fn take(self: &Arc<Self>, principal: Option<&Principal>) -> Result<Permit, Full> {
+        let mut permit = Permit { pool: Arc::clone(self), principal: principal.cloned(), amount: 0 };
+        permit.grow(1).map(|()| permit)
+    }
+
+    fn allows(&self, held: usize, used: usize) -> bool {
+        held <= self.min_share || is_fair_share(held, self.limit.saturating_sub(used))
+    }
+}
+
+impl Permit {
+    pub const fn amount(&self) -> usize {
+        self.amount
+    }
+
+    /// Another permit of the same pool and principal, for nothing yet.
+    #[must_use]
+    pub fn sibling(&self) -> Self {
+        Self { pool: Arc::clone(&self.pool), principal: self.principal.clone(), amount: 0 }
+    }
+
+    /// Another permit of the same pool and principal, for `amount`.
+    pub fn more(&self, amount: usize) -> Result<Self, Full> {
+        let mut permit = self.sibling();
+        permit.grow(amount).map(|()| permit)
+    }
+
+    /// The same amount again, for work that outlives the holder of this permit.
+    #[must_use]
+    pub(crate) fn duplicate(&self) -> Self {
+        let mut permit = self.sibling();
+        permit.grow_anyway(self.amount);
+        permit
+    }
+
+    /// Adds `amount`, or nothing if that fails. A concurrent call may see the addition before it is undone and fail
+    /// too early, but no limit is exceeded.
+    pub fn grow(&mut self, amount: usize) -> Result<(), Full> {
+        let before = self.amount;
+        let (held, used) = self.add(amount);
+        let result = self.check(held, used);
+        if result.is_err() {
+            self.shrink_to(before);
+        }
+        result
+    }
+
+    /// Adds what is in use already, even beyond the limits.
+    pub fn grow_anyway(&mut self, amount: usize) {
+        self.add(amount);
+    }
+
+    /// Releases all but `amount`.
+    pub fn shrink_to(&mut self, amount: usize) {
+        let released = self.amount.saturating_sub(amount);
+        if released > 0 {
+            self.amount -= released;
+            self.pool.used.fetch_sub(released, Ordering::Relaxed);
+            self.held().inspect(|held| _ = held.fetch_sub(released, Ordering::Relaxed));
+        }
+    }
+
+    /// Counts the permit for `principal` from now on. If that fails, it counts for nobody.
+    pub(crate) fn assign(&mut self, principal: &Principal) -> Result<(), Full> {
+        self.held().inspect(|held| _ = held.fetch_sub(self.amount, Ordering::Relaxed));
+        let counter = &principal.0[self.pool.resource as usize];
+        let held = counter.fetch_add(self.amount, Ordering::Relaxed) + self.amount;
+        let result = if self.amount == 0 { Ok(()) } else { self.check(Some(held), self.pool.used()) };
+        if result.is_err() {
+            counter.fetch_sub(self.amount, Ordering::Relaxed);
+        }
+        self.principal = result.is_ok().then(|| principal.clone());
+        result
+    }
+
+    pub(crate) const fn principal(&self) -> Option<&Principal> {
+        self.principal.as_ref()
+    }
+
+    fn held(&self) -> Option<&AtomicUsize> {
+        self.principal.as_ref().map(|principal| &principal.0[self.pool.resource as usize])
+    }
+
+    /// Returns what the principal and everybody then hold.
+    fn add(&mut self, amount: usize) -> (Option<usize>, usize) {
+        self.amount += amount;
+        let held = self.held().map(|held| held.fetch_add(amount, Ordering::Relaxed) + amount);
+        (held, self.pool.used.fetch_add(amount, Ordering::Relaxed) + amount)
+    }
+
+    fn check(&self, held: Option<usize>, used: usize) -> Result<(), Full> {
+        let pool = &*self.pool;
+        let fits =
+            |held: Option<usize>, used| used <= pool.limit && held.is_none_or(|held| pool.allows(held, used));
+        let shortage = if fits(held, used) {
+            return Ok(());
+        } else if self.amount > 1 && !fits(held.map(|_| self.amount), self.amount) {
+            Shortage::Never { needed: self.amount }
+        } else if used > pool.limit {
+            Shortage::Node
+        } else {
+            Shortage::Share
+        };
+        Err(Full { resource: pool.resource, limit: pool.limit, shortage })
+    }
+}
+
+impl Drop for Permit {
+    fn drop(&mut self) {
+        self.shrink_to(0);
+    }
+}
+
+impl Principals {
+    pub(crate) fn get(&self, name: &str) -> Principal {
+        let index = usize::from(self.hasher.hash_one(name).to_le_bytes()[3]) % SHARDS;
+        let mut shard = self.shards[index].lock().unwrap_or_else(PoisonError::into_inner);
+        if let Some(principal) = shard.get(name) {
+            return principal.clone();
+        }
+        // Idle principals are removed before the map would grow, which costs constant time per insertion.
+        if shard.len() == shard.capacity() {
+            shard.retain(|_, principal| Arc::strong_count(&principal.0) > 1);
+            let active = shard.len();
+            shard.reserve(active.max(SHARDS));
+        }
+        shard.entry(name.into()).or_default().clone()
+    }
+}
+
+impl fmt::Display for Full {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let limit = self.limit;
+        let unit = match self.resource {
+            Resource::Memory => "bytes for request bodies",
+            Resource::Requests => "concurrent requests",
+            Resource::Connections => "connections",
+            Resource::Waiters => "waiting requests",
+            Resource::Streams => "open streams",
+        };
+        match self.shortage {
+            Shortage::Node => write!(f, "this node has reached its limit of {limit} {unit}; try again"),
+            Shortage::Share => write!(
+                f,
+                "you have reached your share of this node's limit of {limit} {unit}; try again when some of your requests have ended"
+            ),
+            Shortage::Never { needed } => write!(
+                f,
+                "this request and its copies need {needed} bytes, which is more than one caller's share of this node's {limit} {unit}"
+            ),
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_principal_leaves_room_for_the_others() {
+        let (pool, principals) = (Pool::with_min_share(Resource::Memory, 800, 10), Principals::default());
+        let mut permits = Vec::new();
+        #[rustfmt::skip]
+        let steps = [
+            // who      amount  shortage                                why
+            (Some("a"), 701,    Some(Shortage::Never { needed: 701 }),  "more than 7/8, even of an empty pool"),
+            (Some("a"), 700,    None,                                   "refused bytes were not counted"),
+            (Some("a"), 1,      Some(Shortage::Share),                  "the rest is for others"),
+            (Some("b"), 88,     Some(Shortage::Share),                  "more than 7/8 of the rest"),
+            (Some("b"), 87,     None,                                   "7/8 of the rest"),
+            (Some("c"), 10,     None,                                   "the min share needs only room"),
+            (None,      4,      Some(Shortage::Node),                   "one byte too many"),
+            (None,      3,      None,                                   "the whole limit can be used"),
+        ];
+        for (who, amount, shortage, why) in steps {
+            let mut permit = pool.empty_permit();
+            who.inspect(|who| permit.assign(&principals.get(who)).unwrap());
+            assert_eq!(permit.grow(amount).err().map(|full| full.shortage), shortage, "{why}");
+            permits.push(permit);
+        }
+        drop(permits);
+        assert_eq!(pool.used(), 0);
+    }
+
+    #[test]
+    fn an_assigned_permit_counts_toward_the_share() {
+        let (pool, principal) = (Pool::new(Resource::Connections, 8), Principal::default());
+        let mut permits: Vec<_> = (0..8).map(|_| pool.take(None).unwrap()).collect();
+        assert_eq!(permits[0].assign(&principal), Ok(()), "the first one needs no free room");
+        assert_eq!(permits[1].assign(&principal).unwrap_err().shortage, Shortage::Share);
+        permits.pop();
+        assert!(permits[1..].iter_mut().all(|permit| permit.assign(&principal).is_ok()));
+        assert_eq!(pool.take(Some(&principal)).unwrap_err().shortage, Shortage::Share);
+    }
+
+    #[test]
+    fn idle_principals_are_forgotten() {
+        let (pool, principals) = (Pool::new(Resource::Requests, 2), Principals::default());
+        let _held = pool.take(Some(&principals.get("busy"))).unwrap();
+        (0..100_000).for_each(|number| drop(principals.get(&number.to_string())));
+        assert!(principals.shards.iter().all(|shard| shard.lock().unwrap().len() < 100));
+        assert!(pool.take(Some(&principals.get("busy"))).is_err(), "what it holds is remembered");
+    }
+}

@@ -1,0 +1,211 @@
+//! Decides what follows a failed attempt: another address, API, field, key or backend, or the end. It is pure: the
+//! driver's attempt loop supplies the facts and acts on the result.
+
+/// The max number of API keys that are tried at one backend when keys are rejected or rate limited.
+const MAX_KEYS: u32 = 8;
+/// The max number of retries after a backend rejects fields that the gateway added.
+const MAX_FIELD_RETRIES: u32 = 3;
+/// If a backend rejects the gateway's output cap as too high, it is halved within these limits.
+const MIN_CAP: u64 = 1_024;
+const MAX_CAP: u64 = 65_536;
+
+/// What a failure is attributed to.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Cause {
+    /// The request is invalid, or its deadline has passed.
+    Request,
+    /// The prompt is too long for this model.
+    ContextOverflow,
+    /// The API key is rejected or rate limited, and the backend has another.
+    Key,
+    /// Like `Key`, but reported within a 200 response, which may have been charged.
+    KeyInResponse,
+    /// The backend closed a pooled connection without reading the request.
+    StaleConnection,
+    /// This backend cannot serve the request for now, for example after a rate limit or a timeout.
+    Backend,
+    /// The same backend may succeed later.
+    Transient,
+}
+
+/// A change to the request that may help at the same backend.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Remedy {
+    /// The backend has another address.
+    Address,
+    /// The backend does not serve the path, and the request can be translated to Chat Completions.
+    ChatApi,
+    /// The backend rejected this output cap of the gateway's as too high.
+    SmallerCap(u64),
+    /// The backend rejected fields that the gateway added.
+    FewerFields,
+}
+
+/// What the call could still turn to.
+#[derive(Clone, Copy, Debug, Default)]
+pub(crate) struct Alternatives {
+    /// The max number of attempts after the first. `None` if the client is gone, or for a part of an attempt.
+    pub(crate) max_retries: Option<u32>,
+    /// False if only one account has the call's stored objects.
+    pub(crate) may_change_key: bool,
+    /// The best candidate that has not been tried.
+    pub(crate) backend: Option<usize>,
+    /// The best context window fallback, unless they are in use already.
+    pub(crate) larger_context: Option<usize>,
+}
+
+/// The next thing to try.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Next {
+    Address,
+    ChatApi,
+    Cap(u64),
+    FewerFields,
+    Key,
+    /// A new attempt at the same backend, at once.
+    Again,
+    /// The same after a backoff. It adds to the backend's load, so the node's retry budget must allow it.
+    AgainLater,
+    Backend(usize),
+    LargerContext(usize),
+    End,
+}
+
+/// What a call has tried so far.
+#[derive(Clone, Copy, Debug, Default)]
+pub(crate) struct Retries {
+    /// The attempts after the first. An attempt has one backend and one reservation.
+    attempts: u32,
+    /// The further keys within this attempt.
+    keys: u32,
+    /// The retries with fewer fields with this key.
+    fields: u32,
+    /// The prompt exceeded a context window, so only context window fallbacks are eligible.
+    pub(crate) needs_larger_context: bool,
+}
+
+impl Next {
+    /// Whether the attempt is over, so that it is charged and logged.
+    pub(crate) const fn ends_attempt(self) -> bool {
+        match self {
+            Self::Address | Self::ChatApi | Self::Cap(_) | Self::FewerFields | Self::Key => false,
+            Self::Again | Self::AgainLater | Self::Backend(_) | Self::LargerContext(_) | Self::End => true,
+        }
+    }
+}
+
+impl Retries {
+    /// Whether another attempt is allowed.
+    pub(crate) fn has_more(&self, max_retries: Option<u32>) -> bool {
+        max_retries.is_some_and(|max| self.attempts < max)
+    }
+
+    /// Decides, and counts the decision.
+    pub(crate) fn next(&mut self, cause: Cause, remedy: Option<Remedy>, alternatives: Alternatives) -> Next {
+        let next = self.decide(cause, remedy, alternatives);
+        *self = match next {
+            Next::Address | Next::ChatApi | Next::Cap(_) | Next::End => *self,
+            Next::FewerFields => Self { fields: self.fields + 1, ..*self },
+            Next::Key => Self { keys: self.keys + 1, fields: 0, ..*self },
+            Next::Again | Next::AgainLater | Next::Backend(_) => {
+                Self { attempts: self.attempts + 1, keys: 0, fields: 0, ..*self }
+            }
+            Next::LargerContext(_) => Self { needs_larger_context: true, ..Self::default() },
+        };
+        next
+    }
+
+    fn decide(&self, cause: Cause, remedy: Option<Remedy>, alternatives: Alternatives) -> Next {
+        match remedy {
+            Some(Remedy::Address) if cause == Cause::Transient => return Next::Address,
+            Some(Remedy::ChatApi) => return Next::ChatApi,
+            Some(Remedy::SmallerCap(cap)) if cap > MIN_CAP => return Next::Cap((cap / 2).min(MAX_CAP)),
+            Some(Remedy::FewerFields) if self.fields < MAX_FIELD_RETRIES => return Next::FewerFields,
+            Some(Remedy::Address | Remedy::SmallerCap(_) | Remedy::FewerFields) | None => {}
+        }
+        let Alternatives { max_retries, may_change_key, backend, larger_context } = alternatives;
+        match (cause, backend) {
+            (Cause::Key, _) if may_change_key && self.keys + 1 < MAX_KEYS => Next::Key,
+            (Cause::Request, _) => Next::End,
+            (Cause::ContextOverflow, _) if !self.needs_larger_context => {
+                larger_context.filter(|_| max_retries.is_some()).map_or(Next::End, Next::LargerContext)
+            }
+            _ if !self.has_more(max_retries) => Next::End,
+            (Cause::KeyInResponse, _) if self.attempts == 0 => Next::Again,
+            (Cause::StaleConnection, _) => Next::Again,
+            (_, Some(index)) => Next::Backend(index),
+            (Cause::Transient, None) if self.attempts == 0 => Next::AgainLater,
+            (_, None) => Next::End,
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use Cause::{Backend, ContextOverflow, Key, KeyInResponse, Request, StaleConnection, Transient};
+
+    use super::*;
+
+    const ALONE: Alternatives =
+        Alternatives { max_retries: Some(3), may_change_key: true, backend: None, larger_context: None };
+    const TWO: Alternatives = Alternatives { backend: Some(1), ..ALONE };
+    const LARGER: Alternatives = Alternatives { larger_context: Some(2), ..TWO };
+    const BOUND: Alternatives = Alternatives { may_change_key: false, ..ALONE };
+    const GONE: Alternatives = Alternatives { max_retries: None, ..LARGER };
+    const NO_RETRIES: Alternatives = Alternatives { max_retries: Some(0), ..LARGER };
+
+    #[test]
+    fn the_first_failure() {
+        let cap = |tokens| Some(Remedy::SmallerCap(tokens));
+        #[rustfmt::skip]
+        let rows = [
+            // cause          remedy                     alternatives next                    why
+            (Request,         None,                      LARGER,     Next::End,              "no backend takes an invalid request"),
+            (Request,         cap(8_192),                TWO,        Next::Cap(4_096),       "the cap was the gateway's"),
+            (Request,         cap(1_000_000),            TWO,        Next::Cap(65_536),      "no model writes more"),
+            (Request,         cap(1_024),                TWO,        Next::End,              "every model writes that much"),
+            (Request,         Some(Remedy::FewerFields), NO_RETRIES, Next::FewerFields,      "the gateway's own fields are no retry"),
+            (Backend,         Some(Remedy::ChatApi),     TWO,        Next::ChatApi,          "another API comes before another backend"),
+            (Transient,       Some(Remedy::Address),     TWO,        Next::Address,          "so does another address"),
+            (Backend,         Some(Remedy::Address),     TWO,        Next::Backend(1),       "but not after a timeout"),
+            (Key,             None,                      TWO,        Next::Key,              "and another key"),
+            (Key,             None,                      BOUND,      Next::End,              "only this key has the objects"),
+            (KeyInResponse,   None,                      TWO,        Next::Again,            "it needs a new reservation"),
+            (StaleConnection, None,                      TWO,        Next::Again,            "the backend is healthy"),
+            (Backend,         None,                      TWO,        Next::Backend(1),       "failover"),
+            (Backend,         None,                      ALONE,      Next::End,              "a rate limit is not retried"),
+            (Transient,       None,                      TWO,        Next::Backend(1),       "failover comes first"),
+            (Transient,       None,                      ALONE,      Next::AgainLater,       "the only backend gets a second try"),
+            (Transient,       None,                      NO_RETRIES, Next::End,              "the policy forbids it"),
+            (Transient,       None,                      GONE,       Next::End,              "nobody waits for the response"),
+            (ContextOverflow, None,                      LARGER,     Next::LargerContext(2), "a larger model"),
+            (ContextOverflow, None,                      NO_RETRIES, Next::LargerContext(2), "which is no retry"),
+            (ContextOverflow, None,                      GONE,       Next::End,              "nobody waits for it"),
+            (ContextOverflow, None,                      TWO,        Next::End,              "the other backend has the same model"),
+        ];
+        for (cause, remedy, alternatives, next, why) in rows {
+            assert_eq!(Retries::default().next(cause, remedy, alternatives), next, "{why}");
+        }
+    }
+
+    #[test]
+    fn a_repeated_failure_ends() {
+        #[rustfmt::skip]
+        let rows = [
+            // cause          remedy                     alternatives sends  why
+            (Backend,         None,                      TWO,        4,     "three retries"),
+            (StaleConnection, None,                      ALONE,      4,     "stale connections count as retries"),
+            (Transient,       None,                      ALONE,      2,     "one retry at the same backend"),
+            (KeyInResponse,   None,                      ALONE,      2,     "one retry with another key"),
+            (Key,             None,                      ALONE,      8,     "eight keys"),
+            (Key,             None,                      TWO,        32,    "eight keys at each of four backends"),
+            (Request,         Some(Remedy::FewerFields), TWO,        4,     "three sets of fields"),
+            (ContextOverflow, None,                      LARGER,     5,     "the fallbacks have retries of their own"),
+        ];
+        for (cause, remedy, alternatives, sends, why) in rows {
+            let mut retries = Retries::default();
+            let last = (1..100).find(|_| retries.next(cause, remedy, alternatives) == Next::End);
+            assert_eq!(last, Some(sends), "{why}");
+        }
+    }
+}
