@@ -4,6 +4,7 @@
 //! node combines them.
 
 mod commands;
+mod dispatch;
 mod listen;
 mod settings;
 mod startup;

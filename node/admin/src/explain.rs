@@ -13,9 +13,7 @@ use tollgate_config::budgets::wait_until_reconciled;
 use tollgate_crds::{BudgetRequest, CompiledBudget, ConsumerTable, KeyRejection, Rule, Snapshot};
 use tollgate_ledger::query::matches_name;
 use tollgate_ledger::survey::BucketUsage;
-use tollgate_pipeline::driver::DryRun;
-use tollgate_pipeline::driver::Named;
-use tollgate_pipeline::driver::Sample;
+use tollgate_pipeline::driver::{DryRun, Named, Sample};
 use tollgate_pipeline::gateway::Gateway;
 use tollgate_pipeline::refusal::Refusal;
 use tollgate_pipeline::refusal::budget::BudgetRefusal;
@@ -70,7 +68,7 @@ struct MatchedRoute {
 
 #[derive(Serialize, JsonSchema)]
 struct Caller {
-    consumer: String,
+    pub consumer: String,
     team: Option<String>,
     key: Option<String>,
 }

@@ -33,7 +33,7 @@ pub(super) struct Forecast {
 
 /// A bucket's spending so far and its projection. Costs are in nano-USD.
 #[derive(Serialize, JsonSchema)]
-pub(super) struct BucketForecast {
+pub(crate) struct BucketForecast {
     budget: String,
     r#for: String,
     /// The name of the budget's unit.
@@ -125,7 +125,7 @@ fn unused(cluster: &Cluster, selection: &Selection, used: &[BucketUsage]) -> Vec
     unused
 }
 
-pub(super) fn bucket_forecast(cluster: &Cluster, status: &BucketUsage) -> BucketForecast {
+pub(crate) fn bucket_forecast(cluster: &Cluster, status: &BucketUsage) -> BucketForecast {
     let BucketUsage { budget, bucket: (_, bucket), window, spent, allowed } = status;
     let burn = status.burn(cluster);
     let forecast = status.forecast(cluster, &burn);

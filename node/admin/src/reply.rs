@@ -36,7 +36,7 @@ pub struct Json<T, const STATUS: u16 = 200>(pub(super) T);
 pub(super) type Accepted<T> = Json<T, 202>;
 
 /// The result of a handler that returns JSON and can fail.
-pub(super) type JsonResult<T> = Result<Json<T>, ApiError>;
+pub(crate) type JsonResult<T> = Result<Json<T>, ApiError>;
 
 /// Why a request failed.
 #[derive(Debug, Serialize, JsonSchema)]

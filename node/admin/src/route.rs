@@ -86,17 +86,17 @@ pub(super) enum Values {
 pub struct Call {
     pub(super) admin: Arc<Admin>,
     pub(super) principal: Principal,
-    pub(super) headers: HeaderMap,
+    pub headers: HeaderMap,
     /// The caller's name and address, for the audit log.
     pub(super) operator: String,
-    pub(super) uri: Uri,
+    pub uri: Uri,
     /// The decoded path parameters, in order.
     pub(super) path: Vec<String>,
-    pub(super) body: RequestBody,
+    pub body: RequestBody,
 }
 
 /// A request body that has not been read yet.
-pub(super) struct RequestBody {
+pub struct RequestBody {
     /// In lower case, without parameters.
     pub(super) media_type: String,
     pub(super) stream: Body,

@@ -32,7 +32,7 @@ pub(super) struct Caller {
     pub(super) organization: String,
     pub(super) team: String,
     pub(super) user: String,
-    pub(super) consumer: String,
+    pub consumer: String,
 }
 
 /// The callers in the recent ledger, and when they expire.

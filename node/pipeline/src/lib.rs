@@ -12,35 +12,40 @@
 #![allow(missing_docs, reason = "the crate is internal, and a field whose name says enough has no comment")]
 #![allow(clippy::missing_panics_doc, reason = "each `expect` says why it cannot fail")]
 
-pub mod accept;
-pub mod admit;
+mod accept;
+mod admit;
 mod authenticate;
 mod authorize;
 mod billing;
 pub mod call;
 mod detach;
-pub mod dispatch;
 pub mod driver;
 pub mod gateway;
-mod headers;
+pub mod headers;
 pub mod history;
 mod inspect;
 pub mod jobs;
-pub mod mcp;
 pub mod objects;
 pub mod peer;
-mod pools;
-pub mod protocols;
+pub mod pools;
 pub mod quota;
 pub mod refusal;
 mod relay;
 mod retry;
-pub mod route;
+mod route;
 mod send;
 mod settle;
 pub mod shared_health;
 mod timeouts;
 mod translate;
 
+pub use billing::AttemptState;
+pub use relay::unmetered::{NextFrame, Source, ToolStream, Unmetered};
+pub use relay::{ResponseBody, disable_proxy_buffering, filter};
+pub use route::placement::in_rule;
+pub use route::{items, path};
+pub use send::account::{AccountClient, AccountRequest, Payload, TIMEOUT};
+pub use send::tool_server::{ToolError, ToolRequest, ToolServer, ToolServers};
+pub use settle::Charge;
 /// Calls an identity provider, and carries no content.
 pub use tollgate_upstream::exchange_token;

@@ -134,7 +134,7 @@ fn costs(stats: &ResponseStats, context: &RequestContext) -> Vec<(String, Result
 
 /// A response that is being metered.
 pub(crate) struct Metered {
-    pub response: ModelResponse,
+    pub(crate) response: ModelResponse,
 
     pub(crate) timing: OutputTiming,
 }

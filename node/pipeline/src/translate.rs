@@ -16,10 +16,10 @@ use crate::headers::{beta_flags, complete_headers, filter_betas, forwarded_heade
 /// The client's side of a translation.
 #[derive(Clone, Copy)]
 pub(crate) struct ClientRequest<'a> {
-    pub call: &'a Call,
-    pub endpoint: Endpoint,
+    pub(crate) call: &'a Call,
+    pub(crate) endpoint: Endpoint,
     /// The client's body, or one part of a batch that was split.
-    pub body: &'a Bytes,
+    pub(crate) body: &'a Bytes,
 }
 
 /// Builds the upstream request for `candidate`.

@@ -3,7 +3,7 @@
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 use std::sync::{Arc, OnceLock};
 
-use tollgate_pipeline::protocols::websocket::Session;
+use tollgate_protocols::websocket::Session;
 
 /// Shared by all tasks of one connection. They run on one thread, so relaxed ordering is sufficient.
 #[derive(Default)]

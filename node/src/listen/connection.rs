@@ -24,13 +24,13 @@ use tokio::net::TcpStream;
 use tokio_rustls::TlsAcceptor;
 use tollgate_crds::{InboundPort, Protocol};
 use tollgate_pipeline::call::Incoming;
-use tollgate_pipeline::dispatch;
-use tollgate_pipeline::protocols::websocket::Session;
+use tollgate_protocols::websocket::Session;
 
 use super::activity::Activity;
 use super::linger::Lingering;
 use super::write_timeout::WriteTimeout;
 use super::{Address, ListenerContext};
+use crate::dispatch;
 
 const HANDSHAKE_TIMEOUT: Duration = Duration::from_secs(10);
 /// The first byte of every TLS connection: a handshake record (RFC 8446, section 5.1).

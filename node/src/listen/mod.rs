@@ -19,7 +19,7 @@ use std::time::Duration;
 use tokio::net::{TcpListener, TcpStream};
 use tokio::sync::{Semaphore, watch};
 use tollgate_config::ActiveConfig;
-use tollgate_pipeline::mcp::McpGateway;
+use tollgate_mcp::McpGateway;
 use tollgate_runtime::tasks::Spawner;
 use tollgate_runtime::workers::Workers;
 

@@ -39,13 +39,13 @@ pub(crate) struct JobCost {
 pub(crate) struct JobCharges {
     /// The budget's name and the reserved amount, for each part of the reservation.
     parts: Vec<(String, Amount)>,
-    pub models: Vec<ModelCharge>,
+    pub(crate) models: Vec<ModelCharge>,
 }
 
 /// How a job's requests to one model are charged.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub(crate) struct ModelCharge {
-    pub requested: String,
+    pub(crate) requested: String,
     upstream: String,
     key: RowKey,
     /// The indexes of the parts that cover the model.
@@ -65,7 +65,7 @@ pub(crate) struct JobUsage {
     /// One amount per part.
     pub(crate) actual: Vec<Amount>,
     /// One row per model.
-    pub rows: Vec<(RowKey, Row)>,
+    pub(crate) rows: Vec<(RowKey, Row)>,
 }
 
 impl JobCost {
@@ -219,8 +219,8 @@ impl Admission {
 
 /// Adds up the responses of a job.
 pub(crate) struct JobMeter<'a> {
-    pub member: &'a Member,
-    pub config: &'a ActiveConfig,
+    pub(crate) member: &'a Member,
+    pub(crate) config: &'a ActiveConfig,
     pub(crate) served_by: (&'a Rule, usize),
     pub(crate) charges: &'a JobCharges,
     pub(crate) is_batch: bool,

@@ -11,9 +11,9 @@ use tollgate_ratelimit::{Certainty, Usage};
 /// The usage of a request, and how reliable that number is.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct MeteredUsage {
-    pub usage: Usage,
+    pub(crate) usage: Usage,
     /// Usage that has its own price but no column in the ledger.
-    pub extra: ExtraUsage,
+    pub(crate) extra: ExtraUsage,
     pub(crate) certainty: Certainty,
 }
 

@@ -54,9 +54,9 @@ pub(crate) struct Admission {
     /// Boxed, because it is large and moves through every step.
     pub(crate) active: Option<Box<ActiveReservation>>,
     /// The index of the candidate that the reservation is for.
-    pub candidate: usize,
+    pub(crate) candidate: usize,
     /// Candidates to skip: those that a budget refused, and context window fallbacks.
-    pub skipped: Tried,
+    pub(crate) skipped: Tried,
     pub(crate) attempt: AttemptState,
     /// Set when the current attempt's request body starts to go out.
     pub(crate) was_sent: Arc<AtomicBool>,

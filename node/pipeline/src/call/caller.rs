@@ -28,7 +28,7 @@ pub struct Caller {
 
 impl Caller {
     /// Whether an MCP request had an `Authorization` header before authentication.
-    pub(crate) fn sent_authorization(&self) -> bool {
+    pub fn sent_authorization(&self) -> bool {
         self.original
             .as_ref()
             .is_some_and(|request| request.headers.contains_key(http::header::AUTHORIZATION))
@@ -45,12 +45,12 @@ impl Caller {
     }
 
     /// Checks that the consumer and its key are both allowed to use `model` through `rule`.
-    pub(crate) fn authorize(&self, rule: &Rule, model: &str) -> Result<(), Refusal> {
+    pub fn authorize(&self, rule: &Rule, model: &str) -> Result<(), Refusal> {
         self.refuse(self.allowlists().find_map(|allowed| allowed.check(rule, model).err()), model)
     }
 
     /// Like `authorize`, whatever the model.
-    pub(crate) fn authorize_route(&self, rule: &Rule) -> Result<(), Refusal> {
+    pub fn authorize_route(&self, rule: &Rule) -> Result<(), Refusal> {
         let mut reasons = self.allowlists().filter_map(|allowed| allowed.check(rule, "").err());
         self.refuse(reasons.find(|reason| *reason != Forbidden::Model), "")
     }
@@ -63,11 +63,11 @@ impl Caller {
     }
 
     /// Whether the consumer or its key may use only some models.
-    pub(crate) fn limits_models(&self) -> bool {
+    pub fn limits_models(&self) -> bool {
         self.allowlists().any(Allowlist::limits_models)
     }
 
-    pub(crate) fn allowlists(&self) -> impl Iterator<Item = &Allowlist> {
+    pub fn allowlists(&self) -> impl Iterator<Item = &Allowlist> {
         let of_consumer = self.consumer.authenticated().map(|consumer| &consumer.allowlist);
         of_consumer.into_iter().chain(self.allowed.as_deref())
     }

@@ -1,10 +1,10 @@
 //! A call, and what the steps know about it. Steps import these types instead of each other.
 
-pub(crate) mod caller;
+pub mod caller;
 pub(crate) mod choice;
-pub(crate) mod kind;
-pub(crate) mod plan;
-pub(crate) mod response;
+pub mod kind;
+pub mod plan;
+pub mod response;
 pub(crate) mod upstream_request;
 
 use std::net::{IpAddr, SocketAddr};
@@ -27,10 +27,10 @@ use crate::refusal::Refusal;
 use kind::Kind;
 
 /// The header by which rules match the model. It is set from the body and replaces any value that the client sent.
-pub(crate) const MODEL_HEADER: HeaderName = HeaderName::from_static("x-ai-eg-model");
+pub const MODEL_HEADER: HeaderName = HeaderName::from_static("x-ai-eg-model");
 
 /// Model names are stored in logs, metric labels and the ledger, so their length is limited.
-pub(crate) const MAX_MODEL_BYTES: usize = 256;
+pub const MAX_MODEL_BYTES: usize = 256;
 
 /// A request as received from a listener.
 pub struct Incoming {

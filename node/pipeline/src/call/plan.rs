@@ -15,18 +15,18 @@ use crate::objects::scope::{Involvement, Scope};
 /// The matched rule and the caller, from which the later steps choose a backend.
 #[derive(Clone)]
 pub(crate) struct Plan {
-    pub config: Arc<ActiveConfig>,
-    pub rule: Arc<Rule>,
-    pub caller: Caller,
+    pub(crate) config: Arc<ActiveConfig>,
+    pub(crate) rule: Arc<Rule>,
+    pub(crate) caller: Caller,
     /// The billing options that the client requested, such as a service tier.
     pub(crate) terms: BillingTerms,
     /// The only candidate that can serve the call, because it has the session or the object.
     pub(crate) pinned: Option<usize>,
     /// Set for a dry run, which must not influence real requests.
-    pub is_dry_run: bool,
+    pub(crate) is_dry_run: bool,
     pub(crate) affinity: Affinity,
     /// Set for a model call that may use or create stored objects.
-    pub objects: Option<Box<(Scope, Involvement)>>,
+    pub(crate) objects: Option<Box<(Scope, Involvement)>>,
 }
 
 impl Plan {
@@ -40,13 +40,13 @@ impl Plan {
 /// A request with its plan: the input of the admit and forward steps.
 #[derive(Clone, Copy)]
 pub(crate) struct Routed<'a> {
-    pub gateway: &'a Gateway,
+    pub(crate) gateway: &'a Gateway,
     pub(crate) plan: &'a Plan,
-    pub call: &'a Call,
+    pub(crate) call: &'a Call,
 }
 
 /// A rule that matches a request.
-pub(crate) enum Matched {
+pub enum Matched {
     Model(Arc<Rule>),
     /// A rule of an HTTPRoute or an MCPRoute.
     Http(MatchedHttpRule),

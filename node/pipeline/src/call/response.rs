@@ -20,13 +20,13 @@ use tollgate_upstream::selection::InFlightGuard;
 
 /// The response of the backend that served a model call.
 pub(crate) struct ModelResponse {
-    pub status: StatusCode,
-    pub headers: HeaderMap,
+    pub(crate) status: StatusCode,
+    pub(crate) headers: HeaderMap,
     /// Boxed, because it is large and the response moves through every step.
     pub(crate) processor: Box<exchange::ResponseProcessor>,
-    pub content: Content,
+    pub(crate) content: Content,
     /// The deadline for the entire request.
-    pub deadline: Option<Instant>,
+    pub(crate) deadline: Option<Instant>,
     /// The max time between two chunks of a stream.
     pub(crate) idle_timeout: Option<Duration>,
     /// The budget that truncated the response, if the response was assembled from a stream.

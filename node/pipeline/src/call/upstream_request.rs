@@ -10,9 +10,9 @@ use super::plan::Routed;
 
 /// The upstream request of one attempt.
 pub(crate) struct PreparedRequest {
-    pub path: String,
-    pub headers: HeaderMap,
-    pub body: Segments,
+    pub(crate) path: String,
+    pub(crate) headers: HeaderMap,
+    pub(crate) body: Segments,
     pub(crate) response_context: ResponseContext,
 
     /// Whether to retry with chat completions if the upstream does not have this path. See `ApiSupport`.
@@ -26,9 +26,9 @@ pub(crate) struct PreparedRequest {
 
 /// The request for one endpoint of a backend.
 pub(crate) struct OutgoingRequest<'a> {
-    pub path: &'a str,
-    pub headers: HeaderMap,
-    pub body: Segments,
+    pub(crate) path: &'a str,
+    pub(crate) headers: HeaderMap,
+    pub(crate) body: Segments,
 }
 
 impl PreparedRequest {

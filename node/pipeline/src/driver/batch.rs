@@ -39,7 +39,7 @@ impl Authorized {
 
 impl AccountClient {
     /// Fails if the cluster could not settle a batch in this account.
-    pub(crate) fn check_batches(&self) -> Result<(), Refusal> {
+    pub fn check_batches(&self) -> Result<(), Refusal> {
         if !jobs::are_supported(&self.gateway) {
             Err(jobs::no_quorum("batches need data format 6; finish the upgrade of all nodes").into())
         } else if self.has_client_credentials() {

@@ -208,7 +208,7 @@ pub(crate) async fn remove_other_tenants(
 }
 
 /// The model in the query string or in the routing header.
-pub(crate) fn named_model(call: &Call) -> Option<Cow<'_, str>> {
+pub fn named_model(call: &Call) -> Option<Cow<'_, str>> {
     let mut pairs = form_urlencoded::parse(call.uri.query().unwrap_or_default().as_bytes());
     let in_query = pairs.find(|(name, _)| name == "model").map(|(_, model)| model);
     in_query.or_else(|| call.headers.get(MODEL_HEADER)?.to_str().ok().map(Cow::Borrowed))

@@ -10,20 +10,20 @@
 //! A future is as large as its largest branch, and is copied when it is created. Rare branches are therefore boxed.
 
 mod attempts;
-pub(crate) mod batch;
+mod batch;
 mod dry_run;
-pub(crate) mod grants;
-pub(crate) mod identify;
+mod grants;
+mod identify;
 mod model_call;
 mod model_request;
 mod named;
 mod parts;
 mod proxy;
-pub(crate) mod realtime;
+mod realtime;
 mod sample;
 mod token_count;
 mod tools;
-pub(crate) mod watch;
+mod watch;
 
 use std::sync::Arc;
 
@@ -43,9 +43,14 @@ use crate::relay::{ResponseBody, respond};
 use crate::{accept, admit, authorize, inspect, route};
 use identify::Identified;
 
+pub use batch::BatchCost;
 pub use dry_run::DryRun;
+pub use grants::{Wanted, named_model};
+pub use identify::ExternalCheck;
 pub use named::Named;
+pub use realtime::{Cleared, LinkLost, RealtimeLink, RealtimeTurn, TurnSize, session_content};
 pub use sample::Sample;
+pub use watch::{Verdict, Watch, Watched};
 
 /// A call that has passed every check, but has reserved nothing.
 pub struct Authorized(Box<State>);

@@ -255,7 +255,7 @@ impl RealtimeLink {
 }
 
 /// An event of a session with this model.
-pub(crate) fn session_content(model: &str, event: Bytes) -> CallContent {
+pub fn session_content(model: &str, event: Bytes) -> CallContent {
     CallContent { body: event, peek: Peek { model: model.to_owned(), stream: true, ..Peek::default() } }
 }
 

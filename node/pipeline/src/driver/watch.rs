@@ -24,7 +24,7 @@ const EXPIRY_INTERVAL: Duration = Duration::from_secs(20);
 
 /// What a stream carries.
 #[derive(Clone, Copy, PartialEq, Eq)]
-pub(crate) enum Watched {
+pub enum Watched {
     /// The response to a request. It may outlast the token and the route that it started with.
     Call,
     /// Server-initiated messages.
@@ -32,7 +32,7 @@ pub(crate) enum Watched {
 }
 
 /// The client of a response that is still running.
-pub(crate) struct Watch {
+pub struct Watch {
     watched: Watched,
     consumer: Consumer,
     /// The call with its credentials.
@@ -42,7 +42,7 @@ pub(crate) struct Watch {
 }
 
 /// What has become of a client.
-pub(crate) enum Verdict {
+pub enum Verdict {
     Unchanged,
     /// It is still known, but its rule and its rights may have changed.
     Renewed(Box<(Caller, Matched)>),
@@ -51,13 +51,13 @@ pub(crate) enum Verdict {
 
 impl Watch {
     /// Watches a caller that the configuration with this revision authenticated.
-    pub(crate) fn new(caller: &Caller, revision: u64, watched: Watched) -> Self {
+    pub fn new(caller: &Caller, revision: u64, watched: Watched) -> Self {
         let (consumer, original) = (caller.consumer.clone(), caller.original.clone());
         Self { watched, consumer, original, revision, checked: Instant::now() }
     }
 
     /// Waits a moment, then authenticates the client if the result could differ. External authorization is not repeated.
-    pub(crate) async fn next(&mut self, gateway: &Arc<Gateway>) -> Verdict {
+    pub async fn next(&mut self, gateway: &Arc<Gateway>) -> Verdict {
         sleep(POLL_INTERVAL).await;
         let (config, is_listener) = (gateway.config.latest(), self.watched == Watched::Listener);
         if config.revision == self.revision && !(is_listener && self.checked.elapsed() >= EXPIRY_INTERVAL) {

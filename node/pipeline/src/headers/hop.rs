@@ -31,7 +31,7 @@ static HIDDEN_FROM_CLIENT: [HeaderName; 9] = [
 ];
 
 /// Returns all headers except the hop-by-hop ones.
-pub(crate) fn end_to_end(headers: &HeaderMap) -> impl Iterator<Item = (&HeaderName, &HeaderValue)> {
+pub fn end_to_end(headers: &HeaderMap) -> impl Iterator<Item = (&HeaderName, &HeaderValue)> {
     // `keep-alive` is by far the most common value, and is already in `HOP_BY_HOP`.
     let lists_others = headers.get_all(header::CONNECTION).iter().any(|listed| listed != "keep-alive");
     let is_hop_by_hop = move |name: &HeaderName| {
@@ -41,7 +41,7 @@ pub(crate) fn end_to_end(headers: &HeaderMap) -> impl Iterator<Item = (&HeaderNa
 }
 
 /// Returns the upstream's response headers that the client may see.
-pub(crate) fn client_visible(upstream: &HeaderMap) -> impl Iterator<Item = (&HeaderName, &HeaderValue)> {
+pub fn client_visible(upstream: &HeaderMap) -> impl Iterator<Item = (&HeaderName, &HeaderValue)> {
     end_to_end(upstream).filter(|(name, _)| !HIDDEN_FROM_CLIENT.contains(name))
 }
 

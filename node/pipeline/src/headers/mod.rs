@@ -1,6 +1,6 @@
 //! The headers that a backend receives from a client, and that a client receives from a backend.
 
-pub(crate) mod hop;
+pub mod hop;
 
 use std::borrow::Cow;
 

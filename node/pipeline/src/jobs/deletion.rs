@@ -14,7 +14,7 @@ use crate::send::account::AccountClient;
 const CONCURRENT_POLLS: usize = 8;
 
 /// Prepares the deletion of the object at `path`, which has the provider's IDs.
-pub(crate) async fn prepare(account: &AccountClient, origin: Origin, path: &[&str]) -> Result<(), Refusal> {
+pub async fn prepare(account: &AccountClient, origin: Origin, path: &[&str]) -> Result<(), Refusal> {
     match path {
         ["responses", id] => {
             let state = background::state(account, id).await?;
@@ -59,7 +59,7 @@ pub(crate) async fn prepare(account: &AccountClient, origin: Origin, path: &[&st
 }
 
 /// Prepares a request to cancel a background response. Returns the job to settle afterwards.
-pub(crate) async fn prepare_cancellation(account: &AccountClient, origin: Origin, id: &str) -> Option<Job> {
+pub async fn prepare_cancellation(account: &AccountClient, origin: Origin, id: &str) -> Option<Job> {
     background_job(account, origin, (id, background::state(account, id).await.ok()?)).await
 }
 

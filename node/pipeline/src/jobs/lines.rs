@@ -10,18 +10,18 @@ use crate::refusal::Refusal;
 use crate::send::account::{AccountClient, AccountRequest, Payload, TIMEOUT};
 
 /// A file that is being downloaded.
-pub(crate) struct Lines<'a> {
+pub struct Lines<'a> {
     account: &'a AccountClient,
     /// `None` after its end.
     body: Option<PermitBody>,
     pending: BytesMut,
     max_line_bytes: usize,
     /// The number of the last line, from 1.
-    pub(crate) number: u64,
+    pub number: u64,
 }
 
 impl<'a> Lines<'a> {
-    pub(crate) async fn open(
+    pub async fn open(
         account: &'a AccountClient,
         segments: &[&str],
         max_line_bytes: usize,
@@ -37,7 +37,7 @@ impl<'a> Lines<'a> {
     }
 
     /// Returns the next line that is not blank, without its line break.
-    pub(crate) async fn next(&mut self) -> Result<Option<Bytes>, Refusal> {
+    pub async fn next(&mut self) -> Result<Option<Bytes>, Refusal> {
         while self.body.is_some() || !self.pending.is_empty() {
             // Other requests share this thread.
             tokio::task::consume_budget().await;

@@ -6,12 +6,12 @@
 //! ```
 
 pub(crate) mod background;
-pub(crate) mod deletion;
-pub(crate) mod lines;
+pub mod deletion;
+pub mod lines;
 pub mod poller;
 pub(crate) mod results;
-pub(crate) mod submission;
-pub(crate) mod unreserved;
+pub mod submission;
+pub mod unreserved;
 
 use std::sync::Arc;
 use std::time::{Duration, Instant};
@@ -82,7 +82,7 @@ pub(crate) enum ReserveError {
 
 /// A job that this node proposes or settles.
 #[derive(Clone)]
-pub(crate) struct Job {
+pub struct Job {
     gateway: Arc<Gateway>,
     id: JobId,
     pub(crate) task: Task,
@@ -220,7 +220,7 @@ pub(crate) fn are_supported(gateway: &Gateway) -> bool {
 }
 
 /// Waits briefly until this node knows of the jobs that other nodes have just started.
-pub(crate) async fn catch_up(gateway: &Gateway) {
+pub async fn catch_up(gateway: &Gateway) {
     let (forward, timeout) = (gateway.member.node.forward().clone(), gateway.admission_wait());
     let _may_be_partitioned =
         gateway.member.runtime().spawn(async move { forward.catch_up(timeout).await }).await;
@@ -236,7 +236,7 @@ pub(crate) fn tasks_of(gateway: &Arc<Gateway>, owner: Owner) -> Vec<Job> {
 }
 
 /// The gateway's IDs of an owner's jobs, including the settled batches.
-pub(crate) fn ids_of(gateway: &Gateway, owner: Owner) -> Vec<String> {
+pub fn ids_of(gateway: &Gateway, owner: Owner) -> Vec<String> {
     let prefix = owner_prefix(owner);
     gateway.member.node.replica().with_state(|state| {
         let jobs = state.quota().jobs();

@@ -64,7 +64,7 @@ impl Job {
     }
 
     /// Settles the job in the background if it has ended, without waiting for the next poll.
-    pub(crate) fn settle_soon(self) {
+    pub fn settle_soon(self) {
         detach(async move { drop(self.settle_if_ended().await) });
     }
 

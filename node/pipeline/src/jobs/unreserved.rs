@@ -35,7 +35,7 @@ impl Payer {
     }
 
     /// Charges one response in the background. A draining node waits for it.
-    pub(crate) fn charge(self, stats: ResponseStats) {
+    pub fn charge(self, stats: ResponseStats) {
         let Self { mut job, mut cost, served_by: (rule, candidate) } = self;
         job.id = super::JobId(rand::random());
         let slot = job.gateway.slots.take(None);

@@ -39,7 +39,7 @@ const PREFIXES: [&str; 12] = [
 
 /// A consumer or a team.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub(crate) struct Owner(pub(crate) [u8; 8]);
+pub struct Owner(pub(crate) [u8; 8]);
 
 /// A backend's name.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -47,17 +47,17 @@ pub struct BackendId([u8; 6]);
 
 /// Where an object is stored. A key's number survives the rotation of its secret.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) struct ProviderAccount {
-    pub(crate) backend: BackendId,
+pub struct ProviderAccount {
+    pub backend: BackendId,
     /// 0 if the backend has no API keys.
-    pub(crate) key: u32,
+    pub key: u32,
 }
 
 /// What the gateway knows about an object.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Origin {
-    pub(crate) owner: Owner,
-    pub(crate) account: ProviderAccount,
+    pub owner: Owner,
+    pub account: ProviderAccount,
     /// The object refers to objects that a client named by the provider's ID. They may belong to anybody, so the IDs
     /// within this object must not be encrypted for its owner.
     pub(crate) has_unowned: bool,
@@ -86,12 +86,12 @@ impl ObjectCipher {
         Some(Owner(self.tag(&[b"team", organization.as_bytes(), consumer.team.as_ref()?.as_bytes()])))
     }
 
-    pub(crate) fn backend(&self, name: &ResourceName) -> BackendId {
+    pub fn backend(&self, name: &ResourceName) -> BackendId {
         BackendId(self.tag(&[b"backend", name.namespace.as_bytes(), name.name.as_bytes()]))
     }
 
     /// Returns the ID that clients see. Of a path or URL, only the last segment is replaced.
-    pub(crate) fn encrypt(&self, origin: Origin, provider_id: &str) -> String {
+    pub fn encrypt(&self, origin: Origin, provider_id: &str) -> String {
         let (folder, segment) = split_last_segment(provider_id);
         let prefix = PREFIXES.into_iter().find(|prefix| segment.starts_with(prefix)).unwrap_or_default();
         let rest = &segment.as_bytes()[prefix.len()..];
@@ -108,7 +108,7 @@ impl ObjectCipher {
     }
 
     /// Returns an object's origin and the provider's ID. `None` unless this cluster issued `id`.
-    pub(crate) fn decrypt(&self, id: &str) -> Option<(Origin, String)> {
+    pub fn decrypt(&self, id: &str) -> Option<(Origin, String)> {
         let (folder, segment) = split_last_segment(id);
         let (prefix, encoded) = segment.split_once(ID_MARKER)?;
         let mut bytes = BASE32.decode(encoded.as_bytes()).ok()?;
@@ -127,13 +127,13 @@ impl ObjectCipher {
     }
 
     /// The prefix for the name of an object that is listed. Providers know nothing else that could mark its owner.
-    pub(crate) fn name_prefix(&self, Origin { owner, account, .. }: Origin) -> String {
+    pub fn name_prefix(&self, Origin { owner, account, .. }: Origin) -> String {
         let tag: [u8; 6] = self.tag(&[b"name", &owner.0, &account.backend.0]);
         format!("{NAME_MARKER}{}_", BASE32.encode(&[&tag[..], &account.key.to_le_bytes()].concat()))
     }
 
     /// The origin of a listed object, if its name has the prefix of `owner`.
-    pub(crate) fn origin_of_name(&self, name: &str, owner: Owner, backend: BackendId) -> Option<Origin> {
+    pub fn origin_of_name(&self, name: &str, owner: Owner, backend: BackendId) -> Option<Origin> {
         let key = ProviderAccount::from_bytes(split_tag(name, NAME_MARKER)?.0).key;
         let origin = Origin { owner, account: ProviderAccount { backend, key }, has_unowned: false };
         name.starts_with(&self.name_prefix(origin)).then_some(origin)
@@ -185,13 +185,13 @@ impl ProviderAccount {
 }
 
 /// Whether `id` has the form of the gateway's IDs.
-pub(crate) fn is_gateway_id(id: &str) -> bool {
+pub fn is_gateway_id(id: &str) -> bool {
     let prefix = split_last_segment(id).1.split_once(ID_MARKER).map(|(prefix, _)| prefix);
     prefix.is_some_and(|prefix| prefix.is_empty() || PREFIXES.contains(&prefix))
 }
 
 /// Returns a name without the prefix that marks its owner, if it has one.
-pub(crate) fn without_name_prefix(name: &str) -> Option<&str> {
+pub fn without_name_prefix(name: &str) -> Option<&str> {
     split_tag(name, NAME_MARKER).map(|(_, name)| name)
 }
 

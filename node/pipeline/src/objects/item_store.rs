@@ -15,7 +15,7 @@ const ENTRY_BYTES: usize = 512;
 
 /// The items that this node keeps.
 #[derive(Default)]
-pub struct ItemStore(Mutex<Items>);
+pub(crate) struct ItemStore(Mutex<Items>);
 
 #[derive(Default)]
 struct Items {

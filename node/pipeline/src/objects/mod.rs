@@ -9,25 +9,25 @@
 //! An ID holds all that is needed, so any node serves any follow-up. The cluster stores only [`jobs`].
 
 pub(crate) mod affinity;
-pub(crate) mod ids;
+pub mod ids;
 mod item_store;
 pub(crate) mod recorder;
-pub(crate) mod scope;
+pub mod scope;
 
 use tollgate_api::objects::routes::Api;
 use tollgate_crds::{Backend, Rule};
 
-pub(crate) use ids::ObjectCipher;
+pub use ids::ObjectCipher;
 use ids::ProviderAccount;
-pub use item_store::ItemStore;
+pub(crate) use item_store::ItemStore;
 
 /// A backend's API for stored objects.
-pub(crate) fn api(backend: &Backend) -> Api<'_> {
+pub fn api(backend: &Backend) -> Api<'_> {
     let (version, prefix) = (backend.version.as_deref(), backend.prefix.as_deref());
     Api { schema: backend.schema, version, prefix, has_project: backend.google.is_some() }
 }
 
 /// The first of a rule's candidates that has the account's backend.
-pub(crate) fn candidate_of(cipher: &ObjectCipher, rule: &Rule, account: ProviderAccount) -> Option<usize> {
+pub fn candidate_of(cipher: &ObjectCipher, rule: &Rule, account: ProviderAccount) -> Option<usize> {
     rule.candidates.iter().position(|candidate| cipher.backend(&candidate.backend.name) == account.backend)
 }

@@ -22,7 +22,7 @@ const SCATTERED_HINT: &str = " (Tollgate: this request uses objects that are sto
 
 /// The caller's rights, and the objects that its request names.
 #[derive(Clone)]
-pub(crate) struct Scope {
+pub struct Scope {
     cipher: Arc<ObjectCipher>,
     policy: ObjectPolicy,
     consumer: Owner,
@@ -55,13 +55,13 @@ pub(crate) enum Need {
 
 /// Whether the `id` fields of a response are those of stored objects.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum OwnIds {
+pub enum OwnIds {
     Stored,
     Unchanged,
 }
 
 /// Replaces the provider's IDs in a response.
-pub(crate) struct Rewriter {
+pub struct Rewriter {
     scope: Scope,
     origin: Origin,
     own_ids: OwnIds,
@@ -100,7 +100,7 @@ impl Involvement {
 }
 
 impl Scope {
-    pub(crate) fn new(cipher: &Arc<ObjectCipher>, consumer: &Consumer, policy: ObjectPolicy) -> Self {
+    pub fn new(cipher: &Arc<ObjectCipher>, consumer: &Consumer, policy: ObjectPolicy) -> Self {
         Self {
             cipher: Arc::clone(cipher),
             policy,
@@ -115,7 +115,7 @@ impl Scope {
     }
 
     /// Everybody whose objects the caller may use. An object stays with its team if the route stops sharing.
-    pub(crate) fn owners(&self) -> impl Iterator<Item = Owner> {
+    pub fn owners(&self) -> impl Iterator<Item = Owner> {
         [Some(self.consumer), self.team].into_iter().flatten()
     }
 
@@ -125,7 +125,7 @@ impl Scope {
     }
 
     /// Returns the origin and the provider's ID of an object of the caller. `param` is where the request names it.
-    pub(crate) fn open(&mut self, id: &str, param: Option<&str>) -> Result<(Origin, String), Refusal> {
+    pub fn open(&mut self, id: &str, param: Option<&str>) -> Result<(Origin, String), Refusal> {
         let opened = self.cipher.decrypt(id);
         let owned = opened.filter(|(origin, _)| self.owners().any(|owner| owner == origin.owner));
         let (origin, provider_id) = owned.ok_or_else(|| Refusal::unknown_object(id, param))?;
@@ -135,7 +135,7 @@ impl Scope {
     }
 
     /// Returns a JSON body with the provider's IDs.
-    pub(crate) fn resolve(&mut self, body: &Bytes) -> Result<Bytes, Refusal> {
+    pub fn resolve(&mut self, body: &Bytes) -> Result<Bytes, Refusal> {
         let found = fields::find(body);
         let mut changes = Vec::new();
         for field in &found {
@@ -195,7 +195,7 @@ impl Scope {
     }
 
     /// Replaces the provider's IDs in the text of an error, and adds the likely cause of a missing object.
-    pub(crate) fn explain(&self, mut refusal: Refusal) -> Refusal {
+    pub fn explain(&self, mut refusal: Refusal) -> Refusal {
         let hide = |text: &str| {
             let known = self.known.iter().filter(|(provider_id, _)| text.contains(provider_id));
             known.fold(text.to_owned(), |text, (provider_id, id)| text.replace(provider_id, id))
@@ -220,7 +220,7 @@ impl Scope {
     }
 
     /// The origin of the objects that the request creates with one of a candidate's keys.
-    pub(crate) fn new_origin(&self, candidate: &Candidate, key: u32) -> Origin {
+    pub fn new_origin(&self, candidate: &Candidate, key: u32) -> Origin {
         let backend = self.cipher.backend(&candidate.backend.name);
         Origin {
             owner: self.owner_with(self.policy.sharing),
@@ -240,14 +240,14 @@ impl Scope {
     }
 
     /// The objects that are new to this request are taken to have `origin`.
-    pub(crate) const fn into_rewriter(self, origin: Origin, own_ids: OwnIds) -> Rewriter {
+    pub const fn into_rewriter(self, origin: Origin, own_ids: OwnIds) -> Rewriter {
         Rewriter { scope: self, origin, own_ids }
     }
 }
 
 impl Rewriter {
     /// Rewrites one JSON value or one event.
-    pub(crate) fn rewrite(&self, text: &Bytes) -> Bytes {
+    pub fn rewrite(&self, text: &Bytes) -> Bytes {
         let found = fields::find(text);
         let changes = found.iter().filter_map(|field| Some((field, self.new_value(field)?)));
         fields::replace(text, changes).map_or_else(|| text.clone(), Bytes::from)

@@ -45,7 +45,7 @@ pub(super) struct CachedStanding {
 }
 
 impl Standing {
-    pub(crate) const fn left(self) -> Amount {
+    pub const fn left(self) -> Amount {
         self.limit.saturating_sub(self.spent)
     }
 

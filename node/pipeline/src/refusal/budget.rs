@@ -40,7 +40,7 @@ pub enum BudgetRefusal {
 
 impl BudgetRefusal {
     /// A fixed label for logs and metrics.
-    pub const fn name(&self) -> &'static str {
+    pub(crate) const fn name(&self) -> &'static str {
         match self {
             Self::Exhausted(_) => "budget_exhausted",
             Self::Contended { .. } => "budget_held",
@@ -55,7 +55,7 @@ impl BudgetRefusal {
     }
 
     /// How long the client should wait before a retry. None if it should not retry.
-    pub(crate) fn retry_after(&self) -> Option<Duration> {
+    pub fn retry_after(&self) -> Option<Duration> {
         match self {
             Self::Exhausted(state) => state.reset_after().filter(|until| *until <= MAX_RETRY_AFTER),
             Self::Contended { wait, .. } => Some((*wait).clamp(MIN_RETRY_AFTER, MAX_RETRY_AFTER)),
@@ -96,7 +96,7 @@ impl BudgetRefusal {
     }
 
     /// The name of the budget that refused.
-    pub fn budget(&self) -> Option<&str> {
+    pub(crate) fn budget(&self) -> Option<&str> {
         match self {
             Self::Exhausted(state) | Self::Contended { state, .. } | Self::OverBudget(state) => {
                 Some(state.budget())
@@ -173,6 +173,6 @@ impl fmt::Display for BudgetRefusal {
 }
 
 /// Rounds up to whole seconds, with a minimum of 1.
-pub(crate) fn ceil_seconds(time: Duration) -> u64 {
+pub fn ceil_seconds(time: Duration) -> u64 {
     u64::try_from(time.as_millis().div_ceil(1_000)).unwrap_or(u64::MAX).max(1)
 }

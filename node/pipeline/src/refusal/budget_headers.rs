@@ -20,7 +20,7 @@ static NAMES: [HeaderName; 5] = [
 const VALUES_CAPACITY: usize = 72;
 
 /// The name of a unit for clients. Money is in dollars, and an expression's source stays private.
-pub(crate) fn unit_name(unit: &Unit) -> &str {
+pub fn unit_name(unit: &Unit) -> &str {
     if *unit == Unit::Cost {
         "USD"
     } else if matches!(unit, Unit::Expression(_)) {

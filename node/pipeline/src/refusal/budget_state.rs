@@ -98,7 +98,7 @@ impl BudgetState {
     }
 
     /// The budget's name, such as `default/acme`.
-    pub(crate) fn name(&self) -> &str {
+    pub fn name(&self) -> &str {
         &self.name
     }
 

@@ -4,7 +4,7 @@
 //! upstream address or details of this machine.
 
 pub mod budget;
-pub(crate) mod budget_headers;
+pub mod budget_headers;
 pub(crate) mod budget_state;
 
 use std::time::{Duration, Instant};
@@ -154,7 +154,7 @@ impl Refusal {
         Self::UnknownItem { id: id.chars().take(MAX_QUOTED_CHARS).collect() }
     }
 
-    pub(crate) fn unknown_object(id: &str, param: Option<&str>) -> Self {
+    pub fn unknown_object(id: &str, param: Option<&str>) -> Self {
         Self::UnknownObject {
             id: id.chars().take(MAX_QUOTED_CHARS).collect(),
             param: param.map(str::to_owned),
@@ -269,7 +269,7 @@ impl Refusal {
     }
 
     /// Converts the refusal to a dialect-independent error.
-    pub(crate) fn into_error(self) -> ApiError {
+    pub fn into_error(self) -> ApiError {
         if let Self::BadQuery(error) | Self::EarlyStreamError(error) = self {
             return error;
         }

@@ -37,13 +37,13 @@ pub struct FilteredBody {
 }
 
 /// Whether a response is a stream of server-sent events.
-pub(crate) fn is_event_stream(headers: &HeaderMap) -> bool {
+pub fn is_event_stream(headers: &HeaderMap) -> bool {
     let content_type = headers.get(header::CONTENT_TYPE).and_then(|value| value.to_str().ok());
     content_type.is_some_and(|value| value.to_ascii_lowercase().contains("text/event-stream"))
 }
 
 /// Returns the response with the gateway's IDs.
-pub(crate) fn with_ids(response: Response<ResponseBody>, rewriter: Rewriter) -> Response<ResponseBody> {
+pub fn with_ids(response: Response<ResponseBody>, rewriter: Rewriter) -> Response<ResponseBody> {
     let is_stream = is_event_stream(response.headers());
     FilteredBody::wrap(response, Filter::Ids(rewriter), is_stream)
 }
@@ -58,7 +58,7 @@ pub(crate) fn with_stored_items(
 }
 
 /// Returns the response in the format of a cloud SDK.
-pub(crate) fn adapted(mut response: Response<ResponseBody>, adapter: &Adapter) -> Response<ResponseBody> {
+pub fn adapted(mut response: Response<ResponseBody>, adapter: &Adapter) -> Response<ResponseBody> {
     let is_stream = is_event_stream(response.headers());
     match adapter.response(response.status(), response.headers_mut()) {
         Some(adapter) => FilteredBody::wrap(response, Filter::Adapter(Box::new(adapter)), is_stream),

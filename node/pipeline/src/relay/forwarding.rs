@@ -20,7 +20,7 @@ pub(crate) type Outcome = (Result<Response<ResponseBody>, Refusal>, RequestConte
 pub(crate) struct Forwarding {
     /// None once it has finished.
     pub(crate) future: Option<Pin<Box<dyn Future<Output = Outcome> + Send>>>,
-    pub client: Arc<ClientLink>,
+    pub(crate) client: Arc<ClientLink>,
     pub(crate) was_sent: Arc<AtomicBool>,
 }
 

@@ -4,7 +4,7 @@
 //! provider would bill the whole response anyway, the rest is read in the background instead.
 
 mod coalesce;
-pub(crate) mod filter;
+pub mod filter;
 pub(crate) mod forwarding;
 mod keep_alive;
 mod proxy_buffering;
@@ -35,7 +35,7 @@ use crate::timeouts::Timeouts;
 use coalesce::Coalescer;
 use filter::FilteredBody;
 use keep_alive::KeepAlive;
-pub(crate) use proxy_buffering::disable_proxy_buffering;
+pub use proxy_buffering::disable_proxy_buffering;
 use unmetered::Relay;
 use waiting::Waiting;
 
@@ -87,12 +87,12 @@ pub struct ResponseAborted;
 
 impl ResponseBody {
     /// Creates a complete body from one chunk.
-    pub(crate) fn from_bytes(body: Bytes) -> Self {
+    pub fn from_bytes(body: Bytes) -> Self {
         Self::from_chunks(vec![body])
     }
 
     /// Creates a complete body from several chunks.
-    pub(crate) fn from_chunks(chunks: Vec<Bytes>) -> Self {
+    pub fn from_chunks(chunks: Vec<Bytes>) -> Self {
         let remaining_bytes = chunks.iter().map(|chunk| chunk.len() as u64).sum();
         Self::Complete { chunks: chunks.into(), remaining_bytes }
     }

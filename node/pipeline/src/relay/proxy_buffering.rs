@@ -11,7 +11,7 @@ const ACCEL_BUFFERING: HeaderName = HeaderName::from_static("x-accel-buffering")
 
 /// Marks a response that the client requested as a stream, or whose length is unknown, whatever its content type. An
 /// upstream's own choice stays.
-pub(crate) fn disable_proxy_buffering(response: &mut Response<ResponseBody>, context: &RequestContext) {
+pub fn disable_proxy_buffering(response: &mut Response<ResponseBody>, context: &RequestContext) {
     if (context.streamed && response.status().is_success()) || response.body().size_hint().exact().is_none() {
         response.headers_mut().entry(ACCEL_BUFFERING).or_insert(HeaderValue::from_static("no"));
     }

@@ -16,7 +16,7 @@ use crate::settle::{Charge, SettlementGuard};
 use crate::timeouts::Timeouts;
 
 /// The next frame of a body, or the reason why it ends early.
-pub(crate) type NextFrame = Poll<Option<Result<Frame<Bytes>, EndReason>>>;
+pub type NextFrame = Poll<Option<Result<Frame<Bytes>, EndReason>>>;
 
 /// A response body without token usage, before the settle step attaches the reservation.
 pub enum Unmetered {
@@ -57,7 +57,7 @@ impl Unmetered {
 
 /// The response body from an HTTPRoute's upstream.
 pub struct ProxiedBody {
-    pub upstream: PermitBody,
+    pub(crate) upstream: PermitBody,
     pub(crate) timeouts: Timeouts,
     pub(crate) _in_flight: InFlightGuard,
 }

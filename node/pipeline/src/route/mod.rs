@@ -2,7 +2,7 @@
 
 mod affinity;
 pub mod items;
-pub(crate) mod path;
+pub mod path;
 pub(crate) mod placement;
 
 use std::sync::Arc;

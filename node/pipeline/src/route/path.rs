@@ -5,7 +5,7 @@ use http::Uri;
 use http::uri::PathAndQuery;
 
 /// Normalizes the path of `uri`. A request target that is not a path, such as `*`, is left unchanged.
-pub(crate) fn normalize(uri: &mut Uri) {
+pub fn normalize(uri: &mut Uri) {
     let Some(path) = normalized(uri.path()) else { return };
     let path_and_query = uri.query().map_or_else(|| path.clone(), |query| format!("{path}?{query}"));
     let mut parts = uri.clone().into_parts();

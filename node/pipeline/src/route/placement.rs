@@ -13,7 +13,7 @@ use crate::objects::{api, candidate_of};
 
 /// How well a rule suits a new object, best first.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
-pub(crate) enum Rank {
+pub enum Rank {
     /// It has the account of an object that the new one refers to.
     HasReference,
     FirstParty,
@@ -22,7 +22,7 @@ pub(crate) enum Rank {
 }
 
 /// Returns the candidate and the key at which a rule stores a new object. `scope` has resolved the request's body.
-pub(crate) fn in_rule(
+pub fn in_rule(
     (gateway, config): (&Gateway, &ActiveConfig),
     (rule, dialect): (&Rule, Dialect),
     scope: &Scope,

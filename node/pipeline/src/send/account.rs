@@ -29,7 +29,7 @@ use crate::pools::Permit;
 use crate::refusal::Refusal;
 
 /// The max time for the response headers, and for a body that is read whole.
-pub(crate) const TIMEOUT: Duration = Duration::from_mins(2);
+pub const TIMEOUT: Duration = Duration::from_mins(2);
 const MAX_BATCH_BYTES: usize = 256 * 1024 * 1024;
 /// The reason for a batch that can never be read.
 pub(crate) const OVERSIZED_BATCH: &str = "the batch with its results is larger than 256 MiB or --body-memory";
@@ -39,11 +39,11 @@ const UPLOAD_TIMEOUT: Duration = Duration::from_hours(1);
 /// A backend of a rule, and one of its keys. Only the driver creates one.
 #[derive(Clone)]
 pub struct AccountClient {
-    pub gateway: Arc<Gateway>,
-    pub config: Arc<ActiveConfig>,
-    pub rule: Arc<Rule>,
-    pub candidate: usize,
-    pub key: u32,
+    pub(crate) gateway: Arc<Gateway>,
+    pub(crate) config: Arc<ActiveConfig>,
+    pub(crate) rule: Arc<Rule>,
+    pub(crate) candidate: usize,
+    pub(crate) key: u32,
     /// The headers of the client's request.
     pub(crate) headers: HeaderMap,
     /// An empty permit of the caller, for what is read from the account.
@@ -51,7 +51,7 @@ pub struct AccountClient {
 }
 
 /// A request to one of the account's endpoints.
-pub(crate) struct AccountRequest<'a> {
+pub struct AccountRequest<'a> {
     pub method: Method,
     /// The path after the version prefix.
     pub segments: &'a [&'a str],
@@ -60,7 +60,7 @@ pub(crate) struct AccountRequest<'a> {
 }
 
 /// A request body.
-pub(crate) enum Payload {
+pub enum Payload {
     /// JSON, or nothing.
     Json(Bytes),
     /// A form or a file.
@@ -87,27 +87,27 @@ impl AccountClient {
         }
     }
 
-    pub(crate) fn gateway(&self) -> &Arc<Gateway> {
+    pub fn gateway(&self) -> &Arc<Gateway> {
         &self.gateway
     }
 
     /// The number of the API key, or 0 without one.
-    pub(crate) const fn key(&self) -> u32 {
+    pub const fn key(&self) -> u32 {
         self.key
     }
 
     /// Deletes a file that the gateway has uploaded, if it can. Such a file expires anyway.
-    pub(crate) async fn delete_file(&self, id: &str) {
+    pub async fn delete_file(&self, id: &str) {
         let (segments, payload) = (&["files", id], Payload::Json(Bytes::new()));
         drop(self.send(AccountRequest { method: Method::DELETE, segments, query: &[], payload }).await);
     }
 
-    pub(crate) fn candidate(&self) -> &Candidate {
+    pub fn candidate(&self) -> &Candidate {
         &self.rule.candidates[self.candidate]
     }
 
     /// Whether the account is an Azure resource, whose `/openai/v1` API a backend can also call with OpenAI's schema.
-    pub(crate) fn is_azure(&self) -> bool {
+    pub fn is_azure(&self) -> bool {
         let Backend { schema, endpoints, .. } = &*self.candidate().backend;
         let is_azure = |endpoint: &Endpoint| matches!(endpoint, Endpoint::Host { host, .. } if host.ends_with(".azure.com"));
         *schema == Schema::AzureOpenAi || endpoints.iter().any(is_azure)
@@ -121,14 +121,14 @@ impl AccountClient {
     }
 
     /// Reads a JSON document.
-    pub(crate) async fn get(&self, segments: &[&str], query: &[(String, String)]) -> Result<Bytes, Refusal> {
+    pub async fn get(&self, segments: &[&str], query: &[(String, String)]) -> Result<Bytes, Refusal> {
         let request =
             AccountRequest { method: Method::GET, segments, query, payload: Payload::Json(Bytes::new()) };
         self.collect(self.send(request).await?.into_body()).await
     }
 
     /// Returns when the headers of a success response have arrived.
-    pub(crate) async fn send(&self, request: AccountRequest<'_>) -> Result<Response<PermitBody>, Refusal> {
+    pub async fn send(&self, request: AccountRequest<'_>) -> Result<Response<PermitBody>, Refusal> {
         let AccountRequest { method, segments, query, payload } = request;
         let backend = &self.candidate().backend;
         let path = api(backend).path(segments, query).map_err(Refusal::Untranslatable)?;
@@ -154,7 +154,7 @@ impl AccountClient {
     }
 
     /// Reads a whole response body.
-    pub(crate) async fn collect(&self, body: PermitBody) -> Result<Bytes, Refusal> {
+    pub async fn collect(&self, body: PermitBody) -> Result<Bytes, Refusal> {
         let collected = with_timeout(Some(TIMEOUT), Limited::new(body, MAX_COLLECTED_BYTES).collect()).await;
         let collected =
             collected.and_then(Result::ok).ok_or_else(|| self.invalid("incomplete or oversized body"))?;
@@ -162,7 +162,7 @@ impl AccountClient {
     }
 
     /// Reads a batch. Gemini's contains all its results, so it may be large, and it counts toward the body memory.
-    pub(crate) async fn collect_batch(&self, mut body: PermitBody) -> Result<Bytes, Refusal> {
+    pub async fn collect_batch(&self, mut body: PermitBody) -> Result<Bytes, Refusal> {
         let (mut permit, mut batch, limit) =
             (self.memory.sibling(), Vec::new(), MAX_BATCH_BYTES.min(self.gateway.limits.body_memory));
         let incomplete = || self.invalid("incomplete body");
@@ -177,7 +177,7 @@ impl AccountClient {
         Ok(batch.into())
     }
 
-    pub(crate) fn invalid(&self, reason: &str) -> Refusal {
+    pub fn invalid(&self, reason: &str) -> Refusal {
         Refusal::InvalidResponse {
             backend: self.candidate().backend.name.to_string(),
             reason: reason.to_owned(),

@@ -26,7 +26,7 @@ const READ_BUFFER_BYTES: usize = 16 * 1024;
 
 /// An open connection to a provider.
 pub(crate) struct ProviderSocket {
-    pub stream: WebSocketStream<Box<dyn Stream>>,
+    pub(crate) stream: WebSocketStream<Box<dyn Stream>>,
     /// Counts the connection toward the load of its key.
     _key: Option<KeyGuard>,
 }

@@ -1,0 +1,158 @@
+//! Decides which servers a client can see, and which messages it may send them.
+
+use serde_json::{Value, json};
+use tollgate_api::mcp::{Kind, Message, Subject};
+use tollgate_crds::{McpCaller, McpOperation, Verdict};
+
+use super::context::McpContext;
+use tollgate_pipeline::refusal::Refusal;
+
+/// Whether a method is allowed when no authorization rule matches, because MCP cannot work without it. Only its owner
+/// can name a task, and starting the task was authorized.
+fn is_allowed_by_default(method: &str) -> bool {
+    tollgate_api::mcp::list_member(method).is_some()
+        || method.starts_with("notifications/")
+        || method.starts_with("tasks/")
+        || matches!(
+            method,
+            "initialize" | "ping" | "server/discover" | "logging/setLevel" | "subscriptions/listen"
+        )
+}
+
+impl McpContext {
+    /// The indexes of the servers that the route's backend selector allows for this client.
+    pub(super) fn selected_servers(&self) -> impl Iterator<Item = usize> {
+        (0..self.route.servers.len()).filter(|index| {
+            let server = &self.route.servers[*index].name;
+            let operation = McpOperation { method: "initialize", server, tool: None, params: &Value::Null };
+            let selector = self.route.selector.as_ref();
+            selector.is_none_or(|selector| selector.verdict(&self.mcp_caller(), &operation) == Verdict::Allow)
+        })
+    }
+
+    /// Returns the index of each server that may own `subject`, and that server's name for it. Only unprefixed names can
+    /// have several.
+    pub(super) fn owners(&self, subject: &Subject) -> Vec<(usize, Subject)> {
+        let matches = self
+            .selected_servers()
+            .filter_map(|index| Some((index, self.namings[index].server_subject(subject)?)));
+        let is_exposed = |(index, server_subject): &(usize, Subject)| match server_subject {
+            Subject::Tool(name) => self.route.servers[*index].tools.allows(name),
+            Subject::Prompt(name) => self.route.servers[*index].prompts.allows(name),
+            Subject::Resource(_) | Subject::Task(_) => true,
+        };
+        // Prefer the server whose prefix matches, then one that lists names explicitly, then one that accepts any name.
+        let rank = |(index, server_subject): &(usize, Subject)| {
+            let (naming, server) = (&self.namings[*index], &self.route.servers[*index]);
+            let is_listed = match server_subject {
+                Subject::Prompt(_) => server.prompts.is_explicit_list(),
+                Subject::Tool(_) | Subject::Resource(_) | Subject::Task(_) => server.tools.is_explicit_list(),
+            };
+            (!naming.is_prefixed, !is_listed)
+        };
+        let mut owners: Vec<_> = matches.filter(is_exposed).collect();
+        let best = owners.iter().map(rank).min();
+        owners.retain(|owner| Some(rank(owner)) == best);
+        owners
+    }
+
+    /// Checks that the client may send this message to a server. `subject` has the server's name.
+    pub(super) fn authorize(
+        &self,
+        index: usize,
+        message: &Message,
+        subject: Option<&Subject>,
+    ) -> Result<(), Refusal> {
+        let (method, is_response) = (message.method(), *message.kind() == Kind::Response);
+        // A response can only answer a request that its sender has received.
+        let is_basic = is_response || is_allowed_by_default(method);
+        let tool = if let Some(Subject::Tool(name)) = subject { Some(name.as_str()) } else { None };
+        if !is_basic {
+            self.check_allowlist(index, tool)?;
+        }
+        let Some(authorization) = self.route.authorization.as_ref().filter(|_| !is_response) else {
+            return Ok(());
+        };
+        let params = serde_json::to_value(message.params()).unwrap_or_default();
+        let server = &self.route.servers[index].name;
+        let (caller, operation) = (self.mcp_caller(), McpOperation { method, server, tool, params: &params });
+        let verdict = if is_basic {
+            authorization.lenient_verdict(&caller, &operation)
+        } else {
+            authorization.verdict(&caller, &operation)
+        };
+        if verdict == Verdict::Allow {
+            return Ok(());
+        }
+        let scopes =
+            authorization.missing_scopes(&caller, &operation).into_iter().map(str::to_owned).collect();
+        let tool_suffix = tool.map_or_else(String::new, |tool| format!(" for the tool {tool}"));
+        Err(Refusal::McpForbidden {
+            message: format!("not authorized to call {method}{tool_suffix} on server {server}"),
+            scopes,
+        })
+    }
+
+    /// Applies `limitedTo.models`. A tool counts as a model, with or without its prefix. Prompts and resources do not,
+    /// so a client that is limited to some models cannot use them.
+    fn check_allowlist(&self, index: usize, tool: Option<&str>) -> Result<(), Refusal> {
+        let check = |model: &str| self.caller.authorize(&self.route.rules[index], model);
+        match tool {
+            _ if !self.caller.limits_models() => Ok(()),
+            Some(tool) => {
+                check(&format!("{}__{tool}", self.route.servers[index].name)).or_else(|_| check(tool))
+            }
+            None => check("").map_err(|_| Refusal::McpForbidden {
+                message: "this key may use only the tools in limitedTo.models".to_owned(),
+                scopes: Vec::new(),
+            }),
+        }
+    }
+
+    /// Whether the client may subscribe to a resource, given by its client-facing URI. Returns the server's URI.
+    pub(super) fn subscribable_uri(&self, index: usize, uri: &str) -> Option<String> {
+        let subject = self.namings[index].server_subject(&Subject::Resource(uri.to_owned()))?;
+        let request = Message::request(&0, "resources/subscribe", &json!({"uri": uri}));
+        self.authorize(index, &request, Some(&subject)).is_ok().then(|| subject.text().to_owned())
+    }
+
+    /// Whether the client may see this entry of a server's list.
+    pub(super) fn is_visible(&self, index: usize, list: &str, name: &str) -> bool {
+        let server = &self.route.servers[index];
+        let (method, is_selected) = match list {
+            "tools/list" => ("tools/call", server.tools.allows(name)),
+            "prompts/list" => ("prompts/get", server.prompts.allows(name)),
+            _ => ("resources/read", true),
+        };
+        let tool = (list == "tools/list").then_some(name);
+        let operation = McpOperation { method, server: &server.name, tool, params: &Value::Null };
+        let authorization = self.route.authorization.as_ref();
+        let is_shadowed = || {
+            let subject = if tool.is_some() { Subject::Tool } else { Subject::Prompt };
+            !self.owners(&subject(name.to_owned())).iter().any(|(owner, _)| *owner == index)
+        };
+        is_selected
+            && !(method != "resources/read" && !server.is_prefixed && self.namings.len() > 1 && is_shadowed())
+            && self.check_allowlist(index, tool).is_ok()
+            && authorization.is_none_or(|rules| rules.could_allow(&self.mcp_caller(), &operation))
+    }
+
+    /// Whether a server's lists are passed to this client without filtering.
+    pub(super) fn is_unfiltered(&self, index: usize) -> bool {
+        let server = &self.route.servers[index];
+        self.route.authorization.is_none()
+            && !self.caller.limits_models()
+            && server.tools.allows_all()
+            && server.prompts.allows_all()
+    }
+
+    fn mcp_caller(&self) -> McpCaller<'_> {
+        let head = &self.head;
+        McpCaller {
+            claims: &self.caller.claims,
+            method: head.method.as_str(),
+            path: head.uri.path(),
+            headers: &head.headers,
+        }
+    }
+}

@@ -1,0 +1,78 @@
+//! JSON-RPC batches (MCP 2025-03-26, "Batching"). Each message is authorized, admitted, settled and logged like a
+//! request of its own, one after the other, and the responses form one stream.
+
+use std::sync::Arc;
+
+use futures_util::StreamExt as _;
+use http::{Response, StatusCode};
+use http_body_util::BodyExt as _;
+use tollgate_api::mcp::{BATCHING, JsonRpcError, Kind, Message};
+use tollgate_telemetry::context::RequestContext;
+
+use super::context::McpContext;
+use super::request::describe;
+use super::response::{ErrorFormat, empty_response, sse_event};
+use super::response_stream::{Chunk, McpStream, Sink, generate};
+use super::transport::is_event_stream;
+use tollgate_pipeline::ResponseBody;
+use tollgate_pipeline::driver::Authorized;
+use tollgate_pipeline::refusal::Refusal;
+
+/// The messages of one POST request.
+pub(crate) struct Batch {
+    mcp: Arc<McpContext>,
+    messages: Vec<Message>,
+}
+
+impl Batch {
+    pub(super) fn new(mcp: Arc<McpContext>, messages: Vec<Message>) -> Result<Self, JsonRpcError> {
+        if mcp.client.version != BATCHING {
+            return Err(JsonRpcError::invalid(format!(
+                "only MCP {BATCHING} has batches; send one message per request"
+            )));
+        } else if messages.iter().any(|message| message.method() == "initialize") {
+            return Err(JsonRpcError::invalid("`initialize` must not be part of a batch"));
+        }
+        Ok(Self { mcp, messages })
+    }
+
+    pub(super) async fn serve(
+        self,
+        authorized: Authorized,
+        context: &mut RequestContext,
+    ) -> Result<Response<ResponseBody>, Refusal> {
+        let admitted = authorized.fork().admit(context).await?;
+        context.streamed = self.messages.iter().any(|message| matches!(message.kind(), Kind::Request { .. }));
+        let contexts: Vec<RequestContext> = self.messages.iter().map(|_| context.for_part()).collect();
+        let run = |out| self.run(authorized, contexts, out);
+        if context.streamed {
+            return admitted.respond(Ok(McpStream::new(run).into_sse_response()), context);
+        }
+        generate(run).count().await;
+        admitted.respond(Ok(empty_response(StatusCode::ACCEPTED)), context)
+    }
+
+    async fn run(self, authorized: Authorized, contexts: Vec<RequestContext>, out: Sink<Chunk>) {
+        for (message, mut context) in self.messages.into_iter().zip(contexts) {
+            let is_request = matches!(message.kind(), Kind::Request { .. });
+            (context.mcp, context.started) = (Some(Box::new(describe(&message))), std::time::Instant::now());
+            let response = self.mcp.serve_message(Some(message), authorized.fork(), &mut context).await;
+            let refuse =
+                |refusal| ErrorFormat::default().render(refusal, &mut context).map(ResponseBody::from_bytes);
+            let response = response.unwrap_or_else(refuse);
+            let (head, mut body) = context.finish(response).into_parts();
+            let mut json = Vec::new();
+            while let Some(Ok(frame)) = body.frame().await {
+                let bytes = frame.into_data().unwrap_or_default();
+                if is_event_stream(&head.headers) {
+                    out.send(Chunk { bytes, ..Chunk::default() }).await;
+                } else {
+                    json.extend(bytes);
+                }
+            }
+            if is_request && !json.is_empty() {
+                out.send(sse_event(json).into()).await;
+            }
+        }
+    }
+}

@@ -1,0 +1,200 @@
+//! Forwards a request to one MCP server and relays the response.
+
+use std::time::Duration;
+
+use futures_util::{StreamExt as _, stream};
+use http::{HeaderMap, Response, StatusCode, header};
+use hyper::body::Body as _;
+use tokio::time::{Instant, timeout_at};
+use tollgate_api::mcp::{Kind, Message, Subject, stateless_status};
+use tollgate_telemetry::context::RequestContext;
+
+use super::connection::{self, Action, Event, Events, Operation, Placement};
+use super::link::Link;
+use super::relayed::Relayed;
+use super::response::{json_response, set_sse_headers};
+use super::response_stream::McpStream;
+use super::session::BackendSession;
+use super::transport::{
+    CALL_TIMEOUT, Failure, MAX_RESPONSE_BYTES, METHOD_HEADER, NAME_HEADER, Outgoing, SESSION_HEADER,
+    VERSION_HEADER, decode_header_value, encode_header_value, header_str, is_event_stream, read_body,
+};
+use tollgate_pipeline::call::response::PermitBody;
+use tollgate_pipeline::driver::Admitted;
+use tollgate_pipeline::headers::hop;
+use tollgate_pipeline::refusal::Refusal;
+use tollgate_pipeline::{AttemptState, Charge, Unmetered};
+
+/// How long a connection's response may take to be sent as plain JSON instead of a stream: for a stateless client, which
+/// cancels by closing the stream, and for others.
+const JSON_WAIT: (Duration, Duration) = (Duration::from_millis(500), Duration::from_secs(5));
+
+/// A client's request for one server.
+pub(crate) struct ServerCall {
+    pub(super) link: Link,
+    pub(super) message: Message,
+    /// The tool, prompt, resource or task, under the name that the server uses.
+    pub(super) subject: Option<Subject>,
+    /// The node whose connection has the task.
+    pub(super) node: Option<u64>,
+    /// The node with the suspended call that this request continues.
+    pub(super) resumes: Option<u64>,
+}
+
+impl ServerCall {
+    /// Returns when the response headers are known.
+    pub(super) async fn forward(
+        mut self,
+        admitted: &mut Admitted,
+        context: &mut RequestContext,
+    ) -> Result<Response<Unmetered>, Refusal> {
+        let link = self.link.clone();
+        let rule = &link.context.route.rules[link.index];
+        context.set_rule(rule);
+        context.begin_attempt(rule, 0, &context.original_model.clone());
+        let result = self.send(admitted).await;
+        let response = result.map_err(|failure| {
+            if !failure.may_have_run() {
+                admitted.fail_attempt(AttemptState::Rejected);
+            }
+            link.refusal(failure)
+        })?;
+        context.streamed = is_event_stream(response.headers());
+        Ok(response)
+    }
+
+    async fn send(&mut self, admitted: &mut Admitted) -> Result<Response<Unmetered>, Failure> {
+        let link = self.link.clone();
+        let client_subject = Subject::of(&self.message);
+        if let Some(subject) =
+            self.subject.as_ref().filter(|subject| Some(*subject) != client_subject.as_ref())
+        {
+            subject.write_to(&mut self.message);
+        }
+        let needs_connection = self.node.or(self.resumes).is_some();
+        let session = if needs_connection { None } else { link.direct_session().await? };
+        admitted.start_attempt();
+        if let Some(session) = session {
+            match link.send((&session, &self.outgoing(&session, client_subject.as_ref())), CALL_TIMEOUT).await
+            {
+                Err(Failure::SessionLost) => {}
+                response => return self.relay_response(response?, admitted).await,
+            }
+        }
+        let events = if let Some(node) = self.resumes {
+            let operation =
+                Operation::Resume { principal: link.principal.clone(), request: self.message.clone() };
+            Box::pin(connection::dispatch(&link.context.gateway, operation, Placement::Require(node))).await
+        } else {
+            link.connect(Action::Request(self.message.clone()), self.node)
+        };
+        self.relay_events(events, admitted).await
+    }
+
+    /// The route's only server gets a stateless client's headers as they are, because it validates them.
+    fn outgoing(&self, session: &BackendSession, client_subject: Option<&Subject>) -> Outgoing {
+        let (mut outgoing, headers) =
+            (self.link.post(&self.message, session), &self.link.context.head.headers);
+        if session.is_stateless() && self.link.naming().is_passthrough {
+            for name in [VERSION_HEADER, METHOD_HEADER, NAME_HEADER] {
+                outgoing.headers.remove(&name);
+                outgoing
+                    .headers
+                    .extend(headers.get_all(&name).iter().map(|value| (name.clone(), value.clone())));
+            }
+            let name = header_str(headers, NAME_HEADER).and_then(decode_header_value);
+            if let Some(Subject::Task(id)) =
+                self.subject.as_ref().filter(|_| name.as_deref() == client_subject.map(Subject::text))
+            {
+                outgoing.set(NAME_HEADER, Some(&encode_header_value(id)));
+            }
+        }
+        outgoing
+    }
+
+    /// Converts a server's HTTP response into the response for the client.
+    async fn relay_response(
+        &self,
+        response: Response<PermitBody>,
+        admitted: &mut Admitted,
+    ) -> Result<Response<Unmetered>, Failure> {
+        let (head, body) = response.into_parts();
+        let mut headers = headers_for_client(&head.headers);
+        let mut relayed = Relayed::new(&self.link, Some(&self.message));
+        let is_too_large = body.size_hint().lower() > MAX_RESPONSE_BYTES as u64;
+        let body = if is_event_stream(&head.headers) {
+            set_sse_headers(&mut headers);
+            relayed.stream_body(body).into_body()
+        } else if is_too_large && self.link.naming().is_passthrough {
+            McpStream::raw(body).into_body()
+        } else {
+            let body = read_body(body).await?;
+            let body = relayed.relay.message(body.into()).unwrap_or_default();
+            let failure = Failure::Status(head.status.as_u16());
+            let has_run = head.status.is_success() || failure.may_have_run();
+            // An HTTP error would make the client give up on the other servers too.
+            if head.status.is_server_error() && self.link.context.namings.len() > 1 {
+                return Err(failure);
+            }
+            if let Some(Charge::Waived(state)) = relayed.charge().filter(|_| has_run) {
+                admitted.fail_attempt(state);
+            } else if !has_run {
+                admitted.fail_attempt(AttemptState::Rejected);
+            }
+            Unmetered::Complete(body.into())
+        };
+        let mut response = Response::new(body);
+        (*response.status_mut(), *response.headers_mut()) = (head.status, headers);
+        Ok(response)
+    }
+
+    /// Responds with JSON if the response comes first and soon, and otherwise with a stream.
+    async fn relay_events(
+        &self,
+        mut events: Events,
+        admitted: &mut Admitted,
+    ) -> Result<Response<Unmetered>, Failure> {
+        let (mut relayed, mcp) = (Relayed::new(&self.link, Some(&self.message)), &self.link.context);
+        let accept = header_str(&mcp.head.headers, header::ACCEPT).unwrap_or_default();
+        let can_stream = accept.contains("text/event-stream") || !mcp.client.capabilities.is_empty();
+        let wait = if mcp.client.is_stateless { JSON_WAIT.0 } else { JSON_WAIT.1 };
+        let (deadline, mut seen) =
+            (Instant::now() + if can_stream { wait } else { CALL_TIMEOUT }, Vec::new());
+        while let Ok(Some(event)) = timeout_at(deadline, events.next()).await {
+            match event {
+                Event::Failed(failure) => return Err(failure),
+                Event::Ready(node) => {
+                    relayed.set_node(node);
+                    seen = vec![event];
+                }
+                Event::Message(message) if *message.kind() == Kind::Response => {
+                    let status =
+                        message.error_code().filter(|_| mcp.client.is_stateless).map(stateless_status);
+                    let mut response =
+                        json_response(relayed.relay.message(message.to_json()).unwrap_or_default());
+                    *response.status_mut() = status.unwrap_or(StatusCode::OK);
+                    if let Some(Charge::Waived(state)) = relayed.charge() {
+                        admitted.fail_attempt(state);
+                    }
+                    return Ok(response);
+                }
+                Event::Message(_) if can_stream => {
+                    seen.push(event);
+                    break;
+                }
+                Event::Message(_) | Event::Sessionless | Event::Info(_) => {}
+            }
+        }
+        Ok(relayed.stream_events(stream::iter(seen).chain(events).boxed()).into_sse_response())
+    }
+}
+
+/// Filters a server's response headers for the client. The server's session ID and authentication challenges are meant
+/// for the gateway, so they are removed.
+fn headers_for_client(headers: &HeaderMap) -> HeaderMap {
+    let forwarded = hop::client_visible(headers).filter(|(name, _)| {
+        ![header::CONTENT_LENGTH, header::WWW_AUTHENTICATE, header::DATE, SESSION_HEADER].contains(name)
+            && !name.as_str().starts_with("access-control-")
+    });
+    forwarded.map(|(name, value)| (name.clone(), value.clone())).collect()
+}

@@ -1,0 +1,183 @@
+//! One request on a connection, from sending it until its response. A request that is dropped earlier is cancelled.
+
+use std::sync::Arc;
+use std::sync::atomic::Ordering;
+use std::time::Duration;
+
+use futures_util::future::{BoxFuture, OptionFuture};
+use serde_json::json;
+use tokio::sync::mpsc;
+use tollgate_api::mcp::{Kind, LISTEN, Message, add_stateless_meta};
+
+use super::{Client, Closed, Connection, Transport, questions, roots};
+use crate::state::lock;
+use crate::transport::{Failure, within};
+
+/// A server that does not respond to a ping within this time is replaced.
+const PING_TIMEOUT: Duration = Duration::from_secs(15);
+
+/// An open request.
+pub(super) struct OpenCall {
+    connection: Arc<Connection>,
+    pub(super) id: u64,
+    inbox: mpsc::Receiver<Message>,
+    /// Sends the request and, for Streamable HTTP, reads its response.
+    sending: Option<BoxFuture<'static, Result<(), Failure>>>,
+    state: State,
+}
+
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum State {
+    Open,
+    /// Nobody waits for the response, but the request is not cancelled.
+    Abandoned,
+    Ended,
+}
+
+impl Connection {
+    /// Starts a request. `client` receives the server's requests and logs meanwhile.
+    pub(super) fn start(
+        self: &Arc<Self>,
+        mut request: Message,
+        client: Option<Arc<Client>>,
+    ) -> Result<OpenCall, Failure> {
+        if self.closed.borrow().is_some() {
+            return Err(Failure::SessionLost);
+        }
+        let added = lock(&self.mux).add_call(request.method(), client.clone());
+        let (id, inbox) =
+            added.ok_or_else(|| Failure::NotSent("it has too many open requests".to_owned()))?;
+        request.set_id(&id);
+        if request.meta().get("progressToken").is_some() {
+            request.edit_meta(|meta| meta.set("progressToken", &id));
+        }
+        let connection = Arc::clone(self);
+        let sending = Box::pin(async move {
+            if let Some(client) = client {
+                roots::refresh(&connection, &client).await;
+            }
+            connection.write(&request, Some(id)).await
+        });
+        Ok(OpenCall { connection: Arc::clone(self), id, inbox, sending: Some(sending), state: State::Open })
+    }
+
+    /// Sends one of the gateway's own requests and returns the response.
+    pub(super) async fn request(
+        self: &Arc<Self>,
+        mut request: Message,
+        timeout: Duration,
+    ) -> Result<Message, Failure> {
+        if self.is_stateless() {
+            add_stateless_meta(&mut request, "");
+        }
+        let is_listen = request.method() == LISTEN;
+        let mut call = self.start(request, None)?;
+        let response = async {
+            loop {
+                let message = call.next().await?;
+                if *message.kind() == Kind::Response {
+                    return Ok(message);
+                }
+            }
+        };
+        if is_listen { response.await } else { within(timeout, response).await }
+    }
+
+    /// Checks that the server still responds. A blocked process is retired instead of killed, because it may only be
+    /// busy with a long call.
+    fn check_liveness(self: &Arc<Self>) {
+        if matches!(self.transport, Transport::Http(_)) || self.is_pinging.swap(true, Ordering::Relaxed) {
+            return;
+        }
+        let connection = Arc::clone(self);
+        tokio::spawn(async move {
+            let pong = connection.request(Message::request(&0, "ping", &json!({})), PING_TIMEOUT).await;
+            if matches!(pong, Err(Failure::Timeout(_))) {
+                tracing::warn!(server = %connection.target().server, "replacing an MCP server that does not respond");
+                connection.is_retired.store(true, Ordering::Relaxed);
+            } else {
+                connection.is_pinging.store(false, Ordering::Relaxed);
+            }
+        });
+    }
+}
+
+impl OpenCall {
+    /// Waits for the next message of this call. Cancel safe.
+    pub(super) async fn next(&mut self) -> Result<Message, Failure> {
+        // A Streamable HTTP request has its own stream, which tells whether the server ran it.
+        let has_own_stream = matches!(self.connection.transport, Transport::Http(_));
+        let result = loop {
+            tokio::select! {
+                biased;
+                Some(message) = self.inbox.recv() => break Ok(message),
+                Some(sent) = OptionFuture::from(self.sending.as_mut()) => {
+                    self.sending = None;
+                    if let Err(failure) = sent {
+                        break Err(failure);
+                    }
+                }
+                closed = self.connection.closed(), if !has_own_stream => {
+                    break Err(Failure::Interrupted(match closed {
+                        Closed::Unused => "the gateway closed the connection".to_owned(),
+                        Closed::Failed(reason) => reason,
+                    }));
+                }
+            }
+        };
+        if result.as_ref().ok().is_none_or(|message| *message.kind() == Kind::Response) {
+            self.state = State::Ended;
+        }
+        result
+    }
+
+    /// Declines the server's requests that the client can no longer receive, so that the server does not wait for it.
+    pub(super) fn disconnect(&mut self) {
+        lock(&self.connection.mux).disconnect(self.id);
+        while let Ok(message) = self.inbox.try_recv() {
+            match message.kind() {
+                Kind::Request { .. } => questions::decline(&self.connection, &message),
+                Kind::Response => self.state = State::Ended,
+                Kind::Notification { .. } => {}
+            }
+        }
+    }
+
+    /// Whether the response has arrived.
+    pub(super) fn has_ended(&self) -> bool {
+        self.state == State::Ended
+    }
+
+    /// Stops waiting for the response, without cancelling the request.
+    pub(super) fn abandon(&mut self) {
+        self.state = State::Abandoned;
+    }
+}
+
+impl Drop for OpenCall {
+    fn drop(&mut self) {
+        let is_running =
+            self.connection.closed.borrow().is_none() && tokio::runtime::Handle::try_current().is_ok();
+        if is_running {
+            self.disconnect();
+        }
+        let connection = &self.connection;
+        lock(&connection.mux).remove(self.id);
+        if self.has_ended() || !is_running {
+            return;
+        }
+        let questions = lock(&connection.mux).questions_of(self.id);
+        for question in questions {
+            connection.gateway.mcp.waiters.withdraw(question);
+        }
+        // For a stateless HTTP server, closing the response stream is the cancellation.
+        let is_closed = connection.is_stateless() && matches!(connection.transport, Transport::Http(_));
+        if self.state == State::Open && !is_closed {
+            connection.write_later(Message::notification(
+                "notifications/cancelled",
+                &json!({"requestId": self.id}),
+            ));
+        }
+        connection.check_liveness();
+    }
+}

@@ -1,0 +1,259 @@
+//! Serves one client request on a connection, and bridges requests for input if only one side is stateless.
+//!
+//! ```text
+//! session-based client            gateway            stateless server
+//!       ◀── JSON-RPC request ────────┼◀── `input_required` ────
+//!       ─── JSON-RPC response ──────▶┼─── the call + input ───▶
+//!
+//! stateless client                gateway            session-based server
+//!       ◀── `input_required` ────────┼◀── JSON-RPC request ────   the call stays open
+//!       ─── the call + input ───────▶┼─── JSON-RPC response ──▶   so the tool runs once
+//! ```
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use futures_util::future::try_join_all;
+use serde_json::{Value, json};
+use tokio::sync::{Notify, mpsc};
+use tokio::time::{sleep, timeout};
+use tollgate_api::mcp::{
+    Fields, HEADER_MISMATCH, Kind, LOG_LEVEL_META, Message, REFUSED, Subject, add_stateless_fields,
+    add_stateless_meta, downgrade_content, remove_stateless_meta,
+};
+
+use super::call::OpenCall;
+use super::questions::{self, INPUT_TIMEOUT};
+use super::waiters::Reply;
+use super::{Client, Connection, Event, roots, streamable};
+use crate::session::hash;
+use crate::state::lock;
+use crate::transport::{CALL_TIMEOUT, Failure, within};
+
+/// The max number of input rounds in one call.
+const MAX_ROUNDS: usize = 32;
+/// How long a call stays open after its session-based client disconnects. That is no cancellation, but one may follow.
+const DISCONNECT_GRACE: Duration = Duration::from_secs(30);
+/// The key of the only entry in `inputRequests`.
+const INPUT_KEY: &str = "input";
+
+/// A client's request in progress.
+pub(super) struct Exchange {
+    pub(super) client: Arc<Client>,
+    /// The client's latest request, with the server's names.
+    pub(super) request: Message,
+    pub(super) events: mpsc::Sender<Event>,
+    /// Notified by `notifications/cancelled`.
+    pub(super) cancelled: Arc<Notify>,
+}
+
+impl Exchange {
+    /// Runs the request until its response is sent or it is cancelled.
+    pub(super) async fn run(&mut self, connection: &Arc<Connection>) -> Result<(), Failure> {
+        let (mut outgoing, mut has_listed) = (self.request.clone(), false);
+        match (self.client.is_stateless, connection.is_stateless()) {
+            (false, true) => add_stateless_meta(&mut outgoing, &self.client.capabilities),
+            (true, false) => remove_stateless_meta(&mut outgoing),
+            (false, false) | (true, true) => {}
+        }
+        let can_ask = matches!(outgoing.method(), "tools/call" | "prompts/get" | "resources/read")
+            || outgoing.method() == "tasks/result" && !self.client.is_stateless;
+        for _ in 0..MAX_ROUNDS {
+            outgoing.edit_params(|params| {
+                params.edit("inputResponses", |inputs| {
+                    inputs.edit_objects(|input| roots::restrict(connection, input));
+                });
+            });
+            let mut call = connection.start(outgoing.clone(), can_ask.then(|| Arc::clone(&self.client)))?;
+            let Some(response) = self.relay(connection, &mut call).await? else { return Ok(()) };
+            streamable::learn_param_headers(connection, outgoing.method(), &response);
+            if response.error_code() == Some(HEADER_MISMATCH) && !std::mem::replace(&mut has_listed, true) {
+                streamable::fetch_param_headers(connection).await;
+                continue;
+            }
+            let Some(required) = response.input_required().filter(|_| !self.client.is_stateless) else {
+                self.respond(connection, response).await;
+                return Ok(());
+            };
+            let Some(inputs) = self.request_input(connection, &required).await? else { return Ok(()) };
+            let mut params = outgoing.params();
+            params.set("inputResponses", &inputs);
+            match required.get("requestState") {
+                Some(state) => params.set("requestState", state),
+                None => params.remove("requestState"),
+            }
+            outgoing.set_params(&params);
+        }
+        Err(too_many_rounds())
+    }
+
+    /// Relays messages to the client until the response arrives. Returns `None` if the client has given up.
+    async fn relay(
+        &mut self,
+        connection: &Arc<Connection>,
+        call: &mut OpenCall,
+    ) -> Result<Option<Message>, Failure> {
+        let mut rounds = 0;
+        loop {
+            let mut message = tokio::select! {
+                message = within(CALL_TIMEOUT, call.next()) => message?,
+                () = self.cancelled.notified() => return Ok(None),
+                () = self.events.closed() => {
+                    self.wait_for_cancellation(call).await;
+                    return Ok(None);
+                }
+            };
+            match message.kind() {
+                Kind::Response => return Ok(Some(message)),
+                Kind::Request { .. } if self.client.is_stateless => {
+                    let answer = self.suspend(connection, &message, &mut rounds).await;
+                    let declined =
+                        || Message::failure(message.id_or_null(), REFUSED, "the client did not respond");
+                    let response =
+                        answer.as_ref().map(|result| Message::result(message.id_or_null(), result));
+                    questions::answer(connection, call.id, response.unwrap_or_else(declined));
+                    if answer.is_none() {
+                        return if rounds > MAX_ROUNDS { Err(too_many_rounds()) } else { Ok(None) };
+                    }
+                }
+                Kind::Request { .. } => self.send(message).await,
+                Kind::Notification { method } => {
+                    let meta = self.request.meta();
+                    let is_wanted = match (method.as_str(), meta.get("progressToken")) {
+                        ("notifications/progress", Some(token)) => {
+                            message.edit_params(|params| params.set("progressToken", token));
+                            true
+                        }
+                        ("notifications/progress", None) => false,
+                        ("notifications/message", _) if self.client.is_stateless => {
+                            meta.get(LOG_LEVEL_META).is_some()
+                        }
+                        _ => !self.client.is_stateless,
+                    };
+                    if is_wanted {
+                        self.send(message).await;
+                    }
+                }
+            }
+        }
+    }
+
+    /// Handles a disconnect, which cancels the request only if the client is stateless.
+    async fn wait_for_cancellation(&self, call: &mut OpenCall) {
+        call.disconnect();
+        if self.client.is_stateless || call.has_ended() {
+            return;
+        }
+        let response =
+            async { while call.next().await.is_ok_and(|message| *message.kind() != Kind::Response) {} };
+        tokio::select! {
+            () = response => return,
+            () = self.cancelled.notified() => return,
+            () = sleep(DISCONNECT_GRACE) => {}
+        }
+        call.abandon();
+    }
+
+    /// Ends the stateless client's request with `input_required`, and waits for the request that brings the answer. That
+    /// request replaces the current one. Its `requestState` works once, so an answer cannot reach another question.
+    async fn suspend(
+        &mut self,
+        connection: &Connection,
+        question: &Message,
+        rounds: &mut usize,
+    ) -> Option<Fields> {
+        let gateway = &connection.gateway;
+        let mut request = Fields::default();
+        request.set("method", question.method());
+        request.set("params", &question.params());
+        loop {
+            *rounds += 1;
+            if *rounds > MAX_ROUNDS || self.events.is_closed() {
+                return None;
+            }
+            let waiter =
+                gateway.mcp.waiters.register(gateway, call_owner(&self.client.principal, &self.request));
+            let (mut requests, mut result) = (Fields::default(), Fields::default());
+            requests.set(INPUT_KEY, &request);
+            result.set("resultType", "input_required");
+            result.set("inputRequests", &requests);
+            result.set("requestState", &waiter.id.to_request_state(gateway));
+            self.send(Message::result(self.request.id_or_null(), &result)).await;
+            let Reply { message, events } = timeout(INPUT_TIMEOUT, waiter.reply()).await.ok()??;
+            (self.request, self.events) = (message, events?);
+            let _client_may_be_gone = self.events.send(Event::Ready(gateway.member.node.id())).await;
+            if let Some(answer) =
+                self.request.params().object("inputResponses").and_then(|all| all.object(INPUT_KEY))
+            {
+                return Some(answer);
+            }
+        }
+    }
+
+    /// Sends a stateless server's `inputRequests` to a session-based client. Returns `None` if the client has given up.
+    async fn request_input(
+        &self,
+        connection: &Connection,
+        required: &Fields,
+    ) -> Result<Option<Fields>, Failure> {
+        let gateway = &connection.gateway;
+        let requests = required.object("inputRequests").unwrap_or_default();
+        let ask = |(name, request): (String, Fields)| async move {
+            let waiter = gateway.mcp.waiters.register(gateway, self.client.principal.clone());
+            let (method, params) = (request.text("method"), request.object("params").unwrap_or_default());
+            self.send(Message::request(&waiter.id.to_string(), &method.unwrap_or_default(), &params)).await;
+            let result = waiter.reply().await.and_then(|reply| reply.message.result_fields());
+            let declined = || Failure::NotSent("the client did not provide the requested input".to_owned());
+            Ok((name, result.ok_or_else(declined)?))
+        };
+        let answers =
+            try_join_all(requests.objects().take(super::MAX_QUESTIONS).map(ask).collect::<Vec<_>>());
+        let answers = tokio::select! {
+            answers = within(INPUT_TIMEOUT, answers) => answers?,
+            () = self.cancelled.notified() => return Ok(None),
+            () = self.events.closed() => return Ok(None),
+        };
+        let mut inputs = Fields::default();
+        for (name, answer) in answers {
+            inputs.set(&name, &answer);
+        }
+        Ok(Some(inputs))
+    }
+
+    async fn respond(&self, connection: &Connection, mut response: Message) {
+        let method = self.request.method();
+        if method == "resources/subscribe" && response.error().is_some() {
+            let uri = self.request.params().text("uri").unwrap_or_default();
+            connection.subscriptions.remove(&self.client.id, &uri);
+        }
+        lock(&connection.mux).record_task(&self.request, &response);
+        response.set_id(self.request.id_or_null());
+        if self.client.is_stateless && !connection.is_stateless() {
+            add_stateless_fields(method, &mut response);
+        }
+        downgrade_content(&self.client.version, &mut response);
+        self.send(response).await;
+    }
+
+    /// Responds with an empty result, without the server.
+    pub(super) async fn acknowledge(&self, connection: &Connection) {
+        self.respond(connection, Message::result(self.request.id_or_null(), &json!({}))).await;
+    }
+
+    async fn send(&self, message: Message) {
+        let _client_may_be_gone = self.events.send(Event::Message(message)).await;
+    }
+}
+
+/// Identifies who may continue a suspended call: the same principal, with the same request.
+pub(super) fn call_owner(principal: &str, request: &Message) -> String {
+    let subject = Subject::of(request);
+    let arguments =
+        request.params().get("arguments").and_then(|raw| serde_json::from_str::<Value>(raw.get()).ok());
+    let arguments = arguments.unwrap_or_default().to_string();
+    hash([principal, request.method(), subject.as_ref().map_or("", Subject::text), &arguments])
+}
+
+fn too_many_rounds() -> Failure {
+    Failure::Invalid(format!("it requested input more than {MAX_ROUNDS} times"))
+}

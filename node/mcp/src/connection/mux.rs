@@ -1,0 +1,280 @@
+//! Decides which of a connection's calls and listeners receives a message from the server.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+use std::time::{Duration, Instant};
+
+use serde_json::value::RawValue;
+use tokio::sync::mpsc;
+use tollgate_api::mcp::{ACKNOWLEDGED, Fields, Message, SUBSCRIPTION_META};
+
+use super::subscriptions::Subscriptions;
+use super::{Client, MAX_QUESTIONS, QuestionId, Transport};
+use crate::transport::negotiate::request_id;
+
+/// The max number of open calls on one connection.
+const MAX_CALLS: usize = 1_000;
+/// The max number of messages queued for one call or listener. A slower client loses notifications.
+const INBOX_CAPACITY: usize = 1_024;
+/// The max time that a task keeps its connection open.
+const MAX_TASK_TTL: Duration = Duration::from_hours(1);
+/// A server that asks this soon after a request or an answer is assumed to do so in the same order.
+const PROMPT_QUESTION: Duration = Duration::from_secs(1);
+
+/// The calls and listeners of one connection, by their request ID at the server.
+pub(super) struct Mux {
+    next_id: u64,
+    calls: BTreeMap<u64, Call>,
+    listeners: BTreeMap<u64, Listener>,
+    /// The client and the ID under which it got each open request of the server, by the server's ID.
+    questions: BTreeMap<String, (Recipient, QuestionId)>,
+    /// When each task whose result has not been fetched expires. The connection stays open for it.
+    tasks: BTreeMap<String, Instant>,
+    last_used: Instant,
+    is_shared: bool,
+}
+
+struct Call {
+    /// Set if the client can receive the server's requests and logs during this call.
+    client: Option<Arc<Client>>,
+    inbox: mpsc::Sender<Message>,
+    /// When the server last got something to work on. `None` while it waits for an answer.
+    working_since: Option<Instant>,
+    /// The gateway's own subscription, which does not count as use.
+    is_background: bool,
+}
+
+struct Listener {
+    client: Arc<Client>,
+    inbox: mpsc::Sender<Message>,
+    /// The notifications that a stateless client has selected.
+    filter: Option<Fields>,
+}
+
+/// The call or listener that receives a request from the server.
+pub(super) struct Recipient {
+    pub(super) id: u64,
+    pub(super) client: Arc<Client>,
+    pub(super) inbox: mpsc::Sender<Message>,
+}
+
+impl Mux {
+    pub(super) fn new(transport: &Transport) -> Self {
+        let (next_id, is_shared) = match transport {
+            Transport::Stdio(_, installed) => (0, installed.program.is_shared),
+            // A server without sessions cannot tell the IDs of different connections apart.
+            Transport::Sse(_) | Transport::Http(_) => (request_id(), false),
+        };
+        let (calls, listeners, questions) = (BTreeMap::new(), BTreeMap::new(), BTreeMap::new());
+        Self {
+            next_id,
+            calls,
+            listeners,
+            questions,
+            tasks: BTreeMap::new(),
+            last_used: Instant::now(),
+            is_shared,
+        }
+    }
+
+    /// Returns the call's ID and its messages, or `None` at the limit.
+    pub(super) fn add_call(
+        &mut self,
+        method: &str,
+        client: Option<Arc<Client>>,
+    ) -> Option<(u64, mpsc::Receiver<Message>)> {
+        if self.calls.len() >= MAX_CALLS {
+            return None;
+        }
+        let (inbox, messages) = mpsc::channel(INBOX_CAPACITY);
+        let is_background = method == tollgate_api::mcp::LISTEN;
+        self.next_id += 1;
+        self.calls
+            .insert(self.next_id, Call { client, inbox, working_since: Some(Instant::now()), is_background });
+        Some((self.next_id, messages))
+    }
+
+    pub(super) fn add_listener(
+        &mut self,
+        client: Arc<Client>,
+        filter: Option<Fields>,
+    ) -> (u64, mpsc::Receiver<Message>) {
+        let (inbox, messages) = mpsc::channel(INBOX_CAPACITY);
+        self.next_id += 1;
+        self.listeners.insert(self.next_id, Listener { client, inbox, filter });
+        (self.next_id, messages)
+    }
+
+    /// Removes a call or a listener.
+    pub(super) fn remove(&mut self, id: u64) {
+        if self.calls.remove(&id).is_some() {
+            self.last_used = Instant::now();
+        }
+        self.listeners.remove(&id);
+    }
+
+    pub(super) fn has_listeners(&self) -> bool {
+        !self.listeners.is_empty()
+    }
+
+    /// When the last call ended. `None` while a call or a task is open.
+    pub(super) fn unused_since(&self) -> Option<Instant> {
+        let has_task = self.tasks.values().any(|expiry| *expiry > Instant::now());
+        (!has_task && self.calls.values().all(|call| call.is_background)).then_some(self.last_used)
+    }
+
+    /// Delivers a response, which is the call's last message.
+    pub(super) fn respond(&mut self, response: Message) {
+        if let Some(call) = number(response.id()).and_then(|id| self.calls.get_mut(&id)) {
+            call.client = None;
+            let _has_room_or_is_gone = call.inbox.try_send(response);
+        }
+    }
+
+    /// Stops passing the server's requests and logs to a call whose client has disconnected.
+    pub(super) fn disconnect(&mut self, id: u64) {
+        self.calls.entry(id).and_modify(|call| call.client = None);
+    }
+
+    /// Selects the receiver of a server's request. Only Streamable HTTP says which call a request belongs to, so it is
+    /// otherwise a guess among the calls of one principal.
+    pub(super) fn recipient(&mut self, origin: Option<u64>) -> Option<Recipient> {
+        let id = self.guess_call(origin);
+        if let Some((id, call)) = id.and_then(|id| Some((id, self.calls.get_mut(&id)?))) {
+            call.working_since = None;
+            return Some(Recipient { id, client: call.client.clone()?, inbox: call.inbox.clone() });
+        }
+        let (id, listener) = self.listeners.iter().rfind(|(_, listener)| !listener.client.is_stateless)?;
+        Some(Recipient { id: *id, client: Arc::clone(&listener.client), inbox: listener.inbox.clone() })
+    }
+
+    fn guess_call(&self, origin: Option<u64>) -> Option<u64> {
+        let mut calls = self.calls.iter().filter(|(_, call)| call.client.is_some());
+        if let Some(origin) = origin {
+            return calls.any(|(id, _)| *id == origin).then_some(origin);
+        }
+        let working = calls.clone().filter_map(|(id, call)| Some((call.working_since?, *id)));
+        let prompt = working.clone().filter(|(since, _)| since.elapsed() < PROMPT_QUESTION).min();
+        prompt.or_else(|| working.max()).map(|(_, id)| id).or_else(|| calls.next_back().map(|(id, _)| *id))
+    }
+
+    /// Remembers where a server's request went, in case the server cancels it.
+    pub(super) fn add_question(&mut self, server_id: &RawValue, recipient: Recipient, id: QuestionId) {
+        self.questions.insert(server_id.get().to_owned(), (recipient, id));
+    }
+
+    /// The open requests of the server that went to a call.
+    pub(super) fn questions_of(&self, call: u64) -> Vec<QuestionId> {
+        self.questions.values().filter(|(recipient, _)| recipient.id == call).map(|(_, id)| *id).collect()
+    }
+
+    /// Tracks the task that a request has started or finished.
+    pub(super) fn record_task(&mut self, request: &Message, response: &Message) {
+        let now = Instant::now();
+        if request.method().starts_with("tasks/") {
+            let result = response.result_fields();
+            // A completed task has its result here only in the stateless protocol.
+            let has_ended = result.is_none_or(|result| {
+                result.get("result").is_some()
+                    || matches!(result.text("status").as_deref(), Some("failed" | "cancelled"))
+            });
+            if has_ended || request.method() == "tasks/result" {
+                self.tasks.remove(&request.params().text("taskId").unwrap_or_default());
+            }
+        } else if let Some(task) =
+            response.result_fields().map(|result| result.object("task").unwrap_or(result))
+            && let Some(id) = task.text("taskId")
+        {
+            let ttl = task.number("ttl").or(task.number("ttlMs")).map_or(MAX_TASK_TTL, Duration::from_millis);
+            self.tasks.retain(|_, expiry| *expiry > now);
+            if self.tasks.len() < MAX_CALLS {
+                self.tasks.insert(id, now + ttl.min(MAX_TASK_TTL));
+            }
+        }
+    }
+
+    /// Records that the server's request to `recipient` is being answered.
+    pub(super) fn end_question(&mut self, server_id: &RawValue, recipient: u64) {
+        self.questions.remove(server_id.get());
+        if let Some(call) = self.calls.get_mut(&recipient) {
+            call.working_since = Some(Instant::now());
+        }
+    }
+
+    /// Delivers a notification.
+    pub(super) fn notify(&self, mut message: Message, origin: Option<u64>, subscriptions: &Subscriptions) {
+        message.edit_meta(|meta| meta.remove(SUBSCRIPTION_META));
+        let params = message.params();
+        let is_public = match message.method() {
+            ACKNOWLEDGED => return,
+            "notifications/progress" => {
+                return self
+                    .call_of(params.get("progressToken"))
+                    .into_iter()
+                    .for_each(|call| offer(&call.inbox, &message));
+            }
+            "notifications/cancelled" => {
+                if let Some((recipient, id)) =
+                    params.get("requestId").and_then(|id| self.questions.get(id.get()))
+                {
+                    message.edit_params(|params| params.set("requestId", &id.to_string()));
+                    offer(&recipient.inbox, &message);
+                }
+                return;
+            }
+            method => method.ends_with("/list_changed") || method == "notifications/resources/updated",
+        };
+        // Nothing says whose log or task it is.
+        if self.is_shared && !is_public {
+            return;
+        }
+        let call = self.guess_call(origin).and_then(|id| self.calls.get(&id)).filter(|_| !self.is_shared);
+        if let Some(call) = call.filter(|_| origin.is_some() && !is_public) {
+            return offer(&call.inbox, &message);
+        }
+        let listeners = self.listeners.values().filter(|listener| listener.wants(&message, subscriptions));
+        let clients: Vec<&str> = listeners
+            .map(|listener| {
+                offer(&listener.inbox, &message);
+                listener.client.id.as_str()
+            })
+            .collect();
+        let has_heard =
+            |call: &&Call| call.client.as_ref().is_some_and(|client| clients.contains(&&*client.id));
+        if let Some(call) = call.filter(|call| !has_heard(call)) {
+            offer(&call.inbox, &message);
+        }
+    }
+
+    fn call_of(&self, id: Option<&RawValue>) -> Option<&Call> {
+        self.calls.get(&number(id)?)
+    }
+}
+
+impl Listener {
+    fn wants(&self, message: &Message, subscriptions: &Subscriptions) -> bool {
+        match (message.method(), &self.filter) {
+            ("notifications/resources/updated", _) => {
+                message.params().text("uri").is_some_and(|uri| subscriptions.covers(&self.client.id, &uri))
+            }
+            (_, None) => true,
+            ("notifications/tasks" | "notifications/tasks/status", Some(filter)) => {
+                let (ids, params) = (filter.list("taskIds").unwrap_or_default(), message.params());
+                params.get("taskId").is_some_and(|id| ids.iter().any(|wanted| wanted.get() == id.get()))
+            }
+            (method, Some(filter)) => super::subscriptions::selects_list_change(filter, method),
+        }
+    }
+}
+
+/// Some servers return a numeric ID as a string.
+fn number(id: Option<&RawValue>) -> Option<u64> {
+    id?.get().trim_matches('"').parse().ok()
+}
+
+/// Queues a notification, unless that would take the room of the response and the server's requests.
+fn offer(inbox: &mpsc::Sender<Message>, message: &Message) {
+    if inbox.capacity() > MAX_QUESTIONS + 1 {
+        let _receiver_may_be_gone = inbox.try_send(message.clone());
+    }
+}

@@ -1,0 +1,114 @@
+//! Opens a connection: selects the transport and negotiates the protocol revision, independent of the client's.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use tollgate_api::mcp::Fields;
+use tollgate_crds::McpTransport;
+
+use super::operation::start_receiving;
+use super::pool::Slot;
+use super::{Closed, Connection, Transport, legacy_sse, process, streamable, subscriptions};
+use crate::session::BackendSession;
+use crate::state::McpGateway;
+use crate::transport::negotiate::{self, Negotiated};
+use crate::transport::{Failure, SHORT_TIMEOUT, Target, within};
+
+/// The timeout for a process's first response. It is long because the first start may download a package.
+const START_TIMEOUT: Duration = Duration::from_mins(2);
+
+/// `negotiated` replaces the handshake with a Streamable HTTP server.
+pub(super) async fn open(
+    gateway: &Arc<McpGateway>,
+    slot: &Slot,
+    target: Target,
+    negotiated: Option<BackendSession>,
+) -> Result<Arc<Connection>, Failure> {
+    let pool = &gateway.mcp.pool;
+    pool.reserve_connection()?;
+    let create = |transport| {
+        let connection = Connection::new(gateway, transport, target.clone(), slot.subscriptions.clone());
+        pool.add(&slot.key, &connection);
+        connection
+    };
+    let open_sse = || async {
+        let (endpoint, events) = within(SHORT_TIMEOUT, legacy_sse::connect(gateway, &target)).await?;
+        let connection = create(Transport::Sse(endpoint));
+        tokio::spawn(legacy_sse::receive(Arc::clone(&connection), events));
+        handshake(connection, slot, SHORT_TIMEOUT).await
+    };
+    let connection = match (target.transport, negotiated) {
+        (McpTransport::Stdio, _) => {
+            let installed = pool.programs.require(&target.server)?;
+            let permit = pool.reserve_process(&slot.key, &installed).await?;
+            let (stdin, process) = process::spawn(&installed.program, permit)?;
+            let connection = create(Transport::Stdio(stdin, installed));
+            tokio::spawn(process.supervise(Arc::clone(&connection), Arc::clone(&pool.transports)));
+            handshake(connection, slot, START_TIMEOUT).await?
+        }
+        (McpTransport::Sse, _) => open_sse().await?,
+        (McpTransport::Http, Some(session)) => {
+            let info = (Fields::default(), session.is_stateless());
+            let connection = create(Transport::Http(session));
+            connection.negotiated.get_or_init(|| info);
+            connection
+        }
+        (McpTransport::Http, None) => {
+            let request = negotiate::initialize_request(&slot.key.capabilities);
+            match negotiate::initialize(gateway, &target, &request).await {
+                Ok(Negotiated { session, info }) => {
+                    let info = (info, session.is_stateless());
+                    finish_http(create(Transport::Http(session)), info).await?
+                }
+                // MCP 2025-03-26, "Transports", "Backwards compatibility".
+                Err(failure @ Failure::Status(400 | 404 | 405)) => open_sse().await.map_err(|_| failure)?,
+                Err(failure) => return Err(failure),
+            }
+        }
+    };
+    if !connection.is_stateless() {
+        subscriptions::subscribe(&connection, slot.subscriptions.uris()).await;
+    }
+    Ok(connection)
+}
+
+async fn finish_http(connection: Arc<Connection>, info: (Fields, bool)) -> Result<Arc<Connection>, Failure> {
+    let has_session = matches!(&connection.transport, Transport::Http(session) if session.id.is_some());
+    if has_session {
+        let transports = Arc::clone(&connection.gateway.mcp.pool.transports);
+        tokio::spawn(streamable::end_when_closed(Arc::clone(&connection), transports));
+    }
+    if !info.1 {
+        let sent = within(SHORT_TIMEOUT, connection.write(&negotiate::initialized(), None)).await;
+        sent.inspect_err(|_| connection.close(Closed::Unused))?;
+    }
+    connection.negotiated.get_or_init(|| info);
+    // A server can send a request on this stream during a call.
+    if has_session {
+        start_receiving(&connection).await;
+    }
+    Ok(connection)
+}
+
+/// Sends `initialize` or, if the server rejects that, `server/discover` (MCP 2026-07-28, stdio, "Backward
+/// compatibility").
+async fn handshake(
+    connection: Arc<Connection>,
+    slot: &Slot,
+    timeout: Duration,
+) -> Result<Arc<Connection>, Failure> {
+    let negotiate = async {
+        let response =
+            connection.request(negotiate::initialize_request(&slot.key.capabilities), timeout).await?;
+        if let Some(info) = response.result_fields() {
+            within(SHORT_TIMEOUT, connection.write(&negotiate::initialized(), None)).await?;
+            return Ok::<_, Failure>((info, false));
+        }
+        let discovered = connection.request(negotiate::discover_request(), SHORT_TIMEOUT).await.ok();
+        let info = discovered.as_ref().and_then(negotiate::stateless_info);
+        Ok((info.ok_or(Failure::Rejected(response))?, true))
+    };
+    let info = negotiate.await.inspect_err(|_| connection.close(Closed::Unused))?;
+    connection.negotiated.get_or_init(|| info);
+    Ok(connection)
+}

@@ -1,0 +1,272 @@
+//! What a request can ask of a connection, and the task that does it on the connection's node.
+
+use std::sync::Arc;
+use std::sync::atomic::Ordering;
+
+use futures_util::StreamExt as _;
+use futures_util::stream::{self, BoxStream};
+use serde::{Deserialize, Serialize};
+use tokio::sync::mpsc;
+use tollgate_api::mcp::{Fields, Kind, Message};
+
+use super::exchange::{Exchange, call_owner};
+use super::waiters::Reply;
+use super::{Closed, Connection, QuestionId, Transport, streamable, subscriptions};
+use crate::session::BackendSession;
+use crate::state::{McpGateway, lock};
+use crate::transport::{Failure, SHORT_TIMEOUT, Target};
+
+/// The max number of events queued for a slow client.
+const EVENT_QUEUE_CAPACITY: usize = 16;
+
+/// Work for the node that holds a connection.
+#[derive(Serialize, Deserialize)]
+pub(crate) enum Operation {
+    /// Uses a connection, and opens it if needed.
+    Use(Box<Spec>, Action),
+    /// Delivers a client's response to a server's request. The client is one of `principals`. Succeeds with `Ready`.
+    Respond { principals: Vec<String>, response: Message },
+    /// Continues a suspended call with a stateless client's input.
+    Resume { principal: String, request: Message },
+}
+
+#[derive(Clone, Serialize, Deserialize)]
+pub(crate) enum Action {
+    /// Succeeds with `Info`.
+    Connect,
+    Request(Message),
+    /// Passes on a message that needs no response, if the connection is open.
+    Notify(Message),
+    /// Streams the messages that belong to no request. A stateless client has a filter.
+    Listen(Option<Fields>),
+}
+
+/// Describes a connection and its user.
+#[derive(Serialize, Deserialize)]
+pub(crate) struct Spec {
+    pub target: Target,
+    pub client: Client,
+    /// The client's session, if the connection is for that session alone.
+    pub session: Option<String>,
+    /// The result of the client's own `initialize`, if the server issued no session ID.
+    pub(crate) negotiated: Option<BackendSession>,
+}
+
+/// A client, as one server's connection sees it.
+#[derive(Clone, Serialize, Deserialize)]
+pub(crate) struct Client {
+    /// The session's ID. Without a session, it differs for every request.
+    pub id: String,
+    pub principal: String,
+    pub(crate) is_stateless: bool,
+    pub version: String,
+    /// As JSON, or empty if the client has none.
+    pub(crate) capabilities: String,
+}
+
+/// The progress of an operation.
+#[derive(Serialize, Deserialize)]
+pub(crate) enum Event {
+    /// The connection is open on this node.
+    Ready(u64),
+    /// The HTTP server has no sessions, so it does not matter which node connects to it.
+    Sessionless,
+    /// The server's description of itself.
+    Info(Fields),
+    Message(Message),
+    Failed(Failure),
+}
+
+/// Dropping the stream tells the operation that its client has disconnected.
+pub(crate) type Events = BoxStream<'static, Event>;
+
+impl Operation {
+    /// Starts the operation on this node.
+    pub(super) fn start(self, gateway: &Arc<McpGateway>) -> Events {
+        let (events, mut receiver) = mpsc::channel(EVENT_QUEUE_CAPACITY);
+        let waiters = &gateway.mcp.waiters;
+        match self {
+            Self::Use(spec, action) => drop(tokio::spawn(run(Arc::clone(gateway), spec, action, events))),
+            Self::Respond { principals, response } => {
+                let (id, reply) =
+                    (QuestionId::of_message(&response), Reply { message: response, events: None });
+                if id.is_some_and(|id| waiters.deliver(id, |owner| principals.contains(owner), reply)) {
+                    return stream::iter([Event::Ready(gateway.member.node.id())]).boxed();
+                }
+            }
+            Self::Resume { principal, request } => {
+                let state = request.params().text("requestState").unwrap_or_default();
+                let (id, owner) =
+                    (QuestionId::of_request_state(gateway, &state), call_owner(&principal, &request));
+                let expired = Message::failure(request.id_or_null(), -32_602, EXPIRED);
+                let reply = Reply { message: request, events: Some(events) };
+                if !id.is_some_and(|id| waiters.deliver(id, |other| *other == owner, reply)) {
+                    return stream::iter([Event::Message(expired)]).boxed();
+                }
+            }
+        }
+        stream::poll_fn(move |cx| receiver.poll_recv(cx)).boxed()
+    }
+
+    /// Whether running the operation twice does no harm.
+    pub(super) fn is_idempotent(&self) -> bool {
+        !matches!(self, Self::Use(_, Action::Request(request)) if !request.method().ends_with("/list"))
+    }
+}
+
+const EXPIRED: &str = "requestState has expired, was already used, or belongs to another request; repeat the request without it";
+
+async fn run(gateway: Arc<McpGateway>, spec: Box<Spec>, action: Action, mut events: mpsc::Sender<Event>) {
+    let result = match action {
+        Action::Connect => describe(&gateway, &spec, &events).await,
+        Action::Notify(message) => return notify(&gateway, &spec, message).await,
+        Action::Listen(filter) => tokio::select! {
+            result = listen(&gateway, &spec, filter, &events) => result,
+            () = events.closed() => Ok(()),
+        },
+        Action::Request(request) => {
+            let running = gateway.mcp.waiters.track(&gateway, &spec.client.id, request.id_or_null());
+            let (client, cancelled) = (Arc::new(spec.client.clone()), Arc::clone(&running.cancelled));
+            let mut exchange = Exchange { client, request, events, cancelled };
+            let mut result = serve(&gateway, &spec, &mut exchange).await;
+            if matches!(result, Err(Failure::SessionLost)) {
+                result = serve(&gateway, &spec, &mut exchange).await;
+            }
+            events = exchange.events;
+            result
+        }
+    };
+    if let Err(failure) = result {
+        let _client_may_be_gone = events.send(Event::Failed(failure)).await;
+    }
+}
+
+async fn describe(
+    gateway: &Arc<McpGateway>,
+    spec: &Spec,
+    events: &mpsc::Sender<Event>,
+) -> Result<(), Failure> {
+    let connection = gateway.mcp.pool.slot(spec)?.connect(gateway, spec).await?;
+    let info = connection.negotiated.get().map(|(info, _)| info.clone()).unwrap_or_default();
+    for event in [Event::Ready(gateway.member.node.id()), Event::Info(info)] {
+        let _client_may_be_gone = events.send(event).await;
+    }
+    Ok(())
+}
+
+async fn serve(gateway: &Arc<McpGateway>, spec: &Spec, exchange: &mut Exchange) -> Result<(), Failure> {
+    let slot = gateway.mcp.pool.slot(spec)?;
+    let connection = tokio::select! {
+        connection = slot.connect(gateway, spec) => connection?,
+        () = exchange.events.closed() => return Ok(()),
+        () = exchange.cancelled.notified() => return Ok(()),
+    };
+    let _client_may_be_gone = exchange.events.send(Event::Ready(gateway.member.node.id())).await;
+    if spec.client.is_stateless
+        && matches!(&connection.transport, Transport::Http(session) if session.id.is_none())
+    {
+        let _client_may_be_gone = exchange.events.send(Event::Sessionless).await;
+    }
+    let (client, is_stateless) = (&spec.client.id, connection.is_stateless());
+    let uri = || exchange.request.params().text("uri").unwrap_or_default();
+    let is_done = match exchange.request.method() {
+        _ if spec.client.is_stateless => false,
+        "ping" => true,
+        "logging/setLevel" => is_stateless || connection.is_shared(),
+        "resources/subscribe" if connection.subscriptions.add(client, &uri()) => is_stateless,
+        "resources/subscribe" => return Err(Failure::NotSent("it has too many subscriptions".to_owned())),
+        "resources/unsubscribe" => !connection.subscriptions.remove(client, &uri()) || is_stateless,
+        _ => false,
+    };
+    if is_done {
+        exchange.acknowledge(&connection).await;
+        return Ok(());
+    }
+    exchange.run(&connection).await
+}
+
+async fn notify(gateway: &Arc<McpGateway>, spec: &Spec, message: Message) {
+    let connection = gateway.mcp.pool.slot(spec).ok().and_then(|slot| slot.current());
+    let Some(connection) =
+        connection.filter(|connection| !connection.is_shared() && !connection.is_stateless())
+    else {
+        return;
+    };
+    if matches!(message.kind(), Kind::Request { .. }) {
+        let _response_is_not_needed = connection.request(message, SHORT_TIMEOUT).await;
+    } else {
+        connection.write_later(message);
+    }
+}
+
+/// Streams until a connection fails. After an idle connection is closed, it continues with the next one.
+async fn listen(
+    gateway: &Arc<McpGateway>,
+    spec: &Spec,
+    filter: Option<Fields>,
+    events: &mpsc::Sender<Event>,
+) -> Result<(), Failure> {
+    let (slot, client) = (gateway.mcp.pool.slot(spec)?, Arc::new(spec.client.clone()));
+    let uris = filter
+        .as_ref()
+        .and_then(|filter| serde_json::from_str(filter.get("resourceSubscriptions")?.get()).ok());
+    let uris: Vec<String> = uris.unwrap_or_default();
+    let mut connection = slot.connect(gateway, spec).await?;
+    loop {
+        let (id, mut inbox) = lock(&connection.mux).add_listener(Arc::clone(&client), filter.clone());
+        let listening = Listening { connection: Arc::clone(&connection), id, client: &client };
+        let added =
+            uris.iter().filter(|uri| connection.subscriptions.add(&client.id, uri)).cloned().collect();
+        start_receiving(&connection).await;
+        if !connection.is_stateless() {
+            subscriptions::subscribe(&connection, added).await;
+        }
+        let _client_may_be_gone = events.send(Event::Ready(gateway.member.node.id())).await;
+        let closed = loop {
+            tokio::select! {
+                biased;
+                Some(message) = inbox.recv() => drop(events.send(Event::Message(message)).await),
+                closed = connection.closed() => break closed,
+            }
+        };
+        drop(listening);
+        if let Closed::Failed(reason) = closed {
+            return Err(Failure::Interrupted(reason));
+        }
+        connection = slot.next_connection().await;
+    }
+}
+
+/// Starts the task that receives the messages that belong to no request, unless the transport always does.
+pub(super) async fn start_receiving(connection: &Arc<Connection>) {
+    if connection.is_receiving.swap(true, Ordering::Relaxed) {
+        return;
+    }
+    if connection.is_stateless() {
+        let connection = Arc::clone(connection);
+        tokio::spawn(async move {
+            tokio::select! {
+                () = subscriptions::listen(&connection) => {}
+                _ = connection.closed() => {}
+            }
+        });
+    } else if let Transport::Http(session) = &connection.transport {
+        streamable::start_receiving(connection, session).await;
+    }
+}
+
+/// Removes a listener on drop.
+struct Listening<'a> {
+    connection: Arc<Connection>,
+    id: u64,
+    client: &'a Client,
+}
+
+impl Drop for Listening<'_> {
+    fn drop(&mut self) {
+        lock(&self.connection.mux).remove(self.id);
+        if self.client.is_stateless {
+            self.connection.subscriptions.remove_client(&self.client.id);
+        }
+    }
+}

@@ -1,0 +1,275 @@
+//! The connections of this node. They are opened on demand, limited in number, and closed when they are idle.
+
+use std::path::PathBuf;
+use std::sync::{Arc, Mutex, Weak};
+use std::time::{Duration, Instant};
+
+use hashbrown::HashMap;
+use tokio::sync::{OwnedSemaphorePermit, watch};
+use tokio::time::{sleep, timeout};
+use tollgate_crds::McpTransport;
+
+use super::programs::{Installed, Programs};
+use super::subscriptions::Subscriptions;
+use super::{Closed, Connection, Spec, open, process};
+use crate::state::{McpGateway, lock};
+use crate::transport::Failure;
+
+/// The max number of connections on one node.
+const MAX_CONNECTIONS: usize = 10_000;
+/// The max number of processes of one stdio server for one principal. Each set of client capabilities needs its own.
+const MAX_PROCESSES_PER_PRINCIPAL: usize = 4;
+/// How long an unused HTTP connection stays open.
+const IDLE_TIMEOUT: Duration = Duration::from_mins(30);
+const MAINTENANCE_INTERVAL: Duration = Duration::from_secs(1);
+
+pub struct Pool {
+    slots: Mutex<HashMap<Key, Arc<Slot>>>,
+    /// Every connection whose transport is still running, including retired ones.
+    connections: Mutex<Vec<(Key, Weak<Connection>)>>,
+    pub(super) programs: Programs,
+    /// Each transport task holds a clone.
+    pub(super) transports: Arc<()>,
+    /// Each request from another node holds a clone.
+    pub(super) peer_requests: Arc<()>,
+}
+
+/// Determines who may share a connection.
+#[derive(Clone, PartialEq, Eq, Hash)]
+pub(super) struct Key {
+    server: String,
+    /// Empty for a shared process.
+    principal: String,
+    /// The capabilities that the connection declares to the server.
+    pub(super) capabilities: String,
+    session: Option<String>,
+    version: Option<String>,
+}
+
+/// The place of one connection, which outlives it.
+pub(super) struct Slot {
+    pub(super) key: Key,
+    phase: watch::Sender<Phase>,
+    pub(super) subscriptions: Subscriptions,
+}
+
+#[derive(Clone)]
+enum Phase {
+    New,
+    Opening,
+    /// The connection may have closed since.
+    Open(Arc<Connection>),
+    Failed(Failure),
+}
+
+impl Pool {
+    pub(crate) fn new(files: Vec<PathBuf>) -> Self {
+        Self {
+            slots: Mutex::default(),
+            connections: Mutex::default(),
+            programs: Programs::new(files),
+            transports: Arc::default(),
+            peer_requests: Arc::default(),
+        }
+    }
+
+    pub(super) fn slot(&self, spec: &Spec) -> Result<Arc<Slot>, Failure> {
+        let mut key = Key {
+            server: spec.target.key.clone(),
+            principal: spec.client.principal.clone(),
+            capabilities: spec.client.capabilities.clone(),
+            session: spec.session.clone(),
+            version: spec.negotiated.as_ref().and_then(|session| session.version.clone()),
+        };
+        if spec.target.transport == McpTransport::Stdio
+            && self.programs.require(&spec.target.server)?.program.is_shared
+        {
+            (key.principal, key.capabilities) = (String::new(), String::new());
+        }
+        let mut slots = lock(&self.slots);
+        let slot = slots.entry(key).or_insert_with_key(|key| {
+            let (phase, subscriptions) = (watch::Sender::new(Phase::New), Subscriptions::default());
+            Arc::new(Slot { key: key.clone(), phase, subscriptions })
+        });
+        Ok(Arc::clone(slot))
+    }
+
+    pub(super) fn add(&self, key: &Key, connection: &Arc<Connection>) {
+        lock(&self.connections).push((key.clone(), Arc::downgrade(connection)));
+    }
+
+    /// The open connections that `filter` accepts.
+    fn find(&self, filter: impl Fn(&Key) -> bool) -> Vec<Arc<Connection>> {
+        let connections = lock(&self.connections);
+        let found = connections.iter().filter(|(key, _)| filter(key)).filter_map(|(_, weak)| weak.upgrade());
+        found.filter(|connection| connection.closed.borrow().is_none()).collect()
+    }
+
+    /// Makes room for one more connection.
+    pub(super) fn reserve_connection(&self) -> Result<(), Failure> {
+        let is_full = lock(&self.connections).len() >= MAX_CONNECTIONS;
+        if is_full && !evict(&self.find(|_| true)) {
+            return Err(Failure::NotSent(format!(
+                "this node's {MAX_CONNECTIONS} MCP connections are all busy"
+            )));
+        }
+        Ok(())
+    }
+
+    /// Makes room for one more process, by stopping the least recently used one if needed.
+    pub(super) async fn reserve_process(
+        &self,
+        key: &Key,
+        installed: &Installed,
+    ) -> Result<OwnedSemaphorePermit, Failure> {
+        let own = self.find(|other| other.server == key.server && other.principal == key.principal);
+        if own.len() >= MAX_PROCESSES_PER_PRINCIPAL && !evict(&own) {
+            return Err(Failure::NotSent(format!(
+                "your {MAX_PROCESSES_PER_PRINCIPAL} processes are all busy"
+            )));
+        }
+        if let Ok(permit) = Arc::clone(&installed.permits).try_acquire_owned() {
+            return Ok(permit);
+        }
+        // Even if none can be evicted now, one may be stopping.
+        let wait = if evict(&self.find(|other| other.server == key.server)) {
+            process::STOP_TIMEOUT
+        } else {
+            MAINTENANCE_INTERVAL
+        };
+        let permit =
+            timeout(wait, Arc::clone(&installed.permits).acquire_owned()).await.ok().and_then(Result::ok);
+        let limit = installed.program.max_processes;
+        permit.ok_or_else(|| Failure::NotSent(format!("all {limit} processes are busy (maxProcesses)")))
+    }
+
+    /// Closes the connections and subscriptions of a client's session.
+    pub(crate) fn end_session(&self, session: &str) {
+        self.find(|key| key.session.as_deref() == Some(session))
+            .iter()
+            .for_each(|own| own.close(Closed::Unused));
+        lock(&self.slots).values().for_each(|slot| slot.subscriptions.remove_client(session));
+    }
+
+    /// Whether requests from other nodes are in flight.
+    pub fn serves_peers(&self) -> bool {
+        Arc::strong_count(&self.peer_requests) > 1
+    }
+
+    /// Ends all sessions and stops all processes.
+    pub async fn shut_down(&self) {
+        let started = Instant::now();
+        while Arc::strong_count(&self.transports) > 1 && started.elapsed() < process::STOP_TIMEOUT {
+            let reason = Closed::Failed("the node is stopping".to_owned());
+            self.find(|_| true).iter().for_each(|connection| connection.close(reason.clone()));
+            sleep(Duration::from_millis(10)).await;
+        }
+    }
+
+    fn close_unneeded(&self) {
+        for connection in self.find(|_| true) {
+            let installed = connection.program();
+            let is_unused = lock(&connection.mux).unused_since().is_some();
+            if installed.is_some_and(|installed| !self.programs.is_current(installed)) {
+                connection.close(Closed::Failed("its configuration has changed".to_owned()));
+            } else if is_unused && !connection.is_usable() {
+                connection.close(Closed::Failed("it stopped responding".to_owned()));
+            } else if connection.negotiated.get().is_some()
+                && connection
+                    .is_idle(installed.map_or(IDLE_TIMEOUT, |installed| installed.program.idle_timeout))
+            {
+                connection.close(Closed::Unused);
+            }
+        }
+        let is_open =
+            |weak: &Weak<Connection>| weak.upgrade().is_some_and(|open| open.closed.borrow().is_none());
+        lock(&self.connections).retain(|(_, weak)| is_open(weak));
+        lock(&self.slots).retain(|_, slot| Arc::strong_count(slot) > 1 || slot.current().is_some());
+    }
+}
+
+/// Closes the least recently used connection that has no calls. Returns `false` if there is none.
+fn evict(connections: &[Arc<Connection>]) -> bool {
+    let open = connections.iter().filter(|connection| connection.negotiated.get().is_some());
+    let unused = open.filter_map(|connection| Some((lock(&connection.mux).unused_since()?, connection)));
+    unused.min_by_key(|(since, _)| *since).map(|(_, connection)| connection.close(Closed::Unused)).is_some()
+}
+
+/// Closes idle connections, and stops the processes whose configuration has changed. Never returns.
+pub async fn maintain(gateway: Arc<McpGateway>) {
+    loop {
+        sleep(MAINTENANCE_INTERVAL).await;
+        gateway.mcp.pool.programs.reload();
+        gateway.mcp.pool.close_unneeded();
+    }
+}
+
+impl Slot {
+    /// The connection, if it is usable.
+    pub(super) fn current(&self) -> Option<Arc<Connection>> {
+        self.phase.borrow().usable()
+    }
+
+    /// Returns the connection, and opens it if needed. Opening continues if the caller stops waiting.
+    pub(super) async fn connect(
+        self: &Arc<Self>,
+        gateway: &Arc<McpGateway>,
+        spec: &Spec,
+    ) -> Result<Arc<Connection>, Failure> {
+        let (mut current, mut is_new) = (None, false);
+        let must_open = self.phase.send_if_modified(|phase| {
+            (current, is_new) = (phase.usable(), matches!(phase, Phase::New));
+            let must_open = current.is_none() && !matches!(phase, Phase::Opening);
+            if must_open {
+                *phase = Phase::Opening;
+            }
+            must_open
+        });
+        if let Some(connection) = current {
+            *lock(&connection.target) = Arc::new(spec.target.clone());
+            return Ok(connection);
+        }
+        if must_open {
+            // After a failure, the server may use another protocol.
+            let negotiated = spec.negotiated.clone().filter(|_| is_new);
+            let (slot, gateway, target) = (Arc::clone(self), Arc::clone(gateway), spec.target.clone());
+            tokio::spawn(async move {
+                let server = target.server.clone();
+                let opened = open::open(&gateway, &slot, target, negotiated).await;
+                let opened = opened.inspect_err(|failure| {
+                    tracing::warn!(server, ?failure, "cannot connect to an MCP server");
+                });
+                slot.phase.send_replace(opened.map_or_else(Phase::Failed, Phase::Open));
+            });
+        }
+        let mut phase = self.phase.subscribe();
+        let opened =
+            phase.wait_for(|phase| !matches!(phase, Phase::Opening)).await.map(|phase| phase.clone());
+        match opened {
+            Ok(Phase::Open(connection)) => Ok(connection),
+            Ok(Phase::Failed(failure)) => Err(failure),
+            Ok(Phase::New | Phase::Opening) | Err(_) => Err(Failure::SessionLost),
+        }
+    }
+
+    /// Waits until another request opens the connection.
+    pub(super) async fn next_connection(&self) -> Arc<Connection> {
+        let mut phase = self.phase.subscribe();
+        loop {
+            let current = phase.borrow_and_update().usable();
+            if let Some(connection) = current {
+                return connection;
+            }
+            let _self_holds_the_sender = phase.changed().await;
+        }
+    }
+}
+
+impl Phase {
+    fn usable(&self) -> Option<Arc<Connection>> {
+        match self {
+            Self::Open(connection) if connection.is_usable() => Some(Arc::clone(connection)),
+            Self::New | Self::Opening | Self::Open(_) | Self::Failed(_) => None,
+        }
+    }
+}

@@ -1,0 +1,84 @@
+//! The stdio servers in this node's `mcpServers` files. Commands are never replicated, so only someone who can write a
+//! node's files can make it run one.
+
+use std::collections::BTreeMap;
+use std::path::PathBuf;
+use std::sync::{Arc, Mutex};
+use std::time::{Duration, Instant};
+
+use tokio::sync::Semaphore;
+use tollgate_config::mcp_servers::{self, Program};
+use tollgate_config::read_files_as_is;
+
+use crate::state::lock;
+use crate::transport::Failure;
+
+/// The min time between two reads of the files: periodic, and for an unknown name.
+const RELOAD_INTERVALS: (Duration, Duration) = (Duration::from_millis(1_500), Duration::from_millis(100));
+
+/// A stdio server's configuration, and the limit on its processes.
+pub(super) struct Installed {
+    pub(super) program: Program,
+    pub(super) permits: Arc<Semaphore>,
+}
+
+pub(super) struct Programs {
+    paths: Vec<PathBuf>,
+    by_file: Mutex<BTreeMap<PathBuf, Vec<Arc<Installed>>>>,
+    read_at: Mutex<Option<Instant>>,
+}
+
+impl Programs {
+    pub(super) fn new(paths: Vec<PathBuf>) -> Self {
+        Self { paths, by_file: Mutex::default(), read_at: Mutex::default() }
+    }
+
+    /// Finds a server. The route may have been reloaded before this table.
+    pub(super) fn require(&self, name: &str) -> Result<Arc<Installed>, Failure> {
+        let reloaded = || {
+            self.reload_after(RELOAD_INTERVALS.1);
+            self.find(name)
+        };
+        let missing =
+            || Failure::NotSent("no reachable node has its command in an mcpServers file".to_owned());
+        self.find(name).or_else(reloaded).ok_or_else(missing)
+    }
+
+    pub(super) fn is_current(&self, installed: &Arc<Installed>) -> bool {
+        self.find(&installed.program.name).is_some_and(|current| Arc::ptr_eq(&current, installed))
+    }
+
+    pub(super) fn reload(&self) {
+        self.reload_after(RELOAD_INTERVALS.0);
+    }
+
+    fn find(&self, name: &str) -> Option<Arc<Installed>> {
+        lock(&self.by_file).values().flatten().find(|installed| installed.program.name == name).cloned()
+    }
+
+    /// A file that cannot be read keeps its last valid servers, as the route does.
+    fn reload_after(&self, interval: Duration) {
+        let mut read_at = lock(&self.read_at);
+        if read_at.is_some_and(|at| at.elapsed() < interval) {
+            return;
+        }
+        let mut by_file = BTreeMap::new();
+        let previous = lock(&self.by_file).clone();
+        for file in read_files_as_is(&self.paths) {
+            let parsed = file.text.ok().and_then(|text| mcp_servers::parse(&file.path, &text)?.ok());
+            let Some(parsed) = parsed else {
+                let kept = previous.iter().filter(|(path, _)| path.starts_with(&file.path));
+                by_file.extend(kept.map(|(path, programs)| (path.clone(), programs.clone())));
+                continue;
+            };
+            let install = |program: Program| {
+                let unchanged = previous.values().flatten().find(|installed| installed.program == program);
+                let permits = Arc::new(Semaphore::new(program.max_processes));
+                unchanged.cloned().unwrap_or_else(|| Arc::new(Installed { program, permits }))
+            };
+            by_file.insert(file.path, parsed.into_programs().map(install).collect());
+        }
+        *lock(&self.by_file) = by_file;
+        *read_at = Some(Instant::now());
+    }
+}

@@ -1,0 +1,113 @@
+//! Passes a server's requests, such as elicitation, sampling and roots, to a client, and the responses back.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use serde_json::json;
+use tokio::sync::OwnedSemaphorePermit;
+use tokio::time::{sleep, timeout};
+use tollgate_api::mcp::{Fields, Message, REFUSED, UNKNOWN_METHOD};
+
+use super::mux::Recipient;
+use super::{Connection, QuestionId, roots};
+use crate::state::lock;
+
+/// How long to wait for the client's input, which may come from a person.
+pub(super) const INPUT_TIMEOUT: Duration = Duration::from_mins(10);
+/// How often, and how many times, a request without a recipient is tried again. Servers ask for roots right after
+/// `initialize`, just before the client opens its stream.
+const RETRIES: (Duration, usize) = (Duration::from_millis(100), 20);
+
+/// Handles a request from the server. `origin` is the call on whose stream it arrived.
+pub(super) fn route(connection: &Arc<Connection>, request: Message, origin: Option<u64>) {
+    let id = request.id_or_null();
+    if request.method() == "ping" {
+        return connection.write_later(Message::result(id, &json!({})));
+    } else if connection.is_shared() {
+        let reason = "a shared server cannot send requests to clients";
+        return connection.write_later(Message::failure(id, UNKNOWN_METHOD, reason));
+    }
+    let Ok(permit) = Arc::clone(&connection.questions).try_acquire_owned() else {
+        return connection.write_later(Message::failure(id, REFUSED, "too many open requests to the client"));
+    };
+    let recipient = lock(&connection.mux).recipient(origin);
+    if let Some(recipient) = recipient {
+        return ask(connection, request, recipient, permit);
+    }
+    let connection = Arc::clone(connection);
+    tokio::spawn(async move {
+        for _ in 0..RETRIES.1 {
+            sleep(RETRIES.0).await;
+            let recipient = lock(&connection.mux).recipient(None);
+            if let Some(recipient) = recipient {
+                return ask(&connection, request, recipient, permit);
+            }
+        }
+        connection.write_later(Message::failure(request.id_or_null(), REFUSED, "no client is listening"));
+    });
+}
+
+fn ask(
+    connection: &Arc<Connection>,
+    mut request: Message,
+    recipient: Recipient,
+    permit: OwnedSemaphorePermit,
+) {
+    let Recipient { id: recipient, client, inbox } = recipient;
+    let server_id = request.id_or_null().to_owned();
+    let refuse = |code, reason| answer(connection, recipient, Message::failure(&server_id, code, reason));
+    if request.method() == "roots/list" {
+        let asked = (Some(client.id.clone()), Some(server_id.get().to_owned()));
+        connection.roots.send_modify(|state| (state.client, state.pending) = asked);
+    }
+    if client.is_stateless {
+        let capability = request.method().split('/').next().unwrap_or_default();
+        let declared = serde_json::from_str::<Fields>(&client.capabilities).unwrap_or_default();
+        if declared.get(capability).is_none() {
+            refuse(UNKNOWN_METHOD, "the client has not declared this capability");
+        } else if inbox.try_send(request).is_err() {
+            refuse(REFUSED, "the client is not reading");
+        }
+        return;
+    }
+    let waiter = connection.gateway.mcp.waiters.register(&connection.gateway, client.principal.clone());
+    request.set_id(&waiter.id.to_string());
+    if inbox.try_send(request).is_err() {
+        return refuse(REFUSED, "the client is not reading");
+    }
+    lock(&connection.mux).add_question(&server_id, Recipient { id: recipient, client, inbox }, waiter.id);
+    // The wait is independent of the call, which may end first.
+    let connection = Arc::clone(connection);
+    tokio::spawn(async move {
+        let reply = tokio::select! {
+            reply = timeout(INPUT_TIMEOUT, waiter.reply()) => reply.ok().flatten(),
+            _ = connection.closed() => return,
+        };
+        let expired = || Message::failure(&server_id, REFUSED, "the client did not respond");
+        let mut response = reply.map_or_else(expired, |reply| reply.message);
+        response.set_id(&server_id);
+        answer(&connection, recipient, response);
+        drop(permit);
+    });
+}
+
+/// Fails a request that was queued for a client, but never sent.
+pub(super) fn decline(connection: &Arc<Connection>, request: &Message) {
+    match QuestionId::of_message(request) {
+        Some(id) => connection.gateway.mcp.waiters.withdraw(id),
+        None => connection.write_later(Message::failure(
+            request.id_or_null(),
+            REFUSED,
+            "the client has disconnected",
+        )),
+    }
+}
+
+/// Sends the response of `recipient` to the server.
+pub(super) fn answer(connection: &Arc<Connection>, recipient: u64, mut response: Message) {
+    lock(&connection.mux).end_question(response.id_or_null(), recipient);
+    let id = response.id_or_null().get();
+    connection.roots.send_if_modified(|state| state.pending.take_if(|pending| pending == id).is_some());
+    response.edit_result(|result| roots::restrict(connection, result));
+    connection.write_later(response);
+}

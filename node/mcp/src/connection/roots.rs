@@ -1,0 +1,123 @@
+//! A client's roots on a connection: they are refreshed for each client, and kept within the directories that a stdio
+//! server's arguments name.
+//!
+//! Roots are paths on the client's machine, but a stdio server opens them on the node's. The official filesystem server
+//! replaces its allowed directories with them, so a client could otherwise read the node's keys.
+
+use std::path::{Path, PathBuf};
+use std::sync::Arc;
+use std::time::Duration;
+
+use percent_encoding::percent_decode_str;
+use serde_json::json;
+use tokio::time::{sleep, timeout};
+use tollgate_api::mcp::{Fields, Message};
+use tollgate_config::mcp_servers::Program;
+
+use super::{Client, Connection};
+use crate::transport::SHORT_TIMEOUT;
+
+/// How long a server has to ask for the roots after it is told that they have changed.
+const REQUEST_WAIT: Duration = Duration::from_millis(500);
+/// How long a server gets to apply the roots. It does not confirm that.
+const APPLY_WAIT: Duration = Duration::from_millis(50);
+
+/// Whose roots the server has.
+#[derive(Default)]
+pub(super) struct RootsState {
+    /// The client that was asked last.
+    pub(super) client: Option<String>,
+    /// The server's ID of that request, until it is answered.
+    pub(super) pending: Option<String>,
+    /// The server has not reacted to a change, so it is not awaited again.
+    ignores_changes: bool,
+}
+
+/// Makes a server that keeps another client's roots ask for those of `client`, whose call is about to start.
+pub(super) async fn refresh(connection: &Arc<Connection>, client: &Client) {
+    let mut state = connection.roots.subscribe();
+    if state.borrow_and_update().client.as_ref().is_none_or(|other| *other == client.id) {
+        return;
+    }
+    let changed = Message::notification("notifications/roots/list_changed", &json!({}));
+    if connection.write(&changed, None).await.is_err() || state.borrow().ignores_changes {
+        return;
+    } else if timeout(REQUEST_WAIT, state.changed()).await.is_err() {
+        return connection.roots.send_modify(|state| state.ignores_changes = true);
+    }
+    let _answered_or_slow =
+        timeout(SHORT_TIMEOUT, state.wait_for(|state| state.pending.is_none())).await.is_ok();
+    sleep(APPLY_WAIT).await;
+}
+
+/// Removes the forbidden roots from a client's result.
+pub(super) fn restrict(connection: &Connection, result: &mut Fields) {
+    let program = connection.program().map(|installed| &installed.program);
+    let Some(program) = program.filter(|program| !program.allows_any_roots && result.get("roots").is_some())
+    else {
+        return;
+    };
+    let directories = directories(program);
+    if !directories.is_empty() {
+        let mut roots = result.list("roots").unwrap_or_default();
+        roots.retain(|root| {
+            Fields::read(root)
+                .and_then(|root| root.text("uri"))
+                .is_some_and(|uri| is_within(&uri, &directories))
+        });
+        result.set("roots", &roots);
+    }
+}
+
+fn directories(program: &Program) -> Vec<PathBuf> {
+    let resolve = |argument: &str| {
+        let path = match argument.strip_prefix("~/").or((argument == "~").then_some("")) {
+            Some(rest) => std::env::home_dir()?.join(rest),
+            None => program.cwd.as_deref().unwrap_or(Path::new(".")).join(argument),
+        };
+        path.canonicalize().ok().filter(|path| path.is_dir())
+    };
+    // A directory can also be part of an argument, as in `sh -c "server /srv"` or `--root=/srv`.
+    let words = program.args.iter().flat_map(|argument| argument.split([' ', '=', '"', '\'', ';']));
+    let words = words.filter(|word| word.starts_with(['/', '~']) && word.contains(char::is_alphanumeric));
+    program.args.iter().map(String::as_str).chain(words).filter_map(resolve).collect()
+}
+
+/// URIs that a server could resolve differently than the gateway are not within any directory.
+fn is_within(uri: &str, directories: &[PathBuf]) -> bool {
+    let path = uri.strip_prefix("file://").and_then(|path| percent_decode_str(path).decode_utf8().ok());
+    let is_plain = |path: &str| {
+        path.starts_with('/')
+            && !path.contains("..")
+            && !path.contains(|c: char| c.is_control() || "?#\\%".contains(c))
+    };
+    let path = path.filter(|path| is_plain(path)).and_then(|path| Path::new(&*path).canonicalize().ok());
+    path.is_some_and(|path| directories.iter().any(|directory| path.starts_with(directory)))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_root_can_only_narrow_the_directories() {
+        let folder = tempfile::tempdir().unwrap();
+        let top = folder.path().canonicalize().unwrap();
+        for name in ["docs/my notes", "docs2"] {
+            std::fs::create_dir_all(top.join(name)).unwrap();
+        }
+        std::os::unix::fs::symlink(&top, top.join("docs/link")).unwrap();
+        #[rustfmt::skip]
+        let rows = [
+            ("/docs", true), ("/docs/my%20notes", true), ("", false), ("/docs2", false), ("/docs/link", false),
+            ("/docs/%2e%2e", false), ("/docs/missing", false),
+        ];
+        for (path, want) in rows {
+            assert_eq!(
+                is_within(&format!("file://{}{path}", top.display()), &[top.join("docs")]),
+                want,
+                "{path}"
+            );
+        }
+    }
+}

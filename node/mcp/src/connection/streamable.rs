@@ -1,0 +1,203 @@
+//! The Streamable HTTP transport of a connection.
+
+use std::sync::Arc;
+use std::time::{Duration, Instant};
+
+use http::{HeaderName, Response};
+use serde_json::{Value, json};
+use tokio::sync::oneshot;
+use tokio::time::{sleep, timeout};
+use tollgate_api::mcp::{Kind, Message, ParamHeaders};
+
+use super::{Closed, Connection, Transport};
+use crate::session::BackendSession;
+use crate::state::lock;
+use crate::transport::{
+    Backoff, CALL_TIMEOUT, EventReader, Failure, Outgoing, SHORT_TIMEOUT, encode_header_value,
+    is_event_stream, read_response,
+};
+use tollgate_pipeline::call::response::PermitBody;
+
+/// The delay before resuming a stream, unless the server sets one, and the range of delays that it can set.
+const RESUME_DELAYS_MS: [u64; 3] = [1_000, 50, 60_000];
+/// How long a new session waits for its event stream. Some servers send the headers only with the first event.
+const STREAM_WAIT: Duration = Duration::from_millis(250);
+const DELETE_TIMEOUT: Duration = Duration::from_secs(2);
+/// The max number of pages of a tool list, and of tools with headers.
+const MAX_TOOLS: (usize, usize) = (100, 10_000);
+
+/// A position in an event stream.
+#[derive(Default)]
+struct Position {
+    last_event_id: Option<String>,
+    retry_ms: Option<u64>,
+}
+
+/// Sends a message. For a request, dispatches messages until the response, and resumes the stream if needed.
+pub(super) async fn post(
+    connection: &Arc<Connection>,
+    session: &BackendSession,
+    message: &Message,
+    call: Option<u64>,
+) -> Result<(), Failure> {
+    let mut outgoing = Outgoing::post(message, session);
+    add_param_headers(connection, message, &mut outgoing);
+    let mut response = send(connection, session, &outgoing).await?;
+    if call.is_none() {
+        let status = response.status();
+        return if status.is_success() { Ok(()) } else { Err(Failure::Status(status.as_u16())) };
+    } else if !is_event_stream(response.headers()) {
+        let status = response.status();
+        let response = read_response(response, message.id_or_null()).await?;
+        // The caller sees no status, and this one means that the server did not run the request.
+        if matches!(status.as_u16(), 403 | 429 | 500..) {
+            return Err(Failure::Status(status.as_u16()));
+        }
+        connection.dispatch(response, call);
+        return Ok(());
+    }
+    let mut position = Position::default();
+    let interrupted = || Failure::Interrupted("the stream ended without a response".to_owned());
+    while !read(connection, response, call, &mut position).await? {
+        let last_event_id = position.last_event_id.as_deref().filter(|_| !session.is_stateless());
+        let outgoing = Outgoing::get(session, Some(last_event_id.ok_or_else(interrupted)?));
+        let [default, min, max] = RESUME_DELAYS_MS;
+        sleep(Duration::from_millis(position.retry_ms.unwrap_or(default).clamp(min, max))).await;
+        let resumed = send(connection, session, &outgoing).await.ok();
+        response = resumed.filter(|response| is_event_stream(response.headers())).ok_or_else(interrupted)?;
+    }
+    Ok(())
+}
+
+async fn send(
+    connection: &Connection,
+    session: &BackendSession,
+    outgoing: &Outgoing,
+) -> Result<Response<PermitBody>, Failure> {
+    let response = connection.target().send_in(&connection.gateway, (session, outgoing), CALL_TIMEOUT).await;
+    if matches!(response, Err(Failure::SessionLost)) {
+        connection.close(Closed::Failed("the server has forgotten the session".to_owned()));
+    }
+    response
+}
+
+/// Dispatches the events of a stream. Returns whether it ended with the response to `call`.
+async fn read(
+    connection: &Arc<Connection>,
+    response: Response<PermitBody>,
+    call: Option<u64>,
+    position: &mut Position,
+) -> Result<bool, Failure> {
+    let mut events = EventReader::new(response.into_body());
+    loop {
+        let block = match events.next().await {
+            Ok(Some(block)) => block,
+            Ok(None) | Err(Failure::Interrupted(_)) => return Ok(false),
+            Err(failure) => return Err(failure),
+        };
+        position.last_event_id = block.id.or(position.last_event_id.take());
+        position.retry_ms = block.retry.or(position.retry_ms);
+        let Ok(mut message) = Message::read(&block.data) else { continue };
+        if let Some(call) = call.filter(|_| *message.kind() == Kind::Response) {
+            message.set_id(&call);
+            connection.dispatch(message, Some(call));
+            events.drain();
+            return Ok(true);
+        }
+        connection.dispatch(message, call);
+        tokio::task::coop::consume_budget().await; // Lets the call empty its inbox during a burst.
+    }
+}
+
+/// Keeps the session's event stream open, if the server offers one. Returns when it is first open.
+pub(super) async fn start_receiving(connection: &Arc<Connection>, session: &BackendSession) {
+    let (connection, session) = (Arc::clone(connection), session.clone());
+    let (opening, opened) = oneshot::channel::<()>();
+    tokio::spawn(async move {
+        tokio::select! {
+            () = receive(&connection, &session, Some(opening)) => {}
+            _ = connection.closed() => {}
+        }
+    });
+    let _opened_or_slow = timeout(STREAM_WAIT, opened).await;
+}
+
+async fn receive(
+    connection: &Arc<Connection>,
+    session: &BackendSession,
+    mut opening: Option<oneshot::Sender<()>>,
+) {
+    let (mut position, mut backoff) = (Position::default(), Backoff::new());
+    loop {
+        let started = Instant::now();
+        let response =
+            send(connection, session, &Outgoing::get(session, position.last_event_id.as_deref())).await;
+        drop(opening.take());
+        match response {
+            Ok(response) if is_event_stream(response.headers()) => {
+                let _is_retried = read(connection, response, None, &mut position).await;
+            }
+            Ok(response) if !matches!(response.status().as_u16(), 408 | 409 | 429 | 500 | 502..) => return,
+            Ok(_) | Err(_) => {}
+        }
+        backoff.wait(started.elapsed()).await;
+    }
+}
+
+/// Ends the session at the server once the connection is closed.
+pub(super) async fn end_when_closed(connection: Arc<Connection>, _running: Arc<()>) {
+    connection.closed().await;
+    let Transport::Http(session) = &connection.transport else { return };
+    let (target, outgoing) = (connection.target(), Outgoing::delete(session));
+    if let Err(failure) =
+        target.send(&connection.gateway, (&session.address, &outgoing), DELETE_TIMEOUT).await
+    {
+        tracing::debug!(?failure, "cannot end the session on an MCP server");
+    }
+}
+
+fn add_param_headers(connection: &Connection, message: &Message, outgoing: &mut Outgoing) {
+    let known = lock(&connection.param_headers);
+    if known.is_empty() || message.method() != "tools/call" {
+        return;
+    }
+    let params = message.params();
+    let Some(headers) = params.text("name").and_then(|name| known.get(&name)) else { return };
+    let arguments = params.get("arguments").and_then(|arguments| serde_json::from_str(arguments.get()).ok());
+    for (name, value) in headers.values(&arguments.unwrap_or(Value::Null)) {
+        if let Ok(name) = HeaderName::try_from(name) {
+            outgoing.set(name, Some(&encode_header_value(&value)));
+        }
+    }
+}
+
+/// Remembers the headers that the tools in a stateless server's list need.
+pub(super) fn learn_param_headers(connection: &Connection, method: &str, response: &Message) {
+    if method != "tools/list" || !connection.is_stateless() || connection.program().is_some() {
+        return;
+    }
+    let tools = response.result_fields().and_then(|result| result.list("tools")).unwrap_or_default();
+    let mut known = lock(&connection.param_headers);
+    for tool in tools.iter().filter_map(|tool| serde_json::from_str::<Value>(tool.get()).ok()) {
+        let (name, headers) =
+            (tool["name"].as_str().unwrap_or_default(), ParamHeaders::read(&tool["inputSchema"]));
+        known.remove(name);
+        if !headers.is_empty() && known.len() < MAX_TOOLS.1 {
+            known.insert(name.to_owned(), headers);
+        }
+    }
+}
+
+/// Lists the tools for their headers, because the client listed them elsewhere or they have changed.
+pub(super) async fn fetch_param_headers(connection: &Arc<Connection>) {
+    let mut params = json!({});
+    for _ in 0..MAX_TOOLS.0 {
+        let Ok(page) = connection.request(Message::request(&0, "tools/list", &params), SHORT_TIMEOUT).await
+        else {
+            return;
+        };
+        learn_param_headers(connection, "tools/list", &page);
+        let Some(cursor) = page.result_fields().and_then(|result| result.text("nextCursor")) else { return };
+        params = json!({"cursor": cursor});
+    }
+}

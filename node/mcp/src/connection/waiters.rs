@@ -1,0 +1,163 @@
+//! The calls on this node that wait for a separate HTTP request from their client: an answer or a cancellation. That
+//! request can arrive at any node.
+
+use std::fmt;
+use std::sync::{Arc, Mutex};
+
+use hashbrown::HashMap;
+use serde_json::value::RawValue;
+use tokio::sync::{Notify, mpsc, oneshot};
+use tollgate_api::mcp::Message;
+
+use super::Event;
+use crate::state::{McpGateway, lock};
+
+/// The encryption scope of `requestState`. It is not a valid route name.
+const STATE_SCOPE: &str = "requestState";
+
+/// A session's ID and a request's ID.
+type RequestKey = (String, String);
+
+#[derive(Default)]
+pub(crate) struct Waiters {
+    /// The owner and the receiver of each question, by token.
+    questions: Mutex<HashMap<u64, (String, oneshot::Sender<Reply>)>>,
+    running: Mutex<HashMap<RequestKey, Arc<Notify>>>,
+}
+
+/// Identifies a question to a client. Released nodes parse its text, `tollgate:HEX:DECIMAL`, and offer the response to
+/// every node.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) struct QuestionId {
+    token: u64,
+    /// The node that waits. `None` if that is a released node.
+    pub node: Option<u64>,
+}
+
+/// A client's response, or the request that continues a suspended call and the channel for its events.
+pub(super) struct Reply {
+    pub(super) message: Message,
+    pub(super) events: Option<mpsc::Sender<Event>>,
+}
+
+/// Waits for one reply. Dropping it withdraws the question.
+pub(super) struct Waiter {
+    pub(super) id: QuestionId,
+    gateway: Arc<McpGateway>,
+    reply: oneshot::Receiver<Reply>,
+}
+
+/// Makes a request cancellable until it is dropped.
+pub(super) struct Running {
+    pub(super) cancelled: Arc<Notify>,
+    gateway: Arc<McpGateway>,
+    key: RequestKey,
+}
+
+impl Waiters {
+    /// Registers a question that only `owner` may answer.
+    pub(super) fn register(&self, gateway: &Arc<McpGateway>, owner: String) -> Waiter {
+        let (id, (sender, reply)) =
+            (QuestionId { token: rand::random(), node: Some(gateway.member.node.id()) }, oneshot::channel());
+        lock(&self.questions).insert(id.token, (owner, sender));
+        Waiter { id, gateway: Arc::clone(gateway), reply }
+    }
+
+    /// Returns `false` if no question of an accepted owner has this ID.
+    pub(super) fn deliver(&self, id: QuestionId, is_owner: impl Fn(&String) -> bool, reply: Reply) -> bool {
+        let mut questions = lock(&self.questions);
+        questions.get(&id.token).is_some_and(|(owner, _)| is_owner(owner))
+            && questions.remove(&id.token).is_some_and(|(_, sender)| sender.send(reply).is_ok())
+    }
+
+    /// Ends the wait for a question without a reply.
+    pub(super) fn withdraw(&self, id: QuestionId) {
+        lock(&self.questions).remove(&id.token);
+    }
+
+    pub(super) fn track(&self, gateway: &Arc<McpGateway>, session: &str, request: &RawValue) -> Running {
+        let (key, cancelled) = ((session.to_owned(), request.get().to_owned()), Arc::new(Notify::new()));
+        lock(&self.running).insert(key.clone(), Arc::clone(&cancelled));
+        Running { cancelled, gateway: Arc::clone(gateway), key }
+    }
+
+    pub(super) fn cancel_all(&self, session: &str) {
+        lock(&self.running)
+            .iter()
+            .filter(|(key, _)| key.0 == session)
+            .for_each(|(_, cancelled)| cancelled.notify_one());
+    }
+
+    /// Returns `false` if the request is not running on this node.
+    pub(crate) fn cancel(&self, session: &str, request: &str) -> bool {
+        let running = lock(&self.running);
+        running
+            .get(&(session.to_owned(), request.to_owned()))
+            .inspect(|cancelled| cancelled.notify_one())
+            .is_some()
+    }
+}
+
+impl Waiter {
+    pub(super) async fn reply(mut self) -> Option<Reply> {
+        (&mut self.reply).await.ok()
+    }
+}
+
+impl Drop for Waiter {
+    fn drop(&mut self) {
+        self.gateway.mcp.waiters.withdraw(self.id);
+    }
+}
+
+impl Drop for Running {
+    fn drop(&mut self) {
+        let mut running = lock(&self.gateway.mcp.waiters.running);
+        // The client may have reused the ID.
+        if running.get(&self.key).is_some_and(|cancelled| Arc::ptr_eq(cancelled, &self.cancelled)) {
+            running.remove(&self.key);
+        }
+    }
+}
+
+impl QuestionId {
+    /// The question that a message is or answers, if the gateway sent it.
+    pub(crate) fn of_message(message: &Message) -> Option<Self> {
+        Self::parse(&serde_json::from_str::<String>(message.id()?.get()).ok()?)
+    }
+
+    /// The question that a stateless client's `requestState` refers to, if the gateway issued it.
+    pub(crate) fn of_request_state(gateway: &McpGateway, state: &str) -> Option<Self> {
+        Self::parse(&gateway.mcp.cipher.decrypt::<String>(STATE_SCOPE, state)?)
+    }
+
+    /// It is encrypted, so that it differs from the state of a server that is itself a Tollgate.
+    pub(super) fn to_request_state(self, gateway: &McpGateway) -> String {
+        gateway.mcp.cipher.encrypt(STATE_SCOPE, &self.to_string())
+    }
+
+    fn parse(text: &str) -> Option<Self> {
+        let (token, node) = text.strip_prefix("tollgate:")?.split_once(':')?;
+        let node = node.parse().ok().filter(|_| node.len() == 20);
+        Some(Self { token: u64::from_str_radix(token, 16).ok()?, node })
+    }
+}
+
+impl fmt::Display for QuestionId {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "tollgate:{:x}:{:020}", self.token, self.node.unwrap_or_default())
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn an_id_names_its_node_unless_a_released_node_issued_it() {
+        let id = QuestionId { token: 0xab, node: Some(3) };
+        assert_eq!(QuestionId::parse(&id.to_string()), Some(id));
+        assert_eq!(QuestionId::parse("tollgate:ab:3"), Some(QuestionId { node: None, ..id }));
+        assert_eq!(QuestionId::parse("0:7"), None);
+    }
+}

@@ -1,0 +1,145 @@
+//! The context of one MCP request: its route and its client. Streams keep it for as long as they run.
+
+use std::sync::Arc;
+
+use http::StatusCode;
+use serde_json::Value;
+use tollgate_api::mcp::{
+    BATCHING, CAPABILITIES_META, JsonRpcError, Message, Naming, SESSION_VERSIONS, STATELESS, VERSION_META,
+    is_stateless,
+};
+use tollgate_crds::McpRoute;
+
+use super::endpoint::public_url;
+use super::session::{ClientSession, hash, random_id};
+use super::state::McpGateway;
+use super::transport::{SESSION_HEADER, VERSION_HEADER, header_str};
+use tollgate_pipeline::ToolServers;
+use tollgate_pipeline::call::Call;
+use tollgate_pipeline::call::caller::Caller;
+use tollgate_pipeline::refusal::Refusal;
+
+/// The max size of the client capabilities that are kept. More could make the session ID exceed header size limits.
+const MAX_CAPABILITIES_BYTES: usize = 2_048;
+
+/// One client's request to the servers of an MCPRoute.
+pub(crate) struct McpContext {
+    pub(super) gateway: Arc<McpGateway>,
+    /// The configuration revision that authenticated the client.
+    pub(super) revision: u64,
+    pub(super) route: Arc<McpRoute>,
+    /// For each server, the mapping between its own names and the names that clients see.
+    pub(super) namings: Vec<Naming>,
+    pub(super) servers: ToolServers,
+    pub(super) caller: Caller,
+    /// The request after authentication, without its body.
+    pub(super) head: Call,
+    pub(super) client: McpClient,
+}
+
+/// What is known about the MCP client.
+#[derive(Clone)]
+pub(crate) struct McpClient {
+    pub(super) session: Option<ClientSession>,
+    /// Whether the client uses the stateless protocol.
+    pub(super) is_stateless: bool,
+    pub(super) version: String,
+    /// The client's capabilities as JSON, or empty if it has none.
+    pub(super) capabilities: String,
+}
+
+impl McpClient {
+    /// Identifies the client's session and protocol. An `initialize` request gets a new session.
+    pub(super) fn new(
+        (gateway, route): (&McpGateway, &McpRoute),
+        (caller, head): (&Caller, &Call),
+        message: Option<&Message>,
+    ) -> Result<Self, Refusal> {
+        let meta = message.map(Message::meta).unwrap_or_default();
+        let header = header_str(&head.headers, VERSION_HEADER);
+        let version =
+            meta.text(VERSION_META).or(header.map(str::to_owned)).unwrap_or_else(|| BATCHING.to_owned());
+        let session_id = header_str(&head.headers, SESSION_HEADER);
+        if session_id.is_none() && is_stateless(&version) {
+            let capabilities = normalize(meta.get(CAPABILITIES_META).map(serde_json::value::RawValue::get));
+            return Ok(Self { session: None, is_stateless: true, version, capabilities });
+        }
+        let subject = caller.consumer.name();
+        let session = if let Some(initialize) = message.filter(|message| message.method() == "initialize") {
+            let capabilities =
+                normalize(initialize.params().get("capabilities").map(serde_json::value::RawValue::get));
+            let (subject, node) = (subject.to_owned(), Some(gateway.member.node.id()));
+            Some(ClientSession { subject, legs: Vec::new(), capabilities, id: random_id(), node })
+        } else {
+            let session = session_id.map(|id| decrypt_session((gateway, route), subject, id)).transpose()?;
+            let is_known = |version: &str| {
+                let mut legs = session.iter().flat_map(|session| &session.legs);
+                SESSION_VERSIONS.contains(&version)
+                    || version == STATELESS
+                    || legs.any(|leg| leg.version.as_deref() == Some(version))
+            };
+            if let Some(unknown) = header.filter(|header| !is_known(header)) {
+                let supported: Vec<String> = SESSION_VERSIONS.into_iter().map(str::to_owned).collect();
+                return Err(JsonRpcError::unsupported_version(unknown, &supported).into());
+            }
+            session
+        };
+        let capabilities = session.as_ref().map(|session| session.capabilities.clone()).unwrap_or_default();
+        Ok(Self { session, is_stateless: false, version, capabilities })
+    }
+}
+
+fn decrypt_session(
+    (gateway, route): (&McpGateway, &McpRoute),
+    subject: &str,
+    id: &str,
+) -> Result<ClientSession, Refusal> {
+    let session = gateway.mcp.cipher.decrypt::<ClientSession>(&route.name.to_string(), id);
+    let mut session = session.filter(|session| session.subject == subject).ok_or_else(session_not_found)?;
+    if session.id.is_empty() {
+        session.id = hash([id]); // A released node issued it.
+        session.capabilities = normalize(Some(&session.capabilities));
+    }
+    if gateway.mcp.ended_sessions.get(&session.id).is_some() { Err(session_not_found()) } else { Ok(session) }
+}
+
+/// Gives equal capabilities the same text, so that their clients share a connection.
+fn normalize(capabilities: Option<&str>) -> String {
+    let Some(Value::Object(mut all)) = capabilities.and_then(|text| serde_json::from_str(text).ok()) else {
+        return String::new();
+    };
+    all.sort_keys();
+    if capabilities.is_some_and(|text| text.len() > MAX_CAPABILITIES_BYTES) {
+        all.retain(|name, _| matches!(name.as_str(), "elicitation" | "roots" | "sampling"));
+    }
+    let text = (!all.is_empty()).then(|| Value::Object(all).to_string());
+    text.filter(|text| text.len() <= MAX_CAPABILITIES_BYTES).unwrap_or_default()
+}
+
+/// The error that tells the client to start a new session (Streamable HTTP, "Session management").
+fn session_not_found() -> Refusal {
+    JsonRpcError::new(StatusCode::NOT_FOUND, -32_001, "Session not found: start a new session").into()
+}
+
+/// Checks that the token was issued for the URL that the client used, if the route names no other audience.
+pub(crate) fn check_audience(route: &McpRoute, caller: &Caller, head: &Call) -> Result<(), Refusal> {
+    if !route.audience_is_url {
+        return Ok(());
+    }
+    let url = public_url((&head.uri, &head.headers), head.inbound_port, &route.path);
+    let is_url = |audience: &Value| {
+        audience.as_str().is_some_and(|audience| audience.trim_end_matches('/') == url.trim_end_matches('/'))
+    };
+    let audience = &caller.claims["aud"];
+    if is_url(audience) || audience.as_array().is_some_and(|all| all.iter().any(is_url)) {
+        return Ok(());
+    }
+    Err(Refusal::BadToken { reason: "the audience (`aud`) is not the URL of this MCP endpoint" })
+}
+
+impl McpContext {
+    /// Whether the route has one server, whose names pass unchanged.
+    pub(super) fn is_passthrough(&self) -> bool {
+        self.namings.first().is_some_and(|naming| naming.is_passthrough)
+    }
+}

@@ -1,0 +1,178 @@
+//! The credentials that a server receives for a client, and the principal that they make it.
+//!
+//! The client's own credentials are not forwarded by default. A server receives only MCP and trace headers, the headers
+//! that the route lists, and the gateway's credential.
+
+use std::time::Duration;
+
+use http::{HeaderMap, HeaderName, HeaderValue, header};
+use percent_encoding::{NON_ALPHANUMERIC, utf8_percent_encode};
+use tollgate_crds::{McpKey, McpKeyLocation, McpTransport, TokenExchange};
+
+use super::context::McpContext;
+use super::session::hash;
+use super::transport::{Failure, Target};
+
+/// A token is treated as expired this long before its real expiry.
+const TOKEN_EXPIRY_MARGIN: Duration = Duration::from_secs(30);
+/// Trace headers that are forwarded (W3C Trace Context and Baggage).
+const TRACE_HEADERS: [&str; 3] = ["traceparent", "tracestate", "baggage"];
+/// Other headers that differ between the requests of one user, so they say nothing about the principal.
+const REQUEST_ID_HEADERS: [&str; 7] = [
+    "x-request-id",
+    "x-correlation-id",
+    "x-trace-id",
+    "x-amzn-trace-id",
+    "x-cloud-trace-context",
+    "sentry-trace",
+    "b3",
+];
+
+impl McpContext {
+    /// Identifies the client as one server can tell it apart: by route, consumer, token subject and forwarded headers.
+    pub(super) fn principal(&self, index: usize) -> String {
+        let (route, claims) = (&self.route.name, &self.caller.claims);
+        let claim = |name: &str| claims[name].as_str().unwrap_or_default();
+        let server = &self.route.servers[index].name;
+        let names =
+            [&*route.namespace, &route.name, server, self.caller.consumer.name(), claim("iss"), claim("sub")];
+        let headers = self.forwarded_headers(index).filter(|(name, _)| {
+            let name = name.as_str();
+            !TRACE_HEADERS.contains(&name)
+                && !REQUEST_ID_HEADERS.contains(&name)
+                && !name.starts_with("x-b3-")
+        });
+        let headers = headers.flat_map(|(name, value)| [name.as_str().as_bytes(), value.as_bytes()]);
+        hash(names.into_iter().map(str::as_bytes).chain(headers))
+    }
+
+    /// Whether a server's results may differ between clients.
+    pub(super) fn is_per_user(&self, index: usize) -> bool {
+        let server = &self.route.servers[index];
+        self.caller.consumer.authenticated().is_some()
+            || self.route.authorization.is_some()
+            || self.route.selector.is_some()
+            || !server.forward_headers.is_empty()
+            || server.key.as_ref().is_some_and(|key| key.only_if_absent)
+    }
+
+    /// The client's headers that the server receives, under the server's names.
+    fn forwarded_headers(&self, index: usize) -> impl Iterator<Item = (&HeaderName, &HeaderValue)> {
+        let server = &self.route.servers[index];
+        let issuers = self.route.rules[index].access.iter().filter_map(|access| access.jwt.as_ref());
+        let claims =
+            issuers.flat_map(|jwt| &jwt.issuers).flat_map(|issuer| &issuer.claims).map(|claim| &claim.header);
+        let own_key = server.key.as_ref().filter(|key| key.only_if_absent).and_then(key_header);
+        let renamed = server.forward_headers.iter().map(|(name, upstream_name)| (name, upstream_name));
+        let names = claims.chain(own_key).map(|name| (name, name)).chain(renamed);
+        let names = names.filter(|_| server.transport != McpTransport::Stdio);
+        names.filter_map(|(name, upstream_name)| Some((upstream_name, self.head.headers.get(name)?)))
+    }
+
+    /// Identifies a server in this node's caches, independent of the route.
+    pub(super) fn server_key(&self, index: usize) -> String {
+        format!("{}{}", self.route.rules[index].candidates[0].backend.name, self.route.servers[index].path)
+    }
+
+    /// The server's address, with the credentials for this client.
+    pub(super) async fn target(&self, index: usize) -> Result<Target, Failure> {
+        let server = &self.route.servers[index];
+        let (mut headers, mut query) = (HeaderMap::new(), None);
+        for name in TRACE_HEADERS {
+            for value in self.head.headers.get_all(name) {
+                headers.append(name, value.clone());
+            }
+        }
+        for (name, value) in
+            self.forwarded_headers(index).chain(server.headers.iter().map(|(name, value)| (name, value)))
+        {
+            headers.insert(name, value.clone());
+        }
+        if let Some(key) = &server.key {
+            let (encode, value) = (|text| utf8_percent_encode(text, NON_ALPHANUMERIC), key.value.expose());
+            match &key.location {
+                _ if key.only_if_absent && key_header(key).is_some_and(|name| headers.contains_key(name)) => {
+                }
+                McpKeyLocation::Bearer => {
+                    set_secret(&mut headers, &header::AUTHORIZATION, &format!("Bearer {value}"))?;
+                }
+                McpKeyLocation::Header(name) => set_secret(&mut headers, name, value)?,
+                McpKeyLocation::Query(name) => query = Some(format!("{}={}", encode(name), encode(value))),
+            }
+        }
+        if let Some(exchange) = &server.exchange {
+            let token = Box::pin(self.exchange_token(exchange)).await.map_err(|error| {
+                tracing::warn!(server = %server.name, %error, "OAuth token exchange failed");
+                Failure::NotSent("OAuth token exchange failed".to_owned())
+            })?;
+            set_secret(&mut headers, &header::AUTHORIZATION, &format!("Bearer {token}"))?;
+        }
+        Ok(Target {
+            key: self.server_key(index),
+            server: server.name.clone(),
+            backend: self.servers.get(index),
+            transport: server.transport,
+            path: server.path.clone(),
+            query,
+            headers,
+            uses_client_token: self.uses_client_token(index),
+        })
+    }
+
+    /// Whether a server's credential is the client's `Authorization` header, so that the client can correct it. That
+    /// is not so if the gateway replaces the header, or has taken the header for its own authentication.
+    pub(super) fn uses_client_token(&self, index: usize) -> bool {
+        let (server, backend) = (&self.route.servers[index], &self.route.rules[index].candidates[0].backend);
+        let has_token = self.head.headers.contains_key(header::AUTHORIZATION);
+        let forwarded = server.forward_headers.iter().find(|(name, _)| name == header::AUTHORIZATION);
+        let is_used = match &server.key {
+            Some(key) if key.only_if_absent && key_header(key) == Some(&header::AUTHORIZATION) => has_token,
+            Some(key) => forwarded.is_some_and(|(_, name)| key_header(key) != Some(name)),
+            None => forwarded.is_some(),
+        };
+        let name = forwarded.map_or(header::AUTHORIZATION, |(_, name)| name.clone());
+        let is_replaced = server.exchange.is_some()
+            || backend.aws.is_some()
+            || server.headers.iter().any(|(fixed, _)| *fixed == name);
+        is_used && !is_replaced && (has_token || !self.caller.sent_authorization())
+    }
+
+    /// Exchanges the user's token for an access token to a server (RFC 8693), and caches the result.
+    async fn exchange_token(&self, exchange: &TokenExchange) -> Result<String, String> {
+        let (tokens, key) = (&self.gateway.mcp.tokens, self.token_key(exchange));
+        if let Some(token) = tokens.get(&key) {
+            return Ok(token);
+        }
+        let (token, lifetime) = tollgate_pipeline::exchange_token(exchange, &self.caller.token).await?;
+        tokens.insert_for(key, token.clone(), lifetime.saturating_sub(TOKEN_EXPIRY_MARGIN));
+        Ok(token)
+    }
+
+    /// Forgets the exchanged token after the server has rejected it. Returns `false` if the server uses none.
+    pub(super) fn forget_token(&self, index: usize) -> bool {
+        let exchange = self.route.servers[index].exchange.as_ref();
+        exchange.inspect(|exchange| self.gateway.mcp.tokens.remove(&self.token_key(exchange))).is_some()
+    }
+
+    fn token_key(&self, TokenExchange { endpoint, client, fields, .. }: &TokenExchange) -> String {
+        let client = client.as_ref().map_or("", |(id, _)| id);
+        hash([endpoint, client, &format!("{fields:?}"), &self.caller.token])
+    }
+}
+
+fn key_header(key: &McpKey) -> Option<&HeaderName> {
+    static AUTHORIZATION: HeaderName = header::AUTHORIZATION;
+    match &key.location {
+        McpKeyLocation::Bearer => Some(&AUTHORIZATION),
+        McpKeyLocation::Header(name) => Some(name),
+        McpKeyLocation::Query(_) => None,
+    }
+}
+
+fn set_secret(headers: &mut HeaderMap, name: &HeaderName, text: &str) -> Result<(), Failure> {
+    let invalid = |_| Failure::NotSent("its credential is not a valid header value".to_owned());
+    let mut value = HeaderValue::from_str(text).map_err(invalid)?;
+    value.set_sensitive(true);
+    headers.insert(name, value);
+    Ok(())
+}

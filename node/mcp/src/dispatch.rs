@@ -1,0 +1,80 @@
+//! Sends a request to one server or to all servers, or handles it in the gateway.
+
+use std::sync::Arc;
+
+use http::{Method, Response};
+use serde_json::json;
+use tollgate_api::mcp::{JsonRpcError, Kind, LISTEN, Message, list_member};
+use tollgate_telemetry::context::RequestContext;
+
+use super::call::ServerCall;
+use super::context::McpContext;
+use super::request::Content;
+use super::response::{method_not_allowed, result_response};
+use tollgate_pipeline::Unmetered;
+use tollgate_pipeline::driver::Admitted;
+use tollgate_pipeline::refusal::Refusal;
+
+impl McpContext {
+    /// Returns when the response headers are known.
+    pub(crate) async fn forward(
+        self: &Arc<Self>,
+        request: Content,
+        admitted: &mut Admitted,
+        context: &mut RequestContext,
+    ) -> Result<Response<Unmetered>, Refusal> {
+        match (request, &self.head.method) {
+            (Content::Call(call), _) => call.forward(admitted, context).await,
+            (Content::Other(message), _) => Box::pin(self.handle(message, admitted, context)).await,
+            (Content::None, _) if self.client.session.is_none() => Ok(method_not_allowed()),
+            (Content::None, &Method::GET) => Box::pin(self.listen(context)).await,
+            (Content::None, &Method::DELETE) => Ok(Box::pin(self.end_session()).await),
+            (Content::None, _) => Ok(method_not_allowed()),
+        }
+    }
+
+    /// Handles a message that names no tool, prompt, resource or task.
+    async fn handle(
+        self: &Arc<Self>,
+        message: Message,
+        admitted: &mut Admitted,
+        context: &mut RequestContext,
+    ) -> Result<Response<Unmetered>, Refusal> {
+        let is_stateless = self.client.is_stateless;
+        let method = match message.kind() {
+            Kind::Response => return self.forward_response(message).await,
+            Kind::Notification { .. } => return Ok(self.notify(message).await),
+            Kind::Request { method } => method.as_str(),
+        };
+        let is_list = list_member(method).is_some();
+        let only_server =
+            (self.is_passthrough() && self.selected_servers().next().is_some()).then(|| self.link(0));
+        let is_forwarded = match (&only_server, method) {
+            (_, "initialize") if !is_stateless => return self.initialize(&message, context).await,
+            (None, _) => false,
+            (Some(_), _) if is_list => self.is_unfiltered(0),
+            (Some(link), "initialize" | "server/discover" | "ping" | "logging/setLevel" | LISTEN) => {
+                link.direct_session().await.map_err(|failure| link.refusal(failure))?.is_some()
+            }
+            (Some(_), _) => true,
+        };
+        if let Some(link) = only_server.filter(|_| is_forwarded) {
+            self.authorize(0, &message, None)?;
+            let message = if method == LISTEN { link.allowed_subscription(&message) } else { message };
+            return ServerCall { link, message, subject: None, node: None, resumes: None }
+                .forward(admitted, context)
+                .await;
+        }
+        match method {
+            _ if is_list => self.list(&message).await,
+            "server/discover" => self.discover(&message).await,
+            LISTEN if is_stateless => self.subscribe(&message, context),
+            "ping" if !is_stateless => Ok(result_response(&message, &json!({}))),
+            "logging/setLevel" if !is_stateless => {
+                self.broadcast(&message).await;
+                Ok(result_response(&message, &json!({})))
+            }
+            _ => Err(JsonRpcError::unknown_method(method, is_stateless).into()),
+        }
+    }
+}

@@ -1,0 +1,231 @@
+//! Handles `initialize` and `server/discover`: asks every server to describe itself, and merges the results.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use futures_util::StreamExt as _;
+use futures_util::future::join_all;
+use http::{HeaderValue, Response, header};
+use serde_json::json;
+use tokio::sync::oneshot;
+use tollgate_api::mcp::{
+    Fields, Message, SESSION_VERSIONS, STATELESS, discover_result, initialize_result, remove_task_list,
+};
+use tollgate_crds::McpTransport;
+use tollgate_telemetry::context::RequestContext;
+
+use super::connection::{Action, Event};
+use super::context::McpContext;
+use super::health::gather;
+use super::link::Link;
+use super::response::{json_response, result_response};
+use super::session::{BackendSession, ClientSession};
+use super::transport::negotiate::{self, Negotiated};
+use super::transport::{Failure, Outgoing, SESSION_HEADER, SHORT_TIMEOUT};
+use tollgate_pipeline::Unmetered;
+use tollgate_pipeline::refusal::Refusal;
+
+/// How long a server is awaited once another has responded. A later one is connected when it is first used.
+const PATIENCE: Duration = Duration::from_secs(5);
+
+/// The client and server capabilities that are counted in metrics.
+const CAPABILITIES: [&str; 10] = [
+    "completions",
+    "elicitation",
+    "experimental",
+    "logging",
+    "prompts",
+    "resources",
+    "roots",
+    "sampling",
+    "tasks",
+    "tools",
+];
+
+impl McpContext {
+    /// Initializes all servers and combines their sessions into one client session.
+    pub(super) async fn initialize(
+        self: &Arc<Self>,
+        request: &Message,
+        context: &mut RequestContext,
+    ) -> Result<Response<Unmetered>, Refusal> {
+        let links = self.links(request);
+        let outcomes = gather(&links, PATIENCE, |link| initialize_detached(link, request.clone())).await;
+        if let Err(challenge) = self.check_token(&links, &outcomes) {
+            let opened =
+                links.iter().zip(&outcomes).filter_map(|(link, outcome)| {
+                    Some(link.delete(
+                        Some(&outcome.as_ref().ok()?.session).filter(|session| session.id.is_some())?,
+                    ))
+                });
+            join_all(opened.collect::<Vec<_>>()).await;
+            return Err(challenge);
+        } else if !outcomes.iter().any(Result::is_ok) {
+            return self.first_failure(&links, outcomes, request);
+        }
+        let legs: Vec<BackendSession> =
+            outcomes.iter().flatten().map(|server| server.session.clone()).collect();
+        let infos = infos(&links, outcomes.into_iter().map(|outcome| outcome.map(|server| server.info)));
+        let requested = request.params().text("protocolVersion");
+        let version = requested
+            .as_deref()
+            .filter(|version| SESSION_VERSIONS.contains(version))
+            .unwrap_or(SESSION_VERSIONS[0]);
+        let result = match &infos[..] {
+            [(_, info)] if self.namings.len() == 1 && info.get("protocolVersion").is_some() => {
+                let mut info = info.clone();
+                if legs[0].version.is_none() {
+                    info.set("protocolVersion", version); // The connection has negotiated its own.
+                }
+                remove_task_list(&mut info);
+                info
+            }
+            _ => initialize_result(version, &infos),
+        };
+        if let Some(info) = &mut context.mcp {
+            for (side, fields) in [("client", &request.params()), ("server", &result)] {
+                let declared = fields.object("capabilities").unwrap_or_default();
+                let names = CAPABILITIES.into_iter().filter(|name| declared.get(name).is_some());
+                info.capabilities.extend(names.map(|name| (side, name.to_owned())));
+            }
+        }
+        let session = ClientSession { legs, ..self.client.session.clone().unwrap_or_default() };
+        let id = self.gateway.mcp.cipher.encrypt(&self.route.name.to_string(), &session);
+        let mut response = result_response(request, &result);
+        response
+            .headers_mut()
+            .insert(SESSION_HEADER, HeaderValue::from_str(&id).expect("base64 is a valid header value"));
+        Ok(response)
+    }
+
+    /// Handles `server/discover`.
+    pub(super) async fn discover(
+        self: &Arc<Self>,
+        request: &Message,
+    ) -> Result<Response<Unmetered>, Refusal> {
+        let links = self.links(request);
+        let outcomes = gather(&links, PATIENCE, |link| async move { link.discover().await }).await;
+        self.check_token(&links, &outcomes)?;
+        if !outcomes.iter().any(Result::is_ok) {
+            return self.first_failure(&links, outcomes, request);
+        }
+        let versions: Vec<String> =
+            [STATELESS].into_iter().chain(SESSION_VERSIONS).map(str::to_owned).collect();
+        Ok(result_response(request, &discover_result(&versions, &infos(&links, outcomes.into_iter()))))
+    }
+
+    /// Fails with a server's challenge, which makes the client sign in or refresh its token. The server is only skipped
+    /// if another one has accepted the token, or serves a client that has none.
+    pub(super) fn check_token<T>(
+        &self,
+        links: &[Link],
+        outcomes: &[Result<T, Failure>],
+    ) -> Result<(), Refusal> {
+        let has_token = self.head.headers.contains_key(header::AUTHORIZATION);
+        let mut all = links.iter().zip(outcomes);
+        let is_served = all
+            .clone()
+            .any(|(link, outcome)| outcome.is_ok() && (!has_token || self.uses_client_token(link.index)));
+        let challenge = all.find_map(|(link, outcome)| {
+            let failure =
+                outcome.as_ref().err().filter(|failure| matches!(failure, Failure::Challenge(..)))?;
+            Some(link.refusal(failure.clone()))
+        });
+        challenge.filter(|_| !is_served).map_or(Ok(()), Err)
+    }
+
+    /// The response to a request for which no server has a result.
+    pub(super) fn first_failure<T>(
+        &self,
+        links: &[Link],
+        outcomes: Vec<Result<T, Failure>>,
+        request: &Message,
+    ) -> Result<Response<Unmetered>, Refusal> {
+        match links.iter().zip(outcomes).find_map(|(link, outcome)| Some((link, outcome.err()?))) {
+            Some((_, Failure::Rejected(mut response))) => {
+                response.set_id(request.id_or_null());
+                Ok(json_response(response.to_json()))
+            }
+            Some((link, failure)) => Err(link.refusal(failure)),
+            None if self.route.servers.is_empty() => {
+                Err(Refusal::NoBackend { route: self.route.name.to_string() })
+            }
+            None => Err(Refusal::McpForbidden {
+                message: "not authorized to use any MCP server of this route".to_owned(),
+                scopes: Vec::new(),
+            }),
+        }
+    }
+}
+
+/// Each server's name and description. A server that has not responded may later have any kind of list.
+fn infos(links: &[Link], outcomes: impl Iterator<Item = Result<Fields, Failure>>) -> Vec<(&str, Fields)> {
+    let mut unknown = Fields::default();
+    unknown.set("capabilities", &json!({"tools": {}, "prompts": {}, "resources": {}}));
+    let names = links.iter().map(|link| link.server().name.as_str());
+    names.zip(outcomes.map(|outcome| outcome.unwrap_or_else(|_| unknown.clone()))).collect()
+}
+
+/// Initializes a server in its own task, which ends the session if it comes too late.
+async fn initialize_detached(link: Link, request: Message) -> Result<Negotiated, Failure> {
+    let (sender, receiver) = oneshot::channel();
+    tokio::spawn(async move {
+        if let Err(Ok(Negotiated { session, .. })) = sender.send(link.initialize(&request).await)
+            && session.id.is_some()
+        {
+            link.delete(&session).await;
+        }
+    });
+    receiver.await.unwrap_or(Err(Failure::SessionLost))
+}
+
+impl Link {
+    async fn initialize(&self, request: &Message) -> Result<Negotiated, Failure> {
+        let (gateway, server) = (&*self.context.gateway, self.server().name.clone());
+        if self.server().transport == McpTransport::Http {
+            let initialize = |target| async move { negotiate::initialize(gateway, &target, request).await };
+            match self.with_target(initialize).await {
+                Ok(Negotiated { session, info }) => {
+                    // Without a session, the client's own notification is not forwarded.
+                    if session.id.is_none() && !session.is_stateless() {
+                        let initialized = Outgoing::post(&negotiate::initialized(), &session);
+                        self.send((&session, &initialized), SHORT_TIMEOUT).await?;
+                    }
+                    let principal = session.id.as_ref().map(|_| self.principal.clone());
+                    return Ok(Negotiated { session: BackendSession { server, principal, ..session }, info });
+                }
+                Err(Failure::Status(400 | 404 | 405)) => {} // The connection tries the legacy transport.
+                Err(failure) => return Err(failure),
+            }
+        }
+        let (info, node) = self.describe().await?;
+        let node = node.filter(|node| *node != gateway.member.node.id());
+        Ok(Negotiated { session: BackendSession { server, node, ..BackendSession::default() }, info })
+    }
+
+    async fn discover(&self) -> Result<Fields, Failure> {
+        let gateway = &*self.context.gateway;
+        let may_be_stateless = gateway.mcp.protocols.get(&self.server_key()) != Some(false);
+        if self.server().transport == McpTransport::Http
+            && may_be_stateless
+            && let Some(info) =
+                self.with_target(|target| async move { negotiate::discover(gateway, &target).await }).await?
+        {
+            return Ok(info);
+        }
+        self.describe().await.map(|(info, _)| info)
+    }
+
+    /// Opens the principal's connection. Returns the server's description and the connection's node.
+    async fn describe(&self) -> Result<(Fields, Option<u64>), Failure> {
+        let (mut events, mut node) = (self.connect(Action::Connect, None), None);
+        loop {
+            match events.next().await {
+                Some(Event::Ready(ready)) => node = Some(ready),
+                Some(Event::Info(info)) => return Ok((info, node)),
+                Some(Event::Failed(failure)) => return Err(failure),
+                Some(Event::Sessionless | Event::Message(_)) | None => return Err(Failure::SessionLost),
+            }
+        }
+    }
+}

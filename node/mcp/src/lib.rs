@@ -1,0 +1,47 @@
+//! The MCP proxy: several MCP servers behind one path (Model Context Protocol, Streamable HTTP).
+//!
+//! ```text
+//! request                   parses the message, decrypts the session, authorizes, finds the server that owns the tool
+//! the driver                admits tool calls
+//!               dispatch ┬  handshake, lists, listen, notify    go to every server; `health` skips slow ones
+//!                        └  call                                goes to one server
+//!
+//! link ┬ transport    directly, if the client has its own session with the server, or both are stateless
+//!      └ connection   otherwise, through a connection that the gateway owns
+//! ```
+//!
+//! Whatever the gateway keeps or issues for a client belongs to one *principal* (see `link`). A client's session is
+//! stored in its session ID (see `session`), so any node can serve it. `tollgate_api::mcp` parses and rewrites messages.
+
+#![warn(warnings)]
+#![allow(missing_docs, reason = "the crate is internal, and a field whose name says enough has no comment")]
+#![allow(clippy::missing_panics_doc, reason = "each `expect` says why it cannot fail")]
+
+mod authorization;
+mod batch;
+mod call;
+pub mod connection;
+mod context;
+mod credentials;
+mod dispatch;
+mod endpoint;
+mod handshake;
+mod health;
+mod link;
+mod list_cache;
+mod listen;
+mod lists;
+mod notify;
+mod relayed;
+mod request;
+mod response;
+pub(crate) mod response_stream;
+mod session;
+mod state;
+mod transport;
+mod watchdog;
+
+pub use endpoint::{EXPOSED_HEADERS, MetadataDocument, check_origin};
+pub use request::serve;
+pub use response::ErrorFormat;
+pub use state::{McpGateway, McpState};

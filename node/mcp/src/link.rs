@@ -1,0 +1,252 @@
+//! One client's way to one server.
+//!
+//! Sessions, connections, tasks and cached lists belong to the link's *principal*: the route, the consumer and the
+//! credentials that are forwarded to the server. If a server has forgotten a client's session, the link continues on a
+//! connection that the gateway owns, so the client keeps its session with the other servers.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use futures_util::StreamExt as _;
+use http::Response;
+use tollgate_api::mcp::{Kind, Message, Naming, Relay};
+use tollgate_crds::{McpServer, McpTransport};
+
+use super::connection::{self, Action, Client, Event, Events, Operation, Placement, Spec};
+use super::context::McpContext;
+use super::response_stream::generate;
+use super::session::{BackendSession, random_id};
+use super::transport::{
+    Failure, METHOD_HEADER, NAME_HEADER, Outgoing, SESSION_HEADER, SHORT_TIMEOUT, Target, negotiate,
+    read_response, within,
+};
+use tollgate_pipeline::call::response::PermitBody;
+use tollgate_pipeline::refusal::Refusal;
+
+#[derive(Clone)]
+pub(crate) struct Link {
+    pub(super) context: Arc<McpContext>,
+    /// The server's index in the route.
+    pub(super) index: usize,
+    pub(super) principal: String,
+}
+
+impl McpContext {
+    pub(super) fn link(self: &Arc<Self>, index: usize) -> Link {
+        Link { context: Arc::clone(self), index, principal: self.principal(index) }
+    }
+
+    /// The links to the servers to which the client may send this message.
+    pub(super) fn links(self: &Arc<Self>, message: &Message) -> Vec<Link> {
+        let allowed = self.selected_servers().filter(|index| self.authorize(*index, message, None).is_ok());
+        allowed.map(|index| self.link(index)).collect()
+    }
+}
+
+impl Link {
+    pub(super) fn server(&self) -> &McpServer {
+        &self.context.route.servers[self.index]
+    }
+
+    pub(super) fn naming(&self) -> &Naming {
+        &self.context.namings[self.index]
+    }
+
+    pub(super) fn server_key(&self) -> String {
+        self.context.server_key(self.index)
+    }
+
+    pub(super) fn refusal(&self, failure: Failure) -> Refusal {
+        failure.into_refusal(self.context.route.rules[self.index].candidates[0].backend.name.to_string())
+    }
+
+    /// What the client's `initialize` recorded for this server.
+    pub(super) fn leg(&self) -> Option<&BackendSession> {
+        self.context.client.session.as_ref()?.legs.iter().find(|leg| leg.server == self.server().name)
+    }
+
+    /// The client's own session with the server, unless it is lost or another principal opened it.
+    pub(super) fn own_session(&self) -> Option<&BackendSession> {
+        let is_owner =
+            |leg: &&BackendSession| leg.principal.as_ref().is_none_or(|owner| *owner == self.principal);
+        let leg = self.leg().filter(|leg| leg.id.is_some()).filter(is_owner)?;
+        self.context.gateway.mcp.lost_sessions.get(&self.lost_key()?).is_none().then_some(leg)
+    }
+
+    fn lost_key(&self) -> Option<(String, String)> {
+        Some((self.context.client.session.as_ref()?.id.clone(), self.server().name.clone()))
+    }
+
+    /// The session in which the client's messages go to the server as they are. `None` if they need a connection.
+    pub(super) async fn direct_session(&self) -> Result<Option<BackendSession>, Failure> {
+        let (client, gateway) = (&self.context.client, &*self.context.gateway);
+        if self.server().transport != McpTransport::Http {
+            return Ok(None);
+        } else if client.session.is_some() {
+            return Ok(self.own_session().cloned());
+        } else if !client.is_stateless {
+            return Ok(Some(BackendSession::default())); // The client has skipped `initialize`.
+        }
+        let is_stateless = if let Some(cached) = gateway.mcp.protocols.get(&self.server_key()) {
+            cached
+        } else {
+            let discover = |target| async move { negotiate::discover(gateway, &target).await };
+            Box::pin(self.with_target(discover)).await?.is_some()
+        };
+        Ok(is_stateless.then(BackendSession::stateless))
+    }
+
+    /// Runs a request, and repeats it with a new token if the server rejects an exchanged one.
+    pub(super) async fn with_target<T, F>(&self, request: impl Fn(Target) -> F) -> Result<T, Failure>
+    where
+        F: Future<Output = Result<T, Failure>>,
+    {
+        let mut is_retry = false;
+        loop {
+            let result = request(self.context.target(self.index).await?).await;
+            let is_rejected = matches!(result, Err(Failure::CredentialRejected));
+            if !(is_rejected && self.context.forget_token(self.index))
+                || std::mem::replace(&mut is_retry, true)
+            {
+                return result;
+            }
+        }
+    }
+
+    /// Builds a direct request, with the client's other `Mcp-*` headers.
+    pub(super) fn post(&self, message: &Message, session: &BackendSession) -> Outgoing {
+        let mut outgoing = Outgoing::post(message, session);
+        let is_copied = |name: &http::HeaderName| {
+            name.as_str().starts_with("mcp-")
+                && ![SESSION_HEADER, METHOD_HEADER, NAME_HEADER].contains(name)
+                && !outgoing.headers.contains_key(name)
+        };
+        let copied: Vec<_> = self.context.head.headers.iter().filter(|(name, _)| is_copied(name)).collect();
+        for (name, value) in copied {
+            outgoing.headers.append(name, value.clone());
+        }
+        outgoing
+    }
+
+    /// Sends a direct request. After `SessionLost`, use a connection instead.
+    pub(super) async fn send(
+        &self,
+        request: (&BackendSession, &Outgoing),
+        timeout: Duration,
+    ) -> Result<Response<PermitBody>, Failure> {
+        let gateway = &*self.context.gateway;
+        let response =
+            self.with_target(|target| async move { target.send_in(gateway, request, timeout).await }).await;
+        if let (Err(Failure::SessionLost), Some(key)) = (&response, self.lost_key()) {
+            gateway.mcp.lost_sessions.insert(key, ());
+        }
+        response
+    }
+
+    /// Runs an action on the principal's connection. `node` is the only node that can do so, if there is one.
+    pub(super) fn connect(&self, action: Action, node: Option<u64>) -> Events {
+        let link = self.clone();
+        let placement = node.map_or_else(|| Placement::Prefer(self.home(&action)), Placement::Require);
+        generate(move |out| async move {
+            let (link, out, action) = (&link, &out, &action);
+            let relay = |target| async move {
+                let operation = Operation::Use(Box::new(link.spec(target)), action.clone());
+                let mut events = connection::dispatch(&link.context.gateway, operation, placement).await;
+                while let Some(event) = events.next().await {
+                    match event {
+                        Event::Failed(failure) => return Err(failure),
+                        Event::Sessionless => {
+                            link.context.gateway.mcp.sessionless.insert(link.server_key(), ());
+                        }
+                        Event::Ready(_) | Event::Info(_) | Event::Message(_) => out.send(event).await,
+                    }
+                }
+                Ok(())
+            };
+            if let Err(failure) = link.with_target(relay).await {
+                out.send(Event::Failed(failure)).await;
+            }
+        })
+    }
+
+    /// The node for an action, so that all of a client's requests reach the same process or session.
+    fn home(&self, action: &Action) -> Option<u64> {
+        let gateway = &self.context.gateway;
+        if self.context.client.session.is_none() {
+            let is_local = self.server().transport == McpTransport::Stdio
+                || gateway.mcp.sessionless.get(&self.server_key()).is_some();
+            return if is_local { None } else { connection::node_of_principal(gateway, &self.principal) };
+        }
+        let needs_state =
+            !matches!(action, Action::Request(request) if !request.method().ends_with("subscribe"));
+        if self.sessionless_leg().is_some() && !needs_state {
+            return None;
+        }
+        self.leg().and_then(|leg| leg.node).or(self.context.client.session.as_ref()?.node)
+    }
+
+    /// The result of the client's `initialize`, if an HTTP server issued no session ID.
+    fn sessionless_leg(&self) -> Option<&BackendSession> {
+        let is_http = self.server().transport == McpTransport::Http;
+        self.leg().filter(|leg| is_http && leg.id.is_none() && leg.version.is_some())
+    }
+
+    fn spec(&self, target: Target) -> Spec {
+        let (client, negotiated) = (&self.context.client, self.sessionless_leg().cloned());
+        let session = client.session.as_ref().map(|session| session.id.clone());
+        let client = Client {
+            id: session.clone().unwrap_or_else(random_id),
+            principal: self.principal.clone(),
+            is_stateless: client.is_stateless,
+            version: client.version.clone(),
+            capabilities: client.capabilities.clone(),
+        };
+        let is_per_session = target.transport != McpTransport::Stdio && negotiated.is_none();
+        Spec { target, client, session: session.filter(|_| is_per_session), negotiated }
+    }
+
+    /// Sends a request that the server should answer at once, and returns the response.
+    pub(super) async fn request(&self, request: &Message) -> Result<Message, Failure> {
+        if let Some(session) = self.direct_session().await? {
+            let direct = async {
+                let response = self.send((&session, &self.post(request, &session)), SHORT_TIMEOUT).await?;
+                read_response(response, request.id_or_null()).await
+            };
+            match within(SHORT_TIMEOUT, direct).await {
+                Err(Failure::SessionLost) => {}
+                result => return result,
+            }
+        }
+        let mut events = self.connect(Action::Request(request.clone()), None);
+        // Opening the connection has its own timeout.
+        let first = events.next().await;
+        let mut events = futures_util::stream::iter(first).chain(events);
+        let response = async {
+            while let Some(event) = events.next().await {
+                match event {
+                    Event::Message(response) if *response.kind() == Kind::Response => return Ok(response),
+                    Event::Failed(failure) => return Err(failure),
+                    Event::Ready(_) | Event::Sessionless | Event::Info(_) | Event::Message(_) => {}
+                }
+            }
+            Err(Failure::Interrupted("the request was cancelled".to_owned()))
+        };
+        within(SHORT_TIMEOUT, response).await
+    }
+
+    /// Rewrites the server's messages for the client. `node` holds the connection, if one is used.
+    pub(super) fn relay(&self, method: &str, node: Option<u64>) -> Relay {
+        let (gateway, principal) = (Arc::clone(&self.context.gateway), self.principal.clone());
+        let sign = Box::new(move |id: &str| gateway.mcp.cipher.sign_task(&principal, id, node));
+        let mut relay = Relay::new(self.naming().clone(), method, sign);
+        (relay.is_private, relay.has_unique_ids) = (self.context.is_per_user(self.index), node.is_some());
+        relay
+    }
+
+    /// Returns the server's ID of a task and the node that has it, if the task is the principal's.
+    pub(super) fn own_task(&self, client_id: &str) -> Option<(String, Option<u64>)> {
+        let signed = self.naming().server_subject(&tollgate_api::mcp::Subject::Task(client_id.to_owned()))?;
+        let (id, node) = self.context.gateway.mcp.cipher.verify_task(&self.principal, signed.text())?;
+        Some((id.to_owned(), node))
+    }
+}

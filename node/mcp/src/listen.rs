@@ -1,0 +1,357 @@
+//! Merges the server-initiated messages of all servers into one stream: a GET request, or `subscriptions/listen` from a
+//! stateless client. The stream stays open when a server fails, and announces the server's lists when it is back.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use futures_util::StreamExt as _;
+use futures_util::stream::{self, BoxStream};
+use http::{Response, StatusCode};
+use serde_json::json;
+use tokio::sync::broadcast::error::RecvError;
+use tokio::time::{Instant, timeout_at};
+use tollgate_api::mcp::{
+    ACKNOWLEDGED, Block, EventCursor, Fields, JsonRpcError, LISTEN, Message, REFUSED, Relay,
+    SUBSCRIPTION_META,
+};
+use tollgate_telemetry::context::RequestContext;
+
+use super::connection::{Action, Event, selects_list_change};
+use super::context::McpContext;
+use super::link::Link;
+use super::relayed::Relayed;
+use super::response::{empty_response, method_not_allowed, sse_event};
+use super::response_stream::{Chunk, McpStream, Sink, generate};
+use super::session::BackendSession;
+use super::transport::{Backoff, CALL_TIMEOUT, EventReader, Failure, Outgoing, header_str, is_event_stream};
+use super::watchdog::{self, Invalid};
+use tollgate_pipeline::Unmetered;
+use tollgate_pipeline::driver::Watched;
+use tollgate_pipeline::refusal::Refusal;
+
+/// How long a subscription's acknowledgement waits for the servers. A server that takes longer is announced.
+const READY_WAIT: Duration = Duration::from_secs(1);
+const LIST_CHANGES: [&str; 3] = [
+    "notifications/tools/list_changed",
+    "notifications/prompts/list_changed",
+    "notifications/resources/list_changed",
+];
+
+/// What happens on one server's stream.
+enum Update {
+    /// The stream is open, on a connection of this node if there is one.
+    Open(Option<u64>),
+    /// The server has failed, or offers no stream.
+    Unavailable,
+    /// The server is back, so its lists may have changed.
+    Recovered,
+    Event(Block),
+}
+
+impl McpContext {
+    /// Handles GET.
+    pub(super) async fn listen(
+        self: &Arc<Self>,
+        context: &mut RequestContext,
+    ) -> Result<Response<Unmetered>, Refusal> {
+        let links = self.links(&Message::request(&0, LISTEN, &json!({})));
+        let last_event_id = header_str(&self.head.headers, "last-event-id");
+        let cursor = if self.is_passthrough() {
+            // Only the server knows what its event IDs mean.
+            EventCursor {
+                last_ids: last_event_id.map(|id| (0, id.to_owned())).into_iter().collect(),
+                is_response: last_event_id.is_some(),
+            }
+        } else {
+            last_event_id.and_then(EventCursor::decode).unwrap_or_default()
+        };
+        let resumed =
+            links.iter().find(|link| cursor.is_response && cursor.last_ids.contains_key(&link.index));
+        if let Some((link, session)) = resumed.and_then(|link| Some((link, link.own_session()?))) {
+            let outgoing = Outgoing::get(session, cursor.last_ids.get(&link.index).map(String::as_str));
+            match link.send((session, &outgoing), CALL_TIMEOUT).await {
+                Ok(response) if is_event_stream(response.headers()) => {
+                    context.streamed = true;
+                    return Ok(Relayed::new(link, None)
+                        .stream_body(response.into_body())
+                        .into_sse_response());
+                }
+                Ok(response) => return Ok(empty_response(response.status())),
+                Err(Failure::SessionLost) => {}
+                Err(failure) => return Err(link.refusal(failure)),
+            }
+        }
+        if cursor.is_response && !self.is_passthrough() {
+            return Err(
+                JsonRpcError::invalid("the response cannot be resumed: its server has restarted").into()
+            );
+        }
+        self.merge(links, (None, if cursor.is_response { EventCursor::default() } else { cursor }), context)
+    }
+
+    /// Handles `subscriptions/listen`, in which the client selects its notifications.
+    pub(super) fn subscribe(
+        self: &Arc<Self>,
+        request: &Message,
+        context: &mut RequestContext,
+    ) -> Result<Response<Unmetered>, Refusal> {
+        let links = self.links(request);
+        if links.is_empty() {
+            return self.first_failure::<()>(&links, Vec::new(), request);
+        }
+        self.merge(links, (Some(request.clone()), EventCursor::default()), context)
+    }
+
+    fn merge(
+        self: &Arc<Self>,
+        links: Vec<Link>,
+        (request, cursor): (Option<Message>, EventCursor),
+        context: &mut RequestContext,
+    ) -> Result<Response<Unmetered>, Refusal> {
+        if links.is_empty() {
+            return Ok(method_not_allowed());
+        }
+        let permit = Arc::clone(&self.gateway.mcp.streams).try_acquire_owned();
+        let permit = permit.map_err(|_| {
+            JsonRpcError::new(StatusCode::SERVICE_UNAVAILABLE, REFUSED, "too many open streams")
+        })?;
+        context.streamed = true;
+        let relays = links.iter().map(|link| link.listener_relay(request.as_ref(), None)).collect();
+        let (mcp, mut merger) = (Arc::clone(self), Merger { links, relays, request, cursor });
+        let stream = McpStream::new(|out| async move {
+            let invalid = tokio::select! {
+                () = merger.run(&out) => Invalid::Closed,
+                invalid = watchdog::until_invalid(&mcp, Watched::Listener) => invalid,
+            };
+            if invalid == Invalid::Changed {
+                out.send(merger.update(0, Update::Recovered).into()).await;
+            }
+            drop(permit);
+        });
+        Ok(stream.into_sse_response())
+    }
+}
+
+/// Rewrites the updates of all servers for one client.
+struct Merger {
+    links: Vec<Link>,
+    relays: Vec<Relay>,
+    /// A stateless client's `subscriptions/listen`.
+    request: Option<Message>,
+    cursor: EventCursor,
+}
+
+impl Merger {
+    async fn run(&mut self, out: &Sink<Chunk>) {
+        let mut sources = vec![self.recoveries()];
+        for (position, link) in self.links.iter().enumerate() {
+            let request = self.request.as_ref().map(|request| link.allowed_subscription(request));
+            let (link, last_event_id) = (link.clone(), self.cursor.last_ids.get(&link.index).cloned());
+            let updates =
+                generate(|out| async move { link.follow(request.as_ref(), last_event_id, &out).await });
+            sources.push(updates.map(move |update| (position, update)).boxed());
+        }
+        let mut updates = stream::select_all(sources);
+        if let Some(acknowledgement) = self.acknowledgement() {
+            // The client relies on every change after the acknowledgement, which must be the first message.
+            let (mut bytes, mut waiting, deadline) =
+                (acknowledgement, vec![true; self.links.len()], Instant::now() + READY_WAIT);
+            while waiting.contains(&true) && Instant::now() < deadline {
+                let Ok(Some((position, update))) = timeout_at(deadline, updates.next()).await else { break };
+                waiting[position] = false;
+                bytes.extend(self.update(position, update));
+            }
+            out.send(bytes.into()).await;
+        }
+        while let Some((position, update)) = updates.next().await {
+            let bytes = self.update(position, update);
+            out.send(Chunk { progress: std::mem::take(&mut self.relays[position].progress), ..bytes.into() })
+                .await;
+        }
+    }
+
+    /// The servers that were missing from a list and are back. Never ends.
+    fn recoveries(&self) -> BoxStream<'static, (usize, Update)> {
+        let mut recovered = self.links[0].context.gateway.mcp.health.recovered.subscribe();
+        let principals: Vec<String> = self.links.iter().map(|link| link.principal.clone()).collect();
+        generate(|out| async move {
+            loop {
+                let position = match recovered.recv().await {
+                    Ok(principal) => principals.iter().position(|own| *own == principal),
+                    Err(RecvError::Lagged(_)) => Some(0),
+                    Err(RecvError::Closed) => return,
+                };
+                if let Some(position) = position {
+                    out.send((position, Update::Recovered)).await;
+                }
+            }
+        })
+    }
+
+    /// Confirms the part of the subscription that the client is allowed to have.
+    fn acknowledgement(&self) -> Option<Vec<u8>> {
+        let request = self.request.as_ref()?;
+        let mut filter = filter_of(request);
+        let links = || self.links.iter();
+        retain_strings(&mut filter, "resourceSubscriptions", |uri| {
+            links()
+                .any(|link| link.context.subscribable_uri(link.index, uri).is_some())
+                .then(|| uri.to_owned())
+        });
+        retain_strings(&mut filter, "taskIds", |id| {
+            links().any(|link| link.own_task(id).is_some()).then(|| id.to_owned())
+        });
+        let params = json!({"notifications": filter, "_meta": {SUBSCRIPTION_META: request.id_or_null()}});
+        Some(sse_event(Message::notification(ACKNOWLEDGED, &params).to_json()))
+    }
+
+    /// Returns the bytes for the client.
+    fn update(&mut self, position: usize, update: Update) -> Vec<u8> {
+        let (link, relay, mut bytes) = (&self.links[position], &mut self.relays[position], Vec::new());
+        match update {
+            Update::Open(node) => *relay = link.listener_relay(self.request.as_ref(), node),
+            Update::Unavailable => {}
+            Update::Event(block) => relay.block(block, &mut self.cursor, &mut bytes),
+            Update::Recovered => {
+                let filter = self.request.as_ref().map(filter_of);
+                let is_wanted =
+                    |method: &&str| filter.as_ref().is_none_or(|filter| selects_list_change(filter, method));
+                for method in LIST_CHANGES.into_iter().filter(is_wanted) {
+                    let data = Message::notification(method, &json!({})).to_json();
+                    relay.block(Block { data, ..Block::default() }, &mut self.cursor, &mut bytes);
+                }
+            }
+        }
+        if std::mem::take(&mut relay.list_changed) {
+            link.context.gateway.mcp.list_cache.invalidate(&link.server_key());
+        }
+        bytes
+    }
+}
+
+impl Link {
+    fn listener_relay(&self, request: Option<&Message>, node: Option<u64>) -> Relay {
+        let mut relay = self.relay("", node);
+        relay.subscription = request.map(|request| request.id_or_null().to_owned());
+        relay
+    }
+
+    /// Reduces a `subscriptions/listen` request to this server's resources and tasks that the client may follow.
+    pub(super) fn allowed_subscription(&self, request: &Message) -> Message {
+        let mut request = request.clone();
+        request.edit_params(|params| {
+            let mut filter = params.object("notifications").unwrap_or_default();
+            retain_strings(&mut filter, "resourceSubscriptions", |uri| {
+                self.context.subscribable_uri(self.index, uri)
+            });
+            retain_strings(&mut filter, "taskIds", |id| self.own_task(id).map(|(id, _)| id));
+            params.set("notifications", &filter);
+        });
+        request
+    }
+
+    /// Keeps the server's stream open. Returns if the server offers none.
+    async fn follow(&self, request: Option<&Message>, mut last_event_id: Option<String>, out: &Sink<Update>) {
+        // The client's lists may lack a server that was not available at `initialize`.
+        let mut was_missing = self.context.client.session.is_some() && self.leg().is_none();
+        let mut backoff = Backoff::new();
+        loop {
+            let attempt = Attempt { out, started: Instant::now(), was_missing };
+            let result = match self.direct_session().await {
+                Ok(Some(session)) => {
+                    self.follow_directly((&session, request), &mut last_event_id, &attempt).await
+                }
+                Ok(None) => self.follow_connection(request.map(filter_of), &attempt).await,
+                Err(failure) => Err(failure),
+            };
+            out.send(Update::Unavailable).await;
+            match result {
+                Err(Failure::Status(400..=407)) => return,
+                result => was_missing = result.is_err(),
+            }
+            backoff.wait(attempt.started.elapsed()).await;
+        }
+    }
+
+    async fn follow_directly(
+        &self,
+        (session, request): (&BackendSession, Option<&Message>),
+        last_event_id: &mut Option<String>,
+        attempt: &Attempt<'_>,
+    ) -> Result<(), Failure> {
+        let outgoing = request.map_or_else(
+            || Outgoing::get(session, last_event_id.as_deref()),
+            |request| self.post(request, session),
+        );
+        let response = self.send((session, &outgoing), CALL_TIMEOUT).await?;
+        if !is_event_stream(response.headers()) {
+            let status = if response.status().is_success() {
+                StatusCode::METHOD_NOT_ALLOWED
+            } else {
+                response.status()
+            };
+            // A conflict means that the server has not noticed the end of the previous stream yet.
+            return if status == StatusCode::CONFLICT {
+                Ok(())
+            } else {
+                Err(Failure::Status(status.as_u16()))
+            };
+        }
+        attempt.opened(None).await;
+        let mut events = EventReader::new(response.into_body());
+        while let Some(block) = events.next().await? {
+            *last_event_id = block.id.clone().or(last_event_id.take());
+            attempt.out.send(Update::Event(block)).await;
+        }
+        Ok(())
+    }
+
+    async fn follow_connection(&self, filter: Option<Fields>, attempt: &Attempt<'_>) -> Result<(), Failure> {
+        let (mut events, mut is_first) = (self.connect(Action::Listen(filter), None), true);
+        while let Some(event) = events.next().await {
+            match event {
+                Event::Ready(node) if std::mem::take(&mut is_first) => attempt.opened(Some(node)).await,
+                Event::Message(message) => {
+                    attempt
+                        .out
+                        .send(Update::Event(Block { data: message.to_json(), ..Block::default() }))
+                        .await;
+                }
+                // The server may still be deployed, so an HTTP status is not final here.
+                Event::Failed(_) => break,
+                Event::Ready(_) | Event::Sessionless | Event::Info(_) => {}
+            }
+        }
+        Err(Failure::SessionLost)
+    }
+}
+
+/// One attempt to open a server's stream.
+struct Attempt<'a> {
+    out: &'a Sink<Update>,
+    started: Instant,
+    was_missing: bool,
+}
+
+impl Attempt<'_> {
+    async fn opened(&self, node: Option<u64>) {
+        self.out.send(Update::Open(node)).await;
+        if self.was_missing || node.is_some() && self.started.elapsed() > READY_WAIT {
+            self.out.send(Update::Recovered).await;
+        }
+    }
+}
+
+fn filter_of(request: &Message) -> Fields {
+    request.params().object("notifications").unwrap_or_default()
+}
+
+/// Maps the strings in a list, and removes all other elements and those for which `map` returns `None`.
+fn retain_strings(filter: &mut Fields, name: &str, map: impl Fn(&str) -> Option<String>) {
+    if filter.get(name).is_some() {
+        let list = filter.list(name).unwrap_or_default();
+        let strings =
+            list.iter().filter_map(|element| map(&serde_json::from_str::<String>(element.get()).ok()?));
+        filter.set(name, &strings.collect::<Vec<_>>());
+    }
+}

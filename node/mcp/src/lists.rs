@@ -1,0 +1,135 @@
+//! Merges the tool, prompt or resource lists of all servers, filtered to the entries that the client may see.
+
+use std::sync::Arc;
+use std::time::{Duration, Instant};
+
+use hashbrown::HashSet;
+use http::Response;
+use serde_json::json;
+use serde_json::value::RawValue;
+use tollgate_api::mcp::{
+    Fields, Message, Naming, Page, Subject, UNKNOWN_METHOD, add_stateless_meta, merge_pages,
+};
+
+use super::context::McpContext;
+use super::health::{self, gather};
+use super::link::Link;
+use super::list_cache::ListKey;
+use super::response::result_response;
+use super::transport::{Failure, SHORT_TIMEOUT, negotiate};
+use tollgate_pipeline::Unmetered;
+use tollgate_pipeline::refusal::Refusal;
+
+/// The max number of pages read from one server for one list response.
+const MAX_PAGES: usize = 100;
+
+impl McpContext {
+    pub(super) async fn list(self: &Arc<Self>, request: &Message) -> Result<Response<Unmetered>, Refusal> {
+        let links = self.links(request);
+        let outcomes = gather(&links, SHORT_TIMEOUT, |link| async move { link.list(request).await }).await;
+        self.check_token(&links, &outcomes)?;
+        // A cursor is the client's mistake if it is rejected, and means nothing to a probe.
+        for (link, outcome) in
+            links.iter().zip(&outcomes).filter(|_| request.params().get("cursor").is_none())
+        {
+            let is_unsupported = matches!(outcome, Err(Failure::Rejected(error)) if error.error_code() == Some(UNKNOWN_METHOD));
+            if !matches!(outcome, Ok(_) | Err(Failure::Challenge(..))) && !is_unsupported {
+                health::probe(link.clone(), request.clone());
+            }
+        }
+        if !links.is_empty() && outcomes.iter().all(Result::is_err) {
+            return self.first_failure(&links, outcomes, request);
+        }
+        let is_complete = outcomes.iter().all(Result::is_ok);
+        let mut pages: Vec<Page> = outcomes.into_iter().flatten().collect();
+        if self.namings.iter().filter(|naming| !naming.is_prefixed).count() > 1 {
+            let mut seen = HashSet::new();
+            for page in &mut pages {
+                page.entries.retain(|entry| seen.insert(entry_name(request.method(), entry)));
+            }
+        }
+        Ok(result_response(
+            request,
+            &merge_pages(request.method(), pages, (self.client.is_stateless, is_complete)),
+        ))
+    }
+
+    /// Returns the index of the server that owns `subject`, and that server's name for it. If several may, it is the
+    /// first that lists the name.
+    pub(super) async fn find_owner(self: &Arc<Self>, subject: &Subject) -> Option<(usize, Subject)> {
+        let mut owners = self.owners(subject);
+        if owners.len() < 2 {
+            return owners.pop();
+        }
+        let method = if matches!(subject, Subject::Tool(_)) { "tools/list" } else { "prompts/list" };
+        let mut request = Message::request(&negotiate::request_id(), method, &json!({}));
+        if self.client.is_stateless {
+            add_stateless_meta(&mut request, &self.client.capabilities);
+        }
+        let (links, request): (Vec<Link>, _) =
+            (owners.iter().map(|(index, _)| self.link(*index)).collect(), &request);
+        let pages =
+            Box::pin(gather(&links, SHORT_TIMEOUT, |link| async move { link.list(request).await })).await;
+        let has_name =
+            |page: &Page| page.entries.iter().any(|entry| entry_name(method, entry) == subject.text());
+        let position = pages.iter().position(|page| page.as_ref().is_ok_and(has_name));
+        Some(owners.swap_remove(position.unwrap_or(0)))
+    }
+}
+
+fn entry_name(method: &str, entry: &RawValue) -> String {
+    Naming::entry_name(method, &Fields::read(entry).unwrap_or_default())
+}
+
+impl Link {
+    /// Returns the server's complete list or, if it is the route's only server, the page that the client requested.
+    async fn list(&self, request: &Message) -> Result<Page, Failure> {
+        let (mcp, method) = (&self.context, request.method());
+        let owner = format!("{} {}", self.principal, mcp.client.capabilities);
+        let key = ListKey { server: self.server_key(), method: method.to_owned(), owner };
+        let (cache, is_first_page) = (&mcp.gateway.mcp.list_cache, request.params().get("cursor").is_none());
+        let (results, age) = if let Some(cached) = cache.get(&key).filter(|_| is_first_page) {
+            cached
+        } else {
+            let requested = Instant::now();
+            let results: Arc<[Fields]> = self.fetch_pages(request.clone()).await?.into();
+            if is_first_page {
+                cache.insert(key, &results, requested);
+            }
+            (results, Duration::ZERO)
+        };
+        let mut merged = Page { is_public: !mcp.is_per_user(self.index), ..Page::default() };
+        for result in &*results {
+            let page =
+                Page::read(method, result, self.naming(), |name| mcp.is_visible(self.index, method, name));
+            merged.entries.extend(page.entries);
+            merged.is_public &= page.is_public;
+            merged.ttl_ms = [merged.ttl_ms, page.ttl_ms].into_iter().flatten().min();
+            merged.next = page.next.filter(|_| mcp.namings.len() == 1);
+        }
+        let age_ms = u64::try_from(age.as_millis()).unwrap_or(u64::MAX);
+        merged.ttl_ms = merged.ttl_ms.map(|ttl| ttl.saturating_sub(age_ms));
+        Ok(merged)
+    }
+
+    /// Fetches the list, one result per page. If the route has several servers, a server that does not support the
+    /// method returns no pages instead of an error.
+    async fn fetch_pages(&self, mut request: Message) -> Result<Vec<Fields>, Failure> {
+        let (is_only_server, mut results) = (self.context.namings.len() == 1, Vec::new());
+        for _ in 0..MAX_PAGES {
+            let response = self.request(&request).await?;
+            let Some(result) = response.result_fields() else {
+                let is_unsupported = response.error_code() == Some(UNKNOWN_METHOD) && !is_only_server;
+                return if is_unsupported { Ok(results) } else { Err(Failure::Rejected(response)) };
+            };
+            let next = result.text("nextCursor").filter(|next| !next.is_empty() && !is_only_server);
+            results.push(result);
+            let Some(next) = next else { break };
+            let mut params = request.params();
+            params.set("cursor", &next);
+            request.set_params(&params);
+            request.set_id(&negotiate::request_id());
+        }
+        Ok(results)
+    }
+}

@@ -1,0 +1,159 @@
+//! Streams one server's response to the client, and decides from its messages whether the call is charged.
+
+use std::sync::Arc;
+
+use futures_util::StreamExt as _;
+use http_body_util::BodyExt as _;
+use serde_json::value::RawValue;
+use tollgate_api::mcp::{Block, EventCursor, LISTEN, Message, Outcome, REFUSED, Relay};
+use tollgate_telemetry::context::EndReason;
+
+use super::connection::{Event, Events, QuestionId};
+use super::link::Link;
+use super::response::{failure_event, sse_event};
+use super::response_stream::{Chunk, McpStream, Sink};
+use super::transport::Failure;
+use super::watchdog;
+use tollgate_pipeline::call::response::PermitBody;
+use tollgate_pipeline::driver::Watched;
+use tollgate_pipeline::{AttemptState, Charge};
+
+/// A response on its way to the client.
+pub(crate) struct Relayed {
+    link: Link,
+    pub(super) relay: Relay,
+    cursor: EventCursor,
+    /// The request's method, and its ID. `None` for a resumed stream.
+    request: Option<(String, Box<RawValue>)>,
+}
+
+impl Relayed {
+    pub(super) fn new(link: &Link, request: Option<&Message>) -> Self {
+        let relay = link.relay(request.map_or("", Message::method), None);
+        let request = request.map(|request| (request.method().to_owned(), request.id_or_null().to_owned()));
+        Self {
+            link: link.clone(),
+            relay,
+            cursor: EventCursor { is_response: true, ..EventCursor::default() },
+            request,
+        }
+    }
+
+    fn method(&self) -> &str {
+        self.request.as_ref().map_or("", |(method, _)| method)
+    }
+
+    pub(super) fn set_node(&mut self, node: u64) {
+        self.relay = self.link.relay(self.method(), Some(node));
+    }
+
+    /// Relays a server's event stream.
+    pub(super) fn stream_body(self, mut body: PermitBody) -> McpStream {
+        self.stream(|mut this, out| async move {
+            out.send(this.chunk(Vec::new())).await;
+            while let Some(Ok(frame)) = body.frame().await {
+                let (chunk, mut bytes) = (frame.into_data().unwrap_or_default(), Vec::new());
+                if let Err(malformed) = this.relay.feed(&chunk, &mut this.cursor, &mut bytes) {
+                    return out.send(this.failure(Failure::Invalid(malformed.message))).await;
+                }
+                out.send(this.chunk(bytes)).await;
+            }
+            // With an event ID, the client resumes the stream.
+            let is_open = matches!(this.relay.outcome, Outcome::Pending | Outcome::Running);
+            if is_open && this.cursor.last_ids.is_empty() && !matches!(this.method(), "" | LISTEN) {
+                out.send(
+                    this.failure(Failure::Interrupted("the stream ended without a response".to_owned())),
+                )
+                .await;
+            }
+        })
+    }
+
+    pub(super) fn stream_events(self, mut events: Events) -> McpStream {
+        self.stream(|mut this, out| async move {
+            while let Some(event) = events.next().await {
+                let mut bytes = Vec::new();
+                match event {
+                    Event::Failed(failure) => return out.send(this.failure(failure)).await,
+                    Event::Ready(node) => this.set_node(node),
+                    Event::Sessionless | Event::Info(_) => {}
+                    Event::Message(message) => {
+                        this.relay.block(
+                            Block { data: message.to_json(), ..Block::default() },
+                            &mut this.cursor,
+                            &mut bytes,
+                        );
+                    }
+                }
+                out.send(this.chunk(bytes)).await;
+                if !matches!(this.relay.outcome, Outcome::Pending | Outcome::Running) {
+                    return;
+                }
+            }
+        })
+    }
+
+    /// Runs `relay` until it ends or the client loses its access.
+    fn stream<F>(self, relay: impl FnOnce(Self, Sink<Chunk>) -> F + Send + 'static) -> McpStream
+    where
+        F: Future<Output = ()> + Send + 'static,
+    {
+        let (mcp, id) = (Arc::clone(&self.link.context), self.request.as_ref().map(|(_, id)| id.clone()));
+        let watched = if matches!(self.method(), "" | LISTEN) { Watched::Listener } else { Watched::Call };
+        McpStream::new(move |out| async move {
+            tokio::select! {
+                biased;
+                () = relay(self, out.clone()) => {}
+                _ = watchdog::until_invalid(&mcp, watched) => {
+                    if let Some(id) = id.filter(|_| watched == Watched::Call) {
+                        mcp.cancel(&id);
+                        let response = Message::failure(&id, REFUSED, "your credential has been revoked");
+                        out.send(Chunk::from(sse_event(response.to_json()))).await;
+                    }
+                }
+            }
+        })
+    }
+
+    fn chunk(&mut self, bytes: Vec<u8>) -> Chunk {
+        if std::mem::take(&mut self.relay.list_changed) {
+            self.link.context.gateway.mcp.list_cache.invalidate(&self.link.server_key());
+        }
+        Chunk { charge: self.charge(), progress: std::mem::take(&mut self.relay.progress), ..bytes.into() }
+    }
+
+    /// Ends the stream with a response, so that the client does not wait for one.
+    fn failure(&self, failure: Failure) -> Chunk {
+        let charge = (!failure.may_have_run()).then_some(Charge::Waived(AttemptState::Rejected));
+        let end = if matches!(failure, Failure::Timeout(_)) {
+            EndReason::TimedOut
+        } else {
+            EndReason::UpstreamClosed
+        };
+        let refusal = self.link.refusal(failure);
+        let response = self.request.as_ref().map(|(method, id)| failure_event((method, id), refusal));
+        Chunk { charge, end: Some(end), ..response.unwrap_or_default().into() }
+    }
+
+    /// A stateless server that needs input runs the call again, so only the last round is charged. A suspended call
+    /// continues, so its first round is.
+    pub(super) fn charge(&self) -> Option<Charge> {
+        let mcp = &self.link.context;
+        let is_suspended = |state: &String| QuestionId::of_request_state(&mcp.gateway, state).is_some();
+        match &self.relay.outcome {
+            Outcome::Pending | Outcome::Running
+                if mcp.client.is_stateless && !mcp.client.capabilities.is_empty() =>
+            {
+                None
+            }
+            Outcome::Pending => Some(Charge::DueSoon),
+            Outcome::InputRequired(state)
+                if mcp.client.is_stateless && !state.as_ref().is_some_and(is_suspended) =>
+            {
+                Some(Charge::Waived(AttemptState::NotStarted))
+            }
+            Outcome::Running | Outcome::Completed | Outcome::InputRequired(_) => Some(Charge::Due),
+            Outcome::Rejected => Some(Charge::Waived(AttemptState::Rejected)),
+        }
+    }
+}

@@ -1,0 +1,133 @@
+//! A node's MCP state: its connections to servers, and bounded caches.
+
+use std::hash::Hash;
+use std::path::PathBuf;
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::time::{Duration, Instant};
+
+use lru::LruCache;
+use tokio::sync::Semaphore;
+use tollgate_member::Member;
+
+use super::connection::{Pool, Waiters};
+use super::health::Health;
+use super::list_cache::ListCache;
+use super::session::StateCipher;
+use tollgate_pipeline::gateway::Gateway;
+
+/// The max number of open streams for server-initiated messages.
+const MAX_STREAMS: usize = 10_000;
+/// The max size of each cache. The least recently used entry is evicted.
+const MAX_CACHE_ENTRIES: usize = 10_000;
+/// How long a fact about a server is cached. The server may later be replaced by a different version.
+const SERVER_TTL: Duration = Duration::from_mins(5);
+/// How long a session is remembered as ended or lost.
+const SESSION_TTL: Duration = Duration::from_hours(24);
+
+/// A node's pipeline, with the state of its MCP proxy.
+pub struct McpGateway {
+    pub pipeline: Arc<Gateway>,
+    pub mcp: McpState,
+}
+
+impl std::ops::Deref for McpGateway {
+    type Target = Gateway;
+
+    fn deref(&self) -> &Gateway {
+        &self.pipeline
+    }
+}
+
+/// The MCP state that all requests on a node share.
+pub struct McpState {
+    pub(super) cipher: StateCipher,
+    pub pool: Pool,
+    pub(super) waiters: Waiters,
+    pub(super) health: Health,
+    pub(super) list_cache: ListCache,
+    pub(super) streams: Arc<Semaphore>,
+    /// For each server, whether it is stateless.
+    pub(super) protocols: Cache<String, bool>,
+    /// The servers that are not stateless, but issue no session IDs.
+    pub(super) sessionless: Cache<String, ()>,
+    /// For each server, the path to which it redirects.
+    pub(super) redirects: Cache<String, String>,
+    /// Exchanged access tokens, by a hash of the exchange settings and the user's token.
+    pub(super) tokens: Cache<String, String>,
+    /// The sessions that their clients have ended.
+    pub(super) ended_sessions: Cache<String, ()>,
+    /// The sessions that their servers have forgotten, by client session and server.
+    pub(super) lost_sessions: Cache<(String, String), ()>,
+    is_draining: AtomicBool,
+}
+
+impl McpState {
+    /// `files` may define stdio servers.
+    pub fn new(member: &Member, files: Vec<PathBuf>) -> Self {
+        let identity = member.node.identity();
+        Self {
+            cipher: StateCipher::new(identity.secret().clone(), identity.name().cluster),
+            pool: Pool::new(files),
+            waiters: Waiters::default(),
+            health: Health::new(),
+            list_cache: ListCache::new(),
+            streams: Arc::new(Semaphore::new(MAX_STREAMS)),
+            protocols: Cache::new(SERVER_TTL),
+            sessionless: Cache::new(SERVER_TTL),
+            redirects: Cache::new(SERVER_TTL),
+            tokens: Cache::new(Duration::ZERO),
+            ended_sessions: Cache::new(SESSION_TTL),
+            lost_sessions: Cache::new(SESSION_TTL),
+            is_draining: AtomicBool::new(false),
+        }
+    }
+
+    /// Ends the streams of server-initiated messages, and declines new work from other nodes.
+    pub fn start_drain(&self) {
+        self.is_draining.store(true, Ordering::Relaxed);
+    }
+
+    pub(super) fn is_draining(&self) -> bool {
+        self.is_draining.load(Ordering::Relaxed)
+    }
+}
+
+/// A bounded map whose entries expire.
+pub(crate) struct Cache<K, V> {
+    entries: Mutex<LruCache<K, (V, Instant, Duration)>>,
+    ttl: Duration,
+}
+
+impl<K: Hash + Eq, V: Clone> Cache<K, V> {
+    pub(super) fn new(ttl: Duration) -> Self {
+        Self { entries: Mutex::new(LruCache::unbounded()), ttl }
+    }
+
+    pub(super) fn get(&self, key: &K) -> Option<V> {
+        let mut entries = lock(&self.entries);
+        let (value, inserted, ttl) = entries.get(key)?;
+        (inserted.elapsed() < *ttl).then(|| value.clone())
+    }
+
+    pub(super) fn insert(&self, key: K, value: V) {
+        self.insert_for(key, value, self.ttl);
+    }
+
+    pub(super) fn insert_for(&self, key: K, value: V, ttl: Duration) {
+        let mut entries = lock(&self.entries);
+        entries.put(key, (value, Instant::now(), ttl));
+        if entries.len() > MAX_CACHE_ENTRIES {
+            entries.pop_lru();
+        }
+    }
+
+    pub(super) fn remove(&self, key: &K) {
+        lock(&self.entries).pop(key);
+    }
+}
+
+/// Locks a mutex whose data stays consistent even if a holder panics.
+pub(crate) fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
+    mutex.lock().unwrap_or_else(PoisonError::into_inner)
+}

@@ -1,0 +1,170 @@
+//! The address of an MCP server and one principal's credentials for it. Sends requests there.
+
+use std::time::Duration;
+
+use http::uri::PathAndQuery;
+use http::{HeaderMap, HeaderName, HeaderValue, Response, Uri, header};
+use serde::{Deserialize, Deserializer, Serialize, Serializer};
+use tollgate_crds::McpTransport;
+
+use super::{Failure, Outgoing, header_str, negotiate};
+use crate::session::BackendSession;
+use crate::state::McpGateway;
+use tollgate_pipeline::call::response::PermitBody;
+use tollgate_pipeline::{ToolError, ToolRequest, ToolServer};
+
+/// The max number of attempts for one request, counting redirects.
+const MAX_ATTEMPTS: usize = 5;
+const USER_AGENT: HeaderValue = HeaderValue::from_static(concat!("tollgate/", env!("CARGO_PKG_VERSION")));
+
+/// It is serializable, because another node may hold the principal's connection.
+#[derive(Clone, Serialize, Deserialize)]
+pub(crate) struct Target {
+    /// Identifies the server in a node's caches, independent of the route.
+    pub key: String,
+    /// The server's name.
+    pub server: String,
+    pub(crate) backend: ToolServer,
+    pub(crate) transport: McpTransport,
+    pub path: String,
+    /// An API key as `name=value`, for the query.
+    pub query: Option<String>,
+    #[serde(serialize_with = "write_headers", deserialize_with = "read_headers")]
+    pub headers: HeaderMap,
+    /// Whether the server authenticates the client by the client's own `Authorization` header.
+    #[serde(default)]
+    pub(crate) uses_client_token: bool,
+}
+
+impl Target {
+    /// Sends a request in a session, and fails with `SessionLost` if the session cannot be used any more.
+    pub(crate) async fn send_in(
+        &self,
+        gateway: &McpGateway,
+        (session, outgoing): (&BackendSession, &Outgoing),
+        timeout: Duration,
+    ) -> Result<Response<PermitBody>, Failure> {
+        match self.send(gateway, (&session.address, outgoing), timeout).await {
+            Ok((response, _))
+                if Box::pin(negotiate::is_lost(gateway, self, session, response.status())).await =>
+            {
+                Err(Failure::SessionLost)
+            }
+            Err(Failure::NotSent(_)) if self.backend.has_other_replica(gateway, &session.address) => {
+                Err(Failure::SessionLost)
+            }
+            result => result.map(|(response, _)| response),
+        }
+    }
+
+    /// Sends a request, preferably to the replica at `address`, and waits for the response headers. Also returns the
+    /// address that was used.
+    pub(crate) async fn send(
+        &self,
+        gateway: &McpGateway,
+        (address, outgoing): (&str, &Outgoing),
+        timeout: Duration,
+    ) -> Result<(Response<PermitBody>, String), Failure> {
+        let (mut headers, mut address) = (self.headers.clone(), address.to_owned());
+        headers.extend(outgoing.headers.clone());
+        headers.entry(header::USER_AGENT).or_insert(USER_AGENT);
+        let path = outgoing.path.clone().or_else(|| gateway.mcp.redirects.get(&self.key));
+        let mut path = path.unwrap_or_else(|| self.path.clone());
+        for _ in 0..MAX_ATTEMPTS {
+            let full_path = match self.query.as_ref().filter(|query| !path.contains(*query)) {
+                Some(query) => format!("{path}{}{query}", if path.contains('?') { '&' } else { '?' }),
+                None => path,
+            };
+            let (method, body) = (&outgoing.method, &outgoing.body);
+            let request =
+                ToolRequest { address: &address, method, path: &full_path, headers: &headers, body, timeout };
+            let response;
+            (response, address) = self.backend.send(gateway, request).await?;
+            if let Some(rejection) = self.rejection(&response) {
+                return Err(rejection);
+            } else if !response.status().is_redirection() {
+                return Ok((response, address));
+            }
+            let location = header_str(response.headers(), header::LOCATION).unwrap_or_default();
+            path = same_origin_path(location, &address).ok_or_else(|| {
+                Failure::NotSent("it redirects to another host or port; configure that address".to_owned())
+            })?;
+            // Only this redirect is remembered: it is common, and a server that changes its mind redirects back.
+            if path.trim_end_matches('/') == self.path.trim_end_matches('/') {
+                gateway.mcp.redirects.insert(self.key.clone(), path.clone());
+            }
+        }
+        Err(Failure::NotSent("too many redirects".to_owned()))
+    }
+
+    /// Only a client whose token the server got can answer a challenge (MCP, "Authorization": 401 for a missing or
+    /// invalid token, and 403 for missing scopes).
+    fn rejection(&self, response: &Response<PermitBody>) -> Option<Failure> {
+        let challenges = response.headers().get_all(header::WWW_AUTHENTICATE).iter();
+        let challenge = challenges.filter_map(|value| value.to_str().ok()).collect::<Vec<_>>().join(", ");
+        match (response.status().as_u16(), self.uses_client_token) {
+            (401, false) => Some(Failure::CredentialRejected),
+            (401, true) if challenge.is_empty() => Some(Failure::Challenge(401, "Bearer".to_owned())),
+            (status @ (401 | 403), true) if !challenge.is_empty() => {
+                Some(Failure::Challenge(status, challenge))
+            }
+            _ => None,
+        }
+    }
+}
+
+impl From<ToolError> for Failure {
+    fn from(error: ToolError) -> Self {
+        match error {
+            ToolError::NoEndpoint => Self::NoEndpoint,
+            ToolError::NotSent(reason) => Self::NotSent(reason.to_owned()),
+            ToolError::Interrupted(reason) => Self::Interrupted(reason.to_owned()),
+            ToolError::Timeout(timeout) => Self::Timeout(timeout),
+        }
+    }
+}
+
+/// The path of a redirect, unless it leaves `address` and so would send the credentials elsewhere. The scheme is
+/// ignored, because a server behind a TLS proxy often gets it wrong.
+fn same_origin_path(location: &str, address: &str) -> Option<String> {
+    let uri: Uri = location.parse().ok().filter(|_| !location.starts_with("//"))?;
+    let bare = |address: &str| address.trim_end_matches(":80").trim_end_matches(":443").to_ascii_lowercase();
+    let is_same = uri.authority().is_none_or(|other| bare(other.as_str()) == bare(address));
+    uri.path_and_query().map(PathAndQuery::to_string).filter(|_| is_same)
+}
+
+fn write_headers<S: Serializer>(headers: &HeaderMap, serializer: S) -> Result<S::Ok, S::Error> {
+    serializer.collect_seq(headers.iter().map(|(name, value)| (name.as_str(), value.as_bytes())))
+}
+
+fn read_headers<'de, D: Deserializer<'de>>(deserializer: D) -> Result<HeaderMap, D::Error> {
+    let pairs = Vec::<(String, Vec<u8>)>::deserialize(deserializer)?.into_iter();
+    let header = |(name, value): (String, Vec<u8>)| {
+        let mut value = HeaderValue::try_from(value).ok()?;
+        value.set_sensitive(true);
+        Some((HeaderName::try_from(name).ok()?, value))
+    };
+    Ok(pairs.filter_map(header).collect())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::same_origin_path;
+
+    #[test]
+    fn a_redirect_is_followed_only_within_the_server() {
+        #[rustfmt::skip]
+        let rows = [
+            ("/mcp/?a=1",                   Some("/mcp/?a=1")),
+            ("http://Tools.example/mcp/",   Some("/mcp/")),
+            ("https://tools.example:443/a", Some("/a")),
+            ("https://tools.example:444/a", None),
+            ("https://other.example/mcp/",  None),
+            ("//other.example/mcp/",        None),
+            ("",                            None),
+        ];
+        for (location, want) in rows {
+            assert_eq!(same_origin_path(location, "tools.example").as_deref(), want, "{location}");
+        }
+    }
+}

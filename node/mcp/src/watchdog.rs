@@ -1,0 +1,78 @@
+//! Ends a stream when its client would no longer be allowed to open it.
+
+use std::sync::Arc;
+
+use tollgate_api::mcp::{LISTEN, Message};
+use tollgate_crds::McpEndpoint;
+
+use super::context::McpContext;
+use super::session::ClientSession;
+use tollgate_pipeline::call::caller::Caller;
+use tollgate_pipeline::call::plan::Matched;
+use tollgate_pipeline::driver::{Verdict, Watch, Watched};
+
+/// Why a stream must end.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Invalid {
+    /// The client may no longer listen, its session has ended, or the node is stopping.
+    Closed,
+    /// The client's servers or permissions have changed.
+    Changed,
+}
+
+pub(crate) async fn until_invalid(mcp: &McpContext, watched: Watched) -> Invalid {
+    let (gateway, is_listener) = (&*mcp.gateway, watched == Watched::Listener);
+    let mut watch = Watch::new(&mcp.caller, mcp.revision, watched);
+    let has_ended = |session: &ClientSession| gateway.mcp.ended_sessions.get(&session.id).is_some();
+    loop {
+        let verdict = watch.next(&gateway.pipeline).await;
+        if is_listener && (gateway.mcp.is_draining() || mcp.client.session.as_ref().is_some_and(has_ended)) {
+            return Invalid::Closed;
+        }
+        match verdict {
+            Verdict::Revoked => return Invalid::Closed,
+            Verdict::Renewed(renewed) if is_listener && !has_same_access(mcp, &renewed.0, &renewed.1) => {
+                return Invalid::Changed;
+            }
+            Verdict::Renewed(_) | Verdict::Unchanged => {}
+        }
+    }
+}
+
+/// Whether `caller`, as authenticated with the latest configuration, can see the same as before.
+fn has_same_access(before: &McpContext, caller: &Caller, matched: &Matched) -> bool {
+    let Matched::Http(found) = matched else { return false };
+    let Some(McpEndpoint::Servers(route)) = &found.rule.mcp else { return false };
+    if route.name != before.route.name {
+        // External authorization selected the route, and is not repeated.
+        return before
+            .route
+            .rules
+            .iter()
+            .any(|rule| rule.access.as_ref().is_some_and(|access| access.external.is_some()));
+    }
+    let after = McpContext {
+        gateway: Arc::clone(&before.gateway),
+        revision: 0,
+        namings: route.namings().collect(),
+        route: Arc::clone(route),
+        head: before.head.without_body(),
+        client: before.client.clone(),
+        servers: before.servers.clone(),
+        caller: caller.clone(),
+    };
+    after.caller.authorize_route(&found.rule.rule).is_ok()
+        && describe_access(&after) == describe_access(before)
+}
+
+fn describe_access(mcp: &McpContext) -> String {
+    let request = Message::request(&0, LISTEN, &serde_json::json!({}));
+    let servers = mcp.selected_servers().filter(|index| mcp.authorize(*index, &request, None).is_ok());
+    let servers: Vec<_> = servers
+        .map(|index| {
+            let server = &mcp.route.servers[index];
+            (index, mcp.server_key(index), server.is_prefixed, &server.tools, &server.prompts)
+        })
+        .collect();
+    format!("{servers:?} {:?} {:?}", mcp.route.authorization, mcp.caller.allowlists().collect::<Vec<_>>())
+}

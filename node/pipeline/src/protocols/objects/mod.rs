@@ -1,8 +1,0 @@
-//! The endpoints for objects that providers store: files, vector stores, conversations, responses and batches.
-
-mod batch;
-pub(crate) mod endpoint;
-mod list;
-mod placement;
-mod resumable;
-mod upload;

@@ -1,0 +1,89 @@
+//! Forwards a request that matched an HTTPRoute. Any method and body is accepted, and only the route's filters change
+//! the request.
+
+use http::{HeaderMap, HeaderName, HeaderValue, Response, StatusCode, Uri, header};
+use tollgate_crds::{InboundPort, MatchedHttpRule, PathChange, Protocol, Redirect};
+use tollgate_telemetry::context::RequestContext;
+
+use tollgate_pipeline::ResponseBody;
+use tollgate_pipeline::call::kind::Kind;
+use tollgate_pipeline::call::{Call, Incoming, Ingress, MODEL_HEADER};
+use tollgate_pipeline::headers::hop;
+use tollgate_pipeline::refusal::Refusal;
+
+const FORWARDED_FOR: HeaderName = HeaderName::from_static("x-forwarded-for");
+
+/// Serves one request.
+pub async fn serve(
+    ingress: Ingress<'_>,
+    incoming: Incoming,
+    context: &mut RequestContext,
+) -> Result<Response<ResponseBody>, Refusal> {
+    let authorized = ingress.authorize(Call::new(ingress, incoming, Kind::Http), context).await?;
+    let MatchedHttpRule { rule, prefix, .. } =
+        authorized.http_rule().cloned().expect("an HTTP call has an HTTP rule");
+    if let Some(redirect) = &rule.redirect {
+        return Ok(redirect_response(redirect, authorized.call(), prefix));
+    }
+    let mut admitted = authorized.admit(context).await?;
+    let filters = [&rule.changes, &rule.candidate_changes[admitted.candidate()]];
+    let mut headers = forwarded_headers(admitted.call());
+    if let Some(host) = &rule.host {
+        headers.insert(header::HOST, host.clone());
+    }
+    for filter in filters {
+        filter.request.apply(&mut headers);
+    }
+    let path = rewrite_path(&admitted.call().uri, rule.path.as_ref(), prefix);
+    let mut response = admitted.proxy(&path, headers, context).await;
+    if let Ok(response) = &mut response {
+        for filter in filters {
+            filter.response.apply(response.headers_mut());
+        }
+    }
+    admitted.respond(response, context)
+}
+
+/// Returns the client's end-to-end headers, with the client's address appended to `X-Forwarded-For`.
+fn forwarded_headers(call: &Call) -> HeaderMap {
+    let mut headers = HeaderMap::with_capacity(call.headers.len() + 1);
+    for (name, value) in hop::end_to_end(&call.headers) {
+        headers.append(name.clone(), value.clone());
+    }
+    headers.remove(MODEL_HEADER);
+    let source = call.source.to_canonical();
+    let previous = headers.get(FORWARDED_FOR).and_then(|value| value.to_str().ok());
+    let chain = previous.map_or_else(|| source.to_string(), |previous| format!("{previous}, {source}"));
+    if let Ok(chain) = HeaderValue::from_str(&chain) {
+        headers.insert(FORWARDED_FOR, chain);
+    }
+    headers
+}
+
+fn rewrite_path(uri: &Uri, change: Option<&PathChange>, prefix: usize) -> String {
+    let path = change.map_or_else(|| uri.path().to_owned(), |change| change.apply(uri.path(), prefix));
+    match uri.query() {
+        Some(query) => format!("{path}?{query}"),
+        None => path,
+    }
+}
+
+/// Builds the response for a `RequestRedirect` filter.
+fn redirect_response(redirect: &Redirect, call: &Call, prefix: usize) -> Response<ResponseBody> {
+    let Redirect { scheme, host, port, path: change, status } = redirect;
+    let path = rewrite_path(&call.uri, change.as_ref(), prefix);
+    let InboundPort { port: inbound_port, protocol, is_node_address } = call.inbound_port;
+    // The node's own address may be behind a port mapping, so its port is not used in the redirect.
+    let current_port = Some(inbound_port).filter(|_| scheme.is_none() && !is_node_address);
+    let host = host.as_deref().unwrap_or(&call.host);
+    let scheme = scheme.as_deref().unwrap_or(if protocol == Protocol::Https { "https" } else { "http" });
+    let default_port = if scheme == "https" { 443 } else { 80 };
+    let port = port.or(current_port).filter(|port| *port != default_port);
+    let port = port.map_or_else(String::new, |port| format!(":{port}"));
+    let mut response = Response::new(ResponseBody::from_chunks(Vec::new()));
+    *response.status_mut() = StatusCode::from_u16(*status).unwrap_or(StatusCode::FOUND);
+    if let Ok(location) = HeaderValue::from_str(&format!("{scheme}://{host}{port}{path}")) {
+        response.headers_mut().insert(header::LOCATION, location);
+    }
+    response
+}

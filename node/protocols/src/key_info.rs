@@ -1,0 +1,176 @@
+//! Serves `/key/info`: the budgets that apply to the caller's model calls, with the caller's own buckets.
+//!
+//! The caller is authenticated for each rule as a model call would be. Buckets are then found as for a call to each of
+//! the rule's models and backends, so only buckets that the caller could spend from are ever read.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use http::{HeaderValue, Method, Response, header};
+use serde::Serialize;
+use serde_json::Number;
+use tollgate_api::error::Malformed;
+use tollgate_crds::{BudgetRequest, CompiledBudget, ReservationMode, Rule};
+use tollgate_identity::consumer::key_name;
+use tollgate_member::Member;
+use tollgate_ratelimit::budget::{Enforcement, Key};
+use tollgate_ratelimit::money::format_usd;
+use tollgate_ratelimit::selector::Dimension;
+use tollgate_ratelimit::unit::{Amount, Unit};
+use tollgate_runtime::clock;
+use tollgate_telemetry::context::RequestContext;
+
+use super::json;
+use tollgate_pipeline::call::kind::Kind;
+use tollgate_pipeline::call::{Call, Incoming, Ingress, MAX_MODEL_BYTES};
+use tollgate_pipeline::driver::{Authorized, Wanted, named_model};
+use tollgate_pipeline::refusal::{Refusal, budget_headers};
+use tollgate_pipeline::{ResponseBody, quota};
+
+/// Stands for the models that a rule matches by a pattern.
+const ANY_MODEL: &str = "*";
+/// The path that conditions on the path are checked with.
+const CHAT_PATH: &str = "/v1/chat/completions";
+
+#[derive(Serialize)]
+struct KeyInfo<'a> {
+    consumer: Option<&'a str>,
+    key: Option<&'a str>,
+    organization: Option<&'a str>,
+    team: Option<&'a str>,
+    user: Option<&'a str>,
+    budgets: Vec<BucketInfo>,
+}
+
+/// Amounts of money are in dollars.
+#[derive(Serialize)]
+struct BucketInfo {
+    budget: String,
+    r#for: String,
+    /// The patterns of the models that the budget is limited to. Empty if it applies to all.
+    models: Vec<String>,
+    unit: String,
+    is_enforced: bool,
+    limit: Option<Number>,
+    /// Null if the budget has a bucket for each model, and the model is a pattern.
+    spent: Option<Number>,
+    left: Option<Number>,
+    /// When the whole limit is available again, in RFC 3339. Null if it never is.
+    resets_at: Option<String>,
+}
+
+/// Serves one request.
+pub async fn serve(
+    ingress: Ingress<'_>,
+    incoming: Incoming,
+    context: &mut RequestContext,
+) -> Result<Response<ResponseBody>, Refusal> {
+    let mut call = Call::new(ingress, incoming, Kind::Lookup);
+    if named_model(&call).is_some_and(|model| model.len() > MAX_MODEL_BYTES) {
+        let message = format!("`model` has more than {MAX_MODEL_BYTES} bytes");
+        return Err(Refusal::Malformed(Malformed::at("model", message)));
+    }
+    let grants = ingress.grants(&mut call, Wanted::ALL, context).await?;
+    let mut buckets = BTreeMap::new();
+    for grant in &grants {
+        add_buckets(ingress, (&call, grant), &mut buckets);
+    }
+    let caller = grants.iter().map(Authorized::caller).find(|one| one.consumer.authenticated().is_some());
+    let consumer = caller.and_then(|caller| caller.consumer.authenticated());
+    let info = KeyInfo {
+        consumer: consumer.map(|consumer| &*consumer.full_name),
+        key: caller.and_then(|caller| key_name(caller.consumer.name(), caller.api_key.as_deref())),
+        organization: consumer.and_then(|consumer| consumer.organization.as_deref()),
+        team: consumer.and_then(|consumer| consumer.team.as_deref()),
+        user: consumer.and_then(|consumer| consumer.user.as_deref()),
+        budgets: buckets.into_values().collect(),
+    };
+    let mut response = json(serde_json::to_vec(&info).expect("the response is plain JSON").into());
+    response.headers_mut().insert(header::CACHE_CONTROL, HeaderValue::from_static("no-store"));
+    Ok(response)
+}
+
+/// Adds the buckets that requests through the grant's rules are charged to, by budget name and key.
+fn add_buckets(
+    ingress @ Ingress { gateway, config, .. }: Ingress<'_>,
+    (call, grant): (&Call, &Authorized),
+    buckets: &mut BTreeMap<(String, String), BucketInfo>,
+) {
+    let (table, mut buffer) = (&config.snapshot.quota.budgets, String::new());
+    let named = named_model(call);
+    let patterns: BTreeSet<&str> = table.all().iter().flat_map(model_patterns).map(String::as_str).collect();
+    for rule in grant.granted() {
+        let is_served = |model: &&str| serves(ingress, (call, grant), rule, model);
+        let models: Vec<&str> = if let Some(model) = named.as_deref() {
+            [model].into_iter().filter(is_served).collect()
+        } else {
+            let patterns = patterns.iter().copied().filter(|_| rule.any_model);
+            let known = rule.models.iter().map(String::as_str).chain(patterns).filter(is_served);
+            known.chain(rule.any_model.then_some(ANY_MODEL)).collect()
+        };
+        for (model, candidate) in
+            models.iter().flat_map(|model| rule.candidates.iter().map(move |one| (*model, one)))
+        {
+            let request = BudgetRequest {
+                consumer: grant.caller().consumer.authenticated(),
+                api_key: grant.caller().api_key.as_deref(),
+                model,
+                rule,
+                candidate,
+                headers: &grant.call().headers,
+                method: &Method::POST,
+                path: CHAT_PATH,
+                source: Some(call.source),
+            };
+            table.for_request(&request, &mut buffer, |compiled, key| {
+                let Ok(key) = key else { return };
+                if compiled.reservation_mode != ReservationMode::Concurrency {
+                    let entry = buckets.entry((compiled.budget.name.clone(), key.to_owned()));
+                    entry.or_insert_with(|| describe(&gateway.member, compiled, key, model));
+                }
+            });
+        }
+    }
+}
+
+/// Whether the caller's requests for `model` go through `rule`.
+fn serves(ingress: Ingress<'_>, (call, grant): (&Call, &Authorized), rule: &Rule, model: &str) -> bool {
+    let routes = &ingress.config.snapshot.routes;
+    let found = ingress
+        .listener
+        .and_then(|id| routes.find_including_protected(id, &call.host, model, &grant.call().headers));
+    found.is_some_and(|found| found.index == rule.index) && grant.caller().authorize(rule, model).is_ok()
+}
+
+fn model_patterns(compiled: &CompiledBudget) -> impl Iterator<Item = &String> {
+    let matchers = compiled.budget.covers.matchers.iter();
+    matchers.filter(|matcher| matcher.dimension == Dimension::Model).flat_map(|matcher| &matcher.patterns)
+}
+
+fn describe(member: &Member, compiled: &CompiledBudget, key: &str, model: &str) -> BucketInfo {
+    let budget = &compiled.budget;
+    let standing = quota::standing_of_key(member, compiled, key);
+    let known = standing.filter(|_| !(model.contains('*') && budget.per.contains(&Dimension::Model)));
+    let number = |amount: Amount| {
+        if budget.unit == Unit::Cost {
+            format_usd(amount).trim_end_matches(" USD").parse().ok()
+        } else {
+            Some(amount.into())
+        }
+    };
+    let resets_at = |until_ms: u64| {
+        // Windows end on whole seconds. Rounding hides the time between the two reads of the clock.
+        let at_s = i64::try_from(clock::unix_ms().checked_add(until_ms)?.checked_add(500)? / 1_000).ok()?;
+        Some(jiff::Timestamp::from_second(at_s).ok()?.to_string())
+    };
+    BucketInfo {
+        budget: budget.name.clone(),
+        r#for: Key(key.into()).describe(&budget.per),
+        models: model_patterns(compiled).cloned().collect(),
+        unit: budget_headers::unit_name(&budget.unit).to_owned(),
+        is_enforced: budget.enforcement != Enforcement::Shadow,
+        limit: number(standing.map_or(budget.limit, |standing| standing.limit)),
+        spent: known.and_then(|standing| number(standing.spent)),
+        left: known.and_then(|standing| number(standing.left())),
+        resets_at: known.and_then(|standing| standing.until_ms).and_then(resets_at),
+    }
+}

@@ -1,0 +1,154 @@
+//! Serves model lists and lookups from the configuration and the catalog.
+//!
+//! A list has the models that rules name, then the known models behind wildcards. A lookup finds any model that the
+//! caller can request. Limits, prices and the models behind wildcards need the authentication of their own rule.
+
+use std::collections::HashSet;
+
+use http::{HeaderValue, Response};
+use tollgate_api::endpoint::Dialect;
+use tollgate_api::models::{self, ListedModel};
+use tollgate_cluster::wallet::clock;
+use tollgate_crds::{KeyRecord, Rule};
+use tollgate_telemetry::context::RequestContext;
+
+use super::json;
+use tollgate_pipeline::ResponseBody;
+use tollgate_pipeline::call::kind::Kind;
+use tollgate_pipeline::call::{Call, Incoming, Ingress, MODEL_HEADER};
+use tollgate_pipeline::driver::{Authorized, ExternalCheck, Wanted};
+use tollgate_pipeline::refusal::Refusal;
+
+/// The routes of one host, as one authenticated client sees them.
+struct View<'a> {
+    ingress: Ingress<'a>,
+    call: &'a Call,
+    /// The client's identity on the listener, which decides about the models that rules name.
+    identity: Option<KeyRecord>,
+    grants: Vec<Authorized>,
+}
+
+/// Serves one request.
+pub async fn serve(
+    ingress: Ingress<'_>,
+    incoming: Incoming,
+    dialect: Dialect,
+    query: ModelQuery,
+    context: &mut RequestContext,
+) -> Result<Response<ResponseBody>, Refusal> {
+    let mut call = Call::new(ingress, incoming, Kind::Lookup);
+    if let ModelQuery::One(id) = &query
+        && let Ok(id) = HeaderValue::from_str(id)
+    {
+        // Naming a model selects its rule, even that of another tenant.
+        call.headers.insert(MODEL_HEADER, id);
+    }
+    let view = View::authenticate(ingress, &mut call, context).await?;
+    let parameters = view.call.uri.query().unwrap_or_default();
+    Ok(json(match query {
+        ModelQuery::List => models::list(dialect, &view.list(), parameters).map_err(Refusal::BadQuery)?,
+        ModelQuery::Info => models::litellm_info(&view.list(), parameters),
+        ModelQuery::One(id) => {
+            models::one(dialect, &view.find(&id).ok_or(Refusal::UnknownModel { model: id })?)
+        }
+    }))
+}
+
+impl<'a> View<'a> {
+    async fn authenticate(
+        ingress: Ingress<'a>,
+        call: &'a mut Call,
+        context: &mut RequestContext,
+    ) -> Result<Self, Refusal> {
+        // Without a grant, the listener's requirements decide whether the client is refused.
+        let grants = ingress.grants(call, Wanted::ALL, context).await.unwrap_or_default();
+        let check = if grants.is_empty() { ExternalCheck::Now } else { ExternalCheck::Skipped };
+        let identity = Box::pin(ingress.authenticate(call, check)).await?;
+        Ok(Self { ingress, call, identity, grants })
+    }
+
+    fn list(&self) -> Vec<ListedModel> {
+        let snapshot = &self.ingress.config.snapshot;
+        let mut models = self.named();
+        let mut seen: HashSet<String> = models.iter().map(|model| model.id.clone()).collect();
+        for grant in &self.grants {
+            for rule in grant.granted().iter().filter(|rule| snapshot.routes.is_listed(rule)) {
+                let is_routed = |id: &str| {
+                    self.rule(&grant.call().headers, id).is_some_and(|found| found.index == rule.index)
+                };
+                for id in snapshot.wildcard_models(rule, is_routed) {
+                    if grant.caller().authorize(rule, &id).is_ok() && seen.insert(id.clone()) {
+                        models.push(snapshot.routes.model(rule, id));
+                    }
+                }
+            }
+        }
+        models.into_iter().map(|model| self.complete(model)).collect()
+    }
+
+    fn find(&self, id: &str) -> Option<ListedModel> {
+        let callable = || Some(self.ingress.config.snapshot.routes.model(self.callable(id)?, id.to_owned()));
+        let named = self.named().into_iter().find(|model| model.id == id);
+        named.or_else(callable).map(|model| self.complete(model))
+    }
+
+    /// The models that rules name, within the client's restrictions. Their rules may need further headers.
+    fn named(&self) -> Vec<ListedModel> {
+        let Ingress { config, listener, .. } = self.ingress;
+        let named = listener.map(|listener| config.snapshot.routes.models(listener, &self.call.host));
+        let mut models = named.unwrap_or_default();
+        let Some(KeyRecord { consumer, allowlist, .. }) = &self.identity else { return models };
+        models.retain(|model| {
+            let rule = self.rule(&self.call.headers, &model.id);
+            let is_allowed =
+                [Some(&consumer.allowlist), allowlist.as_deref()].into_iter().flatten().all(|allowed| {
+                    rule.map_or_else(
+                        || allowed.allows_model(&model.id),
+                        |rule| allowed.check(rule, &model.id).is_ok(),
+                    )
+                });
+            let of_tenant =
+                rule.map(|rule| &rule.route).filter(|route| config.snapshot.tenants.has_route(route));
+            is_allowed
+                && (!consumer.is_tenant
+                    || of_tenant.is_none_or(|route| route.namespace == consumer.name.namespace))
+        });
+        models
+    }
+
+    fn complete(&self, mut model: ListedModel) -> ListedModel {
+        let config = self.ingress.config;
+        if let Some(rule) = self.callable(&model.id) {
+            model.details = config.snapshot.model_details(rule, &model.id, clock::stamp().day());
+        }
+        // Routes from files have no creation time.
+        if model.created_at_s == 0 {
+            model.created_at_s = config.written_at_s;
+        }
+        model
+    }
+
+    /// The rule that would serve the client's request for a model.
+    fn callable(&self, id: &str) -> Option<&'a Rule> {
+        self.grants.iter().find_map(|grant| {
+            let rule = self.rule(&grant.call().headers, id)?;
+            let is_granted = grant.granted().iter().any(|granted| granted.index == rule.index);
+            (is_granted && grant.caller().authorize(rule, id).is_ok()).then_some(rule)
+        })
+    }
+
+    fn rule(&self, headers: &http::HeaderMap, id: &str) -> Option<&'a Rule> {
+        let routes = &self.ingress.config.snapshot.routes;
+        routes
+            .find_including_protected(self.ingress.listener?, &self.call.host, id, headers)
+            .map(|rule| &**rule)
+    }
+}
+
+/// What a client asks about models.
+pub enum ModelQuery {
+    List,
+    One(String),
+    /// LiteLLM's `/model/info`.
+    Info,
+}

@@ -1,0 +1,177 @@
+//! Passes each line of a batch through the driver, as a call of its own.
+
+use std::borrow::Cow;
+
+use bytes::Bytes;
+use tollgate_api::endpoint::Endpoint;
+use tollgate_api::error::Malformed;
+use tollgate_api::objects::batches;
+use tollgate_api::peek::{self, PathParams, Peek};
+use tollgate_telemetry::context::RequestContext;
+
+use tollgate_pipeline::call::kind::Kind;
+use tollgate_pipeline::call::{Call, CallContent, Ingress};
+use tollgate_pipeline::driver::{Authorized, BatchCost};
+use tollgate_pipeline::objects;
+use tollgate_pipeline::objects::ids::ProviderAccount;
+use tollgate_pipeline::refusal::Refusal;
+
+const MAX_MODELS: usize = 16;
+
+/// The requests of one batch, so far.
+pub(super) struct Checker<'a> {
+    ingress: Ingress<'a>,
+    /// The request that creates the batch, with its credentials.
+    call: &'a Call,
+    account: ProviderAccount,
+    pub(super) endpoint: Endpoint,
+    /// Gemini's model.
+    path_model: Option<&'a str>,
+    models: Vec<Model>,
+    count: u64,
+    pub(super) cost: BatchCost,
+}
+
+/// The API that a batch's lines call.
+#[derive(Clone, Copy)]
+pub(super) struct LineApi<'a> {
+    pub(super) endpoint: Endpoint,
+    /// Gemini's model.
+    pub(super) path_model: Option<&'a str>,
+}
+
+/// What the lines for one model share.
+struct Model {
+    /// The latest line.
+    line: Authorized,
+    upstream: String,
+    end_user: Option<String>,
+}
+
+impl<'a> Checker<'a> {
+    pub(super) fn new(
+        ingress: Ingress<'a>,
+        call: &'a Call,
+        account: ProviderAccount,
+        LineApi { endpoint, path_model }: LineApi<'a>,
+    ) -> Self {
+        Self {
+            ingress,
+            call,
+            account,
+            endpoint,
+            path_model,
+            models: Vec::new(),
+            count: 0,
+            cost: BatchCost::default(),
+        }
+    }
+
+    /// Forgets the requests, but not the models.
+    pub(super) fn restart(&mut self) {
+        (self.count, self.cost) = (0, BatchCost::default());
+    }
+
+    /// The first model's name at the provider. `None` if the batch is empty.
+    pub(super) fn upstream_model(&self) -> Option<&str> {
+        self.models.first().map(|model| &*model.upstream)
+    }
+
+    /// Adds a request to the cost, and returns it as the provider must get it.
+    pub(super) async fn check(
+        &mut self,
+        body: Bytes,
+        context: &mut RequestContext,
+    ) -> Result<Bytes, Refusal> {
+        self.count += 1;
+        if self.count > batches::MAX_REQUESTS {
+            return Err(invalid(format!("a batch can have at most {} requests", batches::MAX_REQUESTS)));
+        }
+        let request = CallContent { peek: self.peek(&body)?, body };
+        let end_user = request.peek.end_user(&request.body).map(Cow::into_owned);
+        let known = self.models.iter().position(|model| model.line.call().peek.model == request.peek.model);
+        if let Some(index) = known {
+            self.models[index].line.authorize_next(self.ingress, self.call, request, context).await?;
+        } else {
+            let model = self.add_model(request, end_user.clone(), context).await?;
+            self.models.push(model);
+        }
+        let Model { line, upstream, end_user: first_end_user } =
+            &self.models[known.unwrap_or(self.models.len() - 1)];
+        let is_trusted =
+            line.caller().consumer.authenticated().is_some_and(|known| known.trusted_for_end_users);
+        if is_trusted
+            && self.ingress.config.snapshot.quota.budgets.uses_end_user()
+            && end_user != *first_end_user
+        {
+            return Err(invalid(
+                "a budget counts per end user, so a batch must name one end user for each model",
+            ));
+        } else if self.path_model.is_some() {
+            check_named_models(&line.call().body, upstream)?;
+        }
+        line.add_to_batch(self.candidate(line)?, &mut self.cost).await
+    }
+
+    fn peek(&self, body: &[u8]) -> Result<Peek, Refusal> {
+        let peek = match self.path_model {
+            Some(model) => peek::peek_gemini(&PathParams { model: model.to_owned(), stream: false }, body),
+            None => peek::peek(self.endpoint, body),
+        };
+        let peek = peek.map_err(Refusal::Malformed)?;
+        if peek.stream || peek.background {
+            return Err(invalid("a request in a batch cannot set `stream` or `background`"));
+        }
+        Ok(peek)
+    }
+
+    async fn add_model(
+        &self,
+        request: CallContent,
+        end_user: Option<String>,
+        context: &mut RequestContext,
+    ) -> Result<Model, Refusal> {
+        let mut call = self.call.without_body().of_kind(Kind::BatchLine(self.endpoint));
+        call.set_content(request)?;
+        let line = self.ingress.authorize(call, context).await?;
+        let model = &line.call().peek.model;
+        let upstream = line.rule().candidates[self.candidate(&line)?].model(model).into_owned();
+        if self.models.len() == MAX_MODELS {
+            return Err(invalid(format!("a batch can use at most {MAX_MODELS} models")));
+        } else if let Some(other) = self.models.iter().find(|other| other.upstream == upstream) {
+            // Their results could not be told apart.
+            let other = &other.line.call().peek.model;
+            return Err(invalid(format!(
+                "`{other}` and `{model}` are the same model; use one name in a batch"
+            )));
+        }
+        Ok(Model { line, upstream, end_user })
+    }
+
+    /// The candidate of the line's rule that has the batch's account.
+    fn candidate(&self, line: &Authorized) -> Result<usize, Refusal> {
+        objects::candidate_of(self.ingress.gateway.cipher(), line.rule(), self.account).ok_or_else(|| {
+            let model = &line.call().peek.model;
+            invalid(format!("another backend serves the model `{model}`; use one backend per batch, and upload a batch's file with `?model=`"))
+        })
+    }
+}
+
+/// Gemini takes the model from the path, and a body must not choose another.
+pub(super) fn check_named_models(body: &[u8], upstream: &str) -> Result<(), Refusal> {
+    let named = batches::named_models(body).map_err(Refusal::Malformed)?;
+    let is_same = named.iter().all(|model| model.trim_start_matches("models/") == upstream);
+    if is_same { Ok(()) } else { Err(invalid("omit `model`: the path names the model of a batch")) }
+}
+
+pub(super) fn invalid(message: impl Into<String>) -> Refusal {
+    Refusal::Malformed(Malformed::new(message.into()))
+}
+
+/// Says which request a refusal is about.
+pub(super) fn locate(refusal: Refusal, place: &str) -> Refusal {
+    if let Refusal::Malformed(Malformed { message, param }) = refusal {
+        return Refusal::Malformed(Malformed { message: format!("{place}: {message}"), param });
+    }
+    refusal
+}

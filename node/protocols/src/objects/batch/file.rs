@@ -1,0 +1,176 @@
+//! Checks the input file of an OpenAI batch. The file is read back from the provider, so it does not matter how it was
+//! uploaded. If a request must be changed, for example because its model is renamed, the batch gets a copy of the file.
+
+use std::time::{Duration, Instant};
+
+use bytes::Bytes;
+use http::{HeaderValue, Method, StatusCode};
+use serde_json::Value;
+use tokio::sync::mpsc;
+use tollgate_api::objects::batches;
+use tollgate_api::objects::upload::FILE_TYPE_HEADER;
+use tollgate_telemetry::context::RequestContext;
+
+use super::check::{Checker, invalid, locate};
+use tollgate_pipeline::jobs::lines::Lines;
+use tollgate_pipeline::objects::scope::Scope;
+use tollgate_pipeline::refusal::Refusal;
+use tollgate_pipeline::{AccountClient, AccountRequest, Payload, TIMEOUT};
+
+/// OpenAI's limit is 200 MB.
+const MAX_BYTES: u64 = 200 * 1024 * 1024;
+const QUEUED_LINES: usize = 2;
+/// OpenAI deletes a batch's input after 30 days. Azure keeps it, and allows only 500 files that do not expire. These are
+/// the fields from its batch guide, with the shortest time that it takes: 14 days.
+const AZURE_EXPIRY: [(&str, &str); 2] =
+    [("expires_after.seconds", "1209600"), ("expires_after.anchor", "created_at")];
+const MIN_STATUS_INTERVAL: Duration = Duration::from_millis(250);
+
+/// A file at a provider, and what is needed to check its lines.
+pub(super) struct InputFile<'a> {
+    pub(super) account: &'a AccountClient,
+    pub(super) id: &'a str,
+    pub(super) scope: &'a Scope,
+    /// The prefix that marks a file's name as the owner's.
+    pub(super) name_prefix: String,
+}
+
+impl InputFile<'_> {
+    /// Checks every line. Returns the provider's ID of the copy, if one was needed.
+    pub(super) async fn check(
+        &self,
+        checker: &mut Checker<'_>,
+        context: &mut RequestContext,
+    ) -> Result<Option<String>, Refusal> {
+        let (mut lines, mut is_changed, mut sizes) = (self.open().await?, false, [0, 0]);
+        while let Some((line, new_line)) = self.next(&mut lines, checker, context).await? {
+            is_changed |= line != new_line[..new_line.len() - 1];
+            sizes = [sizes[0] + line.len() as u64, sizes[1] + new_line.len() as u64];
+            if sizes[0] > MAX_BYTES {
+                return Err(invalid(format!("the input file is larger than {MAX_BYTES} bytes")));
+            }
+        }
+        if !is_changed {
+            return Ok(None);
+        }
+        let expiry: &[_] = if self.account.is_azure() { &AZURE_EXPIRY } else { &[] };
+        let file = match self.copy((sizes[1], expiry), checker, context).await {
+            // An older `api-version` may not know the fields.
+            Err(Refusal::Upstream { status: StatusCode::BAD_REQUEST, .. }) if !expiry.is_empty() => {
+                self.copy((sizes[1], &[]), checker, context).await?
+            }
+            file => file?,
+        };
+        let id = file["id"].as_str().unwrap_or_default().to_owned();
+        let processed = self.wait_until_processed(&id, file).await;
+        if processed.is_err() {
+            self.account.delete_file(&id).await;
+        }
+        processed.map(|()| Some(id))
+    }
+
+    /// Azure takes a file for a batch only when its status is `processed` (its batch guide, "Track file upload status").
+    async fn wait_until_processed(&self, id: &str, mut file: Value) -> Result<(), Refusal> {
+        let (account, started) = (self.account, Instant::now());
+        loop {
+            match file["status"].as_str() {
+                Some("pending" | "running") => {}
+                Some("uploaded") if account.is_azure() => {}
+                Some("error") => {
+                    let details = file["status_details"].as_str().unwrap_or("no reason given");
+                    return Err(invalid(format!("the provider rejected the input file: {details}")));
+                }
+                Some(_) | None => return Ok(()),
+            }
+            if started.elapsed() > TIMEOUT {
+                return Err(Refusal::UpstreamTimeout {
+                    backend: account.candidate().backend.name.to_string(),
+                    timeout: TIMEOUT,
+                });
+            }
+            tokio::time::sleep(MIN_STATUS_INTERVAL.max(started.elapsed() / 8)).await;
+            file = serde_json::from_slice(&account.get(&["files", id], &[]).await?).unwrap_or_default();
+        }
+    }
+
+    async fn open(&self) -> Result<Lines<'_>, Refusal> {
+        Lines::open(self.account, &["files", self.id, "content"], self.account.gateway().limits.body_bytes)
+            .await
+    }
+
+    /// Returns the next line as it is, and as it must be with a line break.
+    async fn next(
+        &self,
+        lines: &mut Lines<'_>,
+        checker: &mut Checker<'_>,
+        context: &mut RequestContext,
+    ) -> Result<Option<(Bytes, Bytes)>, Refusal> {
+        let Some(line) = lines.next().await? else { return Ok(None) };
+        let new_line = async {
+            if std::str::from_utf8(&line).is_err() || line.contains(&0) {
+                return Err(invalid("this is not UTF-8; save the file with that encoding"));
+            } else if line.starts_with(b"[") {
+                return Err(invalid("expected one request per line (JSONL), not an array"));
+            }
+            // Azure requires `endpoint`, but takes the API from the file (its batch guide for Python).
+            if self.account.is_azure() && checker.upstream_model().is_none() {
+                checker.endpoint = batches::endpoint_of_line(&line).map_err(Refusal::Malformed)?;
+            }
+            let range = batches::request_of_line(checker.endpoint, &line).map_err(Refusal::Malformed)?;
+            let request = self.scope.clone().resolve(&line.slice(range.clone()))?;
+            let request = checker.check(request, context).await?;
+            Ok([&line[..range.start], &request, &line[range.end..], b"\n"].concat().into())
+        };
+        let new_line =
+            new_line.await.map_err(|refusal| locate(refusal, &format!("line {}", lines.number)))?;
+        Ok(Some((line, new_line)))
+    }
+
+    /// Uploads the checked lines, which have `length` bytes, while they are downloaded again. `fields` are added to
+    /// the form. Returns the provider's file object.
+    async fn copy(
+        &self,
+        (length, fields): (u64, &[(&str, &str)]),
+        checker: &mut Checker<'_>,
+        context: &mut RequestContext,
+    ) -> Result<Value, Refusal> {
+        checker.restart();
+        let boundary = format!("{:032x}", rand::random::<u128>());
+        let part = format!("--{boundary}\r\nContent-Disposition: form-data; name=");
+        let fields = [("purpose", "batch")].iter().chain(fields);
+        let mut head =
+            fields.map(|(name, value)| format!("{part}\"{name}\"\r\n\r\n{value}\r\n")).collect::<Vec<_>>();
+        let name = format!("{}batch_input.jsonl", self.name_prefix);
+        head.push(format!("{part}\"file\"; filename=\"{name}\"\r\n{FILE_TYPE_HEADER}\r\n\r\n"));
+        let head = head.concat();
+        let tail = format!("\r\n--{boundary}--\r\n");
+        let account = self.account;
+        let content_type = HeaderValue::try_from(format!("multipart/form-data; boundary={boundary}"));
+        let content_type = Some(content_type.expect("the boundary is hexadecimal"));
+        let (sender, chunks) = mpsc::channel(QUEUED_LINES);
+        let payload =
+            Payload::Form { chunks, length: Some(length + (head.len() + tail.len()) as u64), content_type };
+        let feed = async {
+            let (mut lines, mut next) = (self.open().await?, Some(Bytes::from(head)));
+            // If the provider stops reading, its response tells why.
+            while let Some(chunk) = next
+                && sender.send(Some(chunk)).await.is_ok()
+            {
+                next = self.next(&mut lines, checker, context).await?.map(|(_, new_line)| new_line);
+            }
+            let is_complete = sender.send(Some(tail.into())).await.is_ok();
+            let _stopped_reading = sender.send(None).await;
+            Ok::<_, Refusal>(is_complete)
+        };
+        let upload = async {
+            let response = account
+                .send(AccountRequest { method: Method::POST, segments: &["files"], query: &[], payload })
+                .await?;
+            account.collect(response.into_body()).await
+        };
+        let (is_complete, file) = tokio::try_join!(feed, upload)?;
+        let file: Value = serde_json::from_slice(&file).unwrap_or_default();
+        let is_stored = is_complete && file["id"].is_string();
+        is_stored.then_some(file).ok_or_else(|| account.invalid("it did not store the batch's input"))
+    }
+}

@@ -1,0 +1,149 @@
+//! Batches at OpenAI, Azure, Anthropic and Gemini. Creating one checks each of its requests and reserves their max cost
+//! as a job. See `jobs` for the settlement.
+
+mod check;
+mod file;
+
+use std::ops::Range;
+
+use bytes::Bytes;
+use serde_json::Value;
+use tollgate_api::endpoint::Dialect;
+use tollgate_api::objects::batches::{self, Input};
+use tollgate_api::objects::routes::{Route, Segment};
+use tollgate_telemetry::context::RequestContext;
+
+use check::{Checker, LineApi, invalid, locate};
+use file::InputFile;
+use tollgate_pipeline::AccountClient;
+use tollgate_pipeline::call::{Call, Ingress};
+use tollgate_pipeline::driver::Admitted;
+use tollgate_pipeline::jobs::submission::Submission;
+use tollgate_pipeline::objects::ObjectCipher;
+use tollgate_pipeline::objects::ids::Origin;
+use tollgate_pipeline::objects::scope::{OwnIds, Scope};
+use tollgate_pipeline::refusal::Refusal;
+
+/// A request to create a batch, whose IDs have been checked and replaced.
+pub(super) struct NewBatch<'a> {
+    pub(super) route: &'a Route,
+    pub(super) call: &'a Call,
+    pub(super) account: &'a AccountClient,
+    pub(super) scope: &'a Scope,
+    pub(super) origin: Origin,
+    pub(super) body: Bytes,
+}
+
+/// The model that decides where a batch is created. That of an OpenAI batch is created where its file is.
+pub(super) fn model(route: &Route, body: &[u8]) -> Result<Option<String>, Refusal> {
+    let (_, input) = batches::input(route.dialect, body).map_err(Refusal::Malformed)?;
+    let Input::Inline(requests) = input else { return Ok(None) };
+    let first = requests.into_iter().next().ok_or_else(|| invalid("the batch has no requests"))?;
+    let in_body = || batches::named_models(&body[first]).ok()?.pop();
+    Ok(path_model(route).or_else(in_body))
+}
+
+fn path_model(route: &Route) -> Option<String> {
+    let [_, Segment::Text(model), _] = &route.segments[..] else { return None };
+    Some(percent_encoding::percent_decode_str(model).decode_utf8_lossy().into_owned())
+}
+
+impl NewBatch<'_> {
+    /// Returns the provider's response.
+    pub(super) async fn create(
+        self,
+        ingress: Ingress<'_>,
+        admitted: Admitted,
+        context: &RequestContext,
+    ) -> Result<Bytes, Refusal> {
+        let Self { route, call, account, scope, origin, body } = self;
+        let gateway = ingress.gateway;
+        account.check_batches()?;
+        // The lines are logged when the batch is settled.
+        let lines = &mut context.unrecorded();
+        let (endpoint, input) = batches::input(route.dialect, &body).map_err(Refusal::Malformed)?;
+        let model = path_model(route);
+        let mut checker =
+            Checker::new(ingress, call, origin.account, LineApi { endpoint, path_model: model.as_deref() });
+        let (mut changes, mut copy) = (Vec::new(), None);
+        match input {
+            Input::Inline(requests) => {
+                for (index, range) in requests.into_iter().enumerate() {
+                    tokio::task::consume_budget().await;
+                    let request = checker.check(body.slice(range.clone()), lines).await;
+                    changes.push((
+                        range,
+                        request.map_err(|refusal| locate(refusal, &format!("request {}", index + 1)))?,
+                    ));
+                }
+            }
+            Input::File(id, range) => {
+                let file =
+                    InputFile { account, id: &id, scope, name_prefix: gateway.cipher().name_prefix(origin) };
+                copy = file.check(&mut checker, lines).await?;
+                changes.extend(copy.as_deref().map(|copy| (range, Value::from(copy).to_string().into())));
+            }
+        }
+        let upstream = checker.upstream_model().ok_or_else(|| invalid("the batch has no requests"))?;
+        let path = match route.dialect {
+            Dialect::Gemini => check::check_named_models(&body, upstream)
+                .map(|()| vec!["models", upstream, ":batchGenerateContent"])?,
+            Dialect::Anthropic => vec!["messages", "batches"],
+            Dialect::OpenAi | Dialect::Cohere => vec!["batches"],
+        };
+        let submission = Submission {
+            account: account.clone(),
+            origin,
+            path: path.into_iter().map(str::to_owned).collect(),
+            body: splice(&body, &changes),
+            copy,
+            endpoint: checker.endpoint,
+        };
+        admitted.submit_batch(submission, checker.cost, context).await
+    }
+}
+
+/// Replaces parts of `body`, which must be in order.
+fn splice(body: &[u8], changes: &[(Range<usize>, Bytes)]) -> Bytes {
+    let (mut result, mut copied) = (Vec::with_capacity(body.len()), 0);
+    for (range, new) in changes {
+        result.extend_from_slice(&body[copied..range.start]);
+        result.extend_from_slice(new);
+        copied = range.end;
+    }
+    result.extend_from_slice(&body[copied..]);
+    result.into()
+}
+
+/// Returns a batch with the gateway's IDs. Anthropic's SDKs send their key to whatever `results_url` says, so it is pointed
+/// at `base_url`.
+pub(super) fn present(
+    batch: &Bytes,
+    (cipher, scope): (&ObjectCipher, Scope),
+    origin: Origin,
+    base_url: &str,
+) -> Bytes {
+    #[derive(Default, serde::Deserialize)]
+    struct Head {
+        #[serde(alias = "name")]
+        id: String,
+        results_url: Option<String>,
+    }
+    let Head { id, results_url } = serde_json::from_slice(batch).unwrap_or_default();
+    let rewritten = scope.into_rewriter(origin, OwnIds::Stored).rewrite(batch);
+    if id.is_empty() {
+        return rewritten;
+    }
+    let (mut text, new_id) = (String::from_utf8_lossy(&rewritten).into_owned(), cipher.encrypt(origin, &id));
+    if results_url.is_some()
+        && let Ok(Value::Object(mut members)) = serde_json::from_str(&text)
+    {
+        members.insert(
+            "results_url".to_owned(),
+            format!("{base_url}/v1/messages/batches/{new_id}/results").into(),
+        );
+        text = Value::Object(members).to_string();
+    }
+    // Gemini repeats the name within `metadata`.
+    text.replace(&Value::from(id).to_string(), &Value::from(new_id).to_string()).into()
+}

@@ -1,0 +1,358 @@
+//! Serves the endpoints for stored objects. They never take a provider's ID.
+
+use bytes::Bytes;
+use http::{HeaderMap, HeaderValue, Method, Response, StatusCode, header};
+use tollgate_api::error::Malformed;
+use tollgate_api::objects::routes::{Action, Route, Segment};
+use tollgate_api::objects::{fields, names};
+use tollgate_crds::{Candidate, ObjectIds, ObjectPolicy};
+use tollgate_telemetry::context::RequestContext;
+
+use super::list::{self, Listing};
+use super::placement::{self, Place};
+use super::upload::Upload;
+use super::{batch, resumable};
+use crate::json;
+use tollgate_pipeline::call::kind::Kind;
+use tollgate_pipeline::call::response::PermitBody;
+use tollgate_pipeline::call::{Call, Incoming, Ingress};
+use tollgate_pipeline::driver::{Admitted, Authorized, Wanted};
+use tollgate_pipeline::gateway::Gateway;
+use tollgate_pipeline::headers::hop;
+use tollgate_pipeline::jobs::deletion;
+use tollgate_pipeline::objects::ids::{self, Origin};
+use tollgate_pipeline::objects::scope::{OwnIds, Scope};
+use tollgate_pipeline::objects::{self, api};
+use tollgate_pipeline::refusal::Refusal;
+use tollgate_pipeline::{AccountClient, AccountRequest, Payload, ResponseBody, TIMEOUT, Unmetered, filter};
+
+/// Query parameters that are not forwarded: the choice of a backend, and Azure's version, which the backend sets.
+const GATEWAY_PARAMETERS: [&str; 2] = ["model", "api-version"];
+
+/// Whether the path names an object by one of the gateway's IDs.
+pub fn has_gateway_id(route: &Route) -> bool {
+    first_id(route).is_some_and(ids::is_gateway_id)
+}
+
+/// The query parameters that are forwarded. The client's credentials are not among them.
+pub(super) fn query_of(grant: &Authorized) -> Vec<(String, String)> {
+    let pairs = form_urlencoded::parse(grant.call().uri.query().unwrap_or_default().as_bytes());
+    pairs.into_owned().filter(|(name, _)| !GATEWAY_PARAMETERS.contains(&name.as_str())).collect()
+}
+
+fn first_id(route: &Route) -> Option<&str> {
+    route.segments.iter().find_map(|segment| if let Segment::Id(id) = segment { Some(&**id) } else { None })
+}
+
+/// Serves one request.
+pub async fn serve(
+    ingress @ Ingress { gateway, .. }: Ingress<'_>,
+    incoming: Incoming,
+    route: Route,
+    context: &mut RequestContext,
+) -> Result<Response<ResponseBody>, Refusal> {
+    context.operation = "objects";
+    let kind = kind_of(&route, incoming.request.method());
+    let mut call = Call::new(ingress, incoming, kind);
+    if route.action == Action::ContinueUpload {
+        return resumable::proceed(ingress, first_id(&route).unwrap_or_default(), call, context).await;
+    }
+    let stored_at =
+        first_id(&route).map(|id| gateway.cipher().decrypt(id).map(|(origin, _)| origin.account.backend));
+    let is_suitable = |candidate: &Candidate| {
+        api(&candidate.backend).serves(route.dialect)
+            && stored_at
+                .is_none_or(|backend| backend == Some(gateway.cipher().backend(&candidate.backend.name)))
+    };
+    let wanted = Wanted { is_suitable: &is_suitable, stored_at: stored_at.flatten() };
+    let mut grants = ingress.grants(&mut call, wanted, context).await?;
+    if grants.is_empty() {
+        let missing = Box::pin(placement::missing_backend(ingress, &call, first_id(&route))).await;
+        return Err(missing.unwrap_or_else(|| not_found(&route, None)));
+    }
+    let mut input = match route.action {
+        Action::List(max_limit) => {
+            placement::keep_rule_of_model(ingress, &call, None, &mut grants);
+            return list::serve(
+                ingress,
+                Listing { route: &route, max_limit, base_url: &resumable::base_url(&call) },
+                grants,
+                context,
+            )
+            .await;
+        }
+        Action::Upload => {
+            let body = call.take_body();
+            Input::Form(Upload::start(gateway, &call.headers, body).await?)
+        }
+        Action::Object
+        | Action::Items
+        | Action::Named
+        | Action::StartUpload
+        | Action::ContinueUpload
+        | Action::CreateBatch
+        | Action::Batch
+        | Action::Download => {
+            if call.headers.contains_key(header::CONTENT_ENCODING) {
+                return Err(Refusal::Malformed(Malformed::new(
+                    "this endpoint takes only uncompressed bodies",
+                )));
+            }
+            ingress.read_body(&mut call).await?;
+            Input::Json(std::mem::take(&mut call.body))
+        }
+    };
+    let place = place(ingress, &route, &call, &mut grants, &input)?;
+    let mut grant = grants.swap_remove(place.grant);
+    grant.select(place.rule, place.candidate);
+    let target = Resolved::new(gateway, &route, &grant, place, &mut input)?;
+    let admitted = grant.admit(context).await?;
+    let request =
+        ObjectRequest { route: &route, call: &call, account: admitted.account(place.key, context), target };
+    if matches!(route.action, Action::CreateBatch | Action::Batch) {
+        return Box::pin(request.run_batch(ingress, admitted, input, context)).await;
+    }
+    request.run(admitted, input, context).await
+}
+
+fn kind_of(route: &Route, method: &Method) -> Kind {
+    let is_cancel = matches!(route.segments.last(), Some(Segment::Text(last)) if last.ends_with("cancel"));
+    if route.action == Action::CreateBatch {
+        Kind::NewBatch
+    } else if is_cancel || [Method::GET, Method::HEAD, Method::DELETE].contains(method) {
+        Kind::ObjectRead
+    } else {
+        Kind::ObjectWrite
+    }
+}
+
+/// Finds the account of the object in the path, or chooses one for a new object.
+fn place(
+    ingress: Ingress<'_>,
+    route: &Route,
+    call: &Call,
+    grants: &mut [Authorized],
+    input: &Input,
+) -> Result<Place, Refusal> {
+    if let Some(id) = first_id(route) {
+        let cipher = ingress.gateway.cipher();
+        let place = cipher.decrypt(id).and_then(|(Origin { account, .. }, _)| {
+            let candidate = objects::candidate_of(cipher, grants[0].rule(), account)?;
+            Some(Place { grant: 0, rule: 0, candidate, key: account.key })
+        });
+        return place.ok_or_else(|| not_found(route, None));
+    }
+    let (model, body) = match input {
+        Input::Form(upload) => (upload.model().map(str::to_owned), Bytes::new()),
+        Input::Json(body) if route.action == Action::CreateBatch => {
+            (batch::model(route, body)?, body.clone())
+        }
+        Input::Json(body) => (None, body.clone()),
+    };
+    let model = placement::keep_rule_of_model(ingress, call, model.as_deref(), grants);
+    placement::of_new(ingress, route.dialect, &body, grants).ok_or_else(|| not_found(route, model))
+}
+
+enum Input {
+    Json(Bytes),
+    Form(Upload),
+}
+
+/// The path and the query of a request, with the provider's IDs.
+struct Resolved {
+    scope: Scope,
+    /// The origin of the object in the path, or of the new one.
+    origin: Origin,
+    segments: Vec<String>,
+    query: Vec<(String, String)>,
+}
+
+/// An admitted request.
+struct ObjectRequest<'a> {
+    route: &'a Route,
+    call: &'a Call,
+    account: AccountClient,
+    target: Resolved,
+}
+
+impl Resolved {
+    /// Checks and replaces the IDs in the path, the query and `input`.
+    fn new(
+        gateway: &Gateway,
+        route: &Route,
+        grant: &Authorized,
+        Place { candidate, key, .. }: Place,
+        input: &mut Input,
+    ) -> Result<Self, Refusal> {
+        let (rule, caller, mut query) = (grant.rule(), grant.caller(), query_of(grant));
+        let policy = ObjectPolicy { ids: ObjectIds::GatewayOnly, ..rule.objects };
+        let mut scope = Scope::new(gateway.cipher(), &caller.consumer, policy);
+        let (mut segments, mut origin) = (Vec::new(), None);
+        for segment in &route.segments {
+            segments.push(match segment {
+                Segment::Text(text) => text.clone(),
+                Segment::Id(id) => scope.open(id, None).map(|(found, id)| {
+                    origin.get_or_insert(found);
+                    id
+                })?,
+            });
+        }
+
+        for (name, value) in query.iter_mut().filter(|(_, value)| ids::is_gateway_id(value)) {
+            *value = scope.open(value, Some(name))?.1;
+        }
+        let origin = origin.unwrap_or_else(|| scope.new_origin(&rule.candidates[candidate], key));
+        if let Input::Json(body) = input {
+            *body = scope.resolve(&normalize(route, body, &gateway.cipher().name_prefix(origin))?)?;
+        }
+        Ok(Self { scope, origin, segments, query })
+    }
+}
+
+impl ObjectRequest<'_> {
+    /// Sends the request to the account.
+    async fn send(&self, input: Input) -> Result<Response<PermitBody>, Refusal> {
+        let Self {
+            route,
+            call: Call { method, .. },
+            account,
+            target: Resolved { scope, origin, segments, query },
+        } = self;
+        let segments: Vec<&str> = segments.iter().map(String::as_str).collect();
+        let request =
+            |payload| AccountRequest { method: method.clone(), segments: &segments, query, payload };
+        let mut cancelled = None;
+        let sent = async {
+            if method == Method::DELETE {
+                Box::pin(deletion::prepare(account, *origin, &segments)).await?;
+            } else if let ["responses", id, "cancel"] = segments[..] {
+                cancelled = Box::pin(deletion::prepare_cancellation(account, *origin, id)).await;
+            }
+            match input {
+                Input::Json(body) => account.send(request(Payload::Json(body))).await,
+                Input::Form(mut upload) => {
+                    if account.is_azure() {
+                        upload.add_content_type();
+                    }
+                    let prefix = account.gateway().cipher().name_prefix(*origin);
+                    upload.send(&prefix, |payload| account.send(request(payload))).await
+                }
+            }
+        };
+        let sent = sent.await;
+        // Its cost may be estimated from the time until it is settled, so it does not wait for the next poll.
+        if let Some(job) = cancelled {
+            job.settle_soon();
+        }
+        sent.map_err(|refusal| {
+            let is_missing = matches!(refusal, Refusal::Upstream { status: StatusCode::NOT_FOUND, .. });
+            if is_missing && first_id(route).is_some() && segments.len() == 2 {
+                not_found(route, None)
+            } else {
+                scope.explain(refusal)
+            }
+        })
+    }
+
+    async fn run_batch(
+        self,
+        ingress: Ingress<'_>,
+        admitted: Admitted,
+        input: Input,
+        context: &mut RequestContext,
+    ) -> Result<Response<ResponseBody>, Refusal> {
+        let Self { route, call, account, target: Resolved { scope, origin, .. } } = &self;
+        let batch = match input {
+            Input::Json(body) if route.action == Action::CreateBatch => {
+                let new = batch::NewBatch { route, call, account, scope, origin: *origin, body };
+                new.create(ingress, admitted, context).await.map_err(|refusal| scope.explain(refusal))?
+            }
+            Input::Json(_) | Input::Form(_) => {
+                account.collect_batch(self.send(input).await?.into_body()).await?
+            }
+        };
+        Ok(json(batch::present(
+            &batch,
+            (ingress.gateway.cipher(), scope.clone()),
+            *origin,
+            &resumable::base_url(call),
+        )))
+    }
+
+    async fn run(
+        self,
+        mut admitted: Admitted,
+        input: Input,
+        context: &mut RequestContext,
+    ) -> Result<Response<ResponseBody>, Refusal> {
+        admitted.start_attempt();
+        let response = async { relay(self.send(input).await?, &self.account, self.route.action).await }.await;
+        let mut response = admitted.respond(response, context)?;
+        let Self { route, call, account, target: Resolved { scope, origin, .. } } = self;
+        rewrite_file_name(response.headers_mut(), &account.gateway().cipher().name_prefix(origin));
+        resumable::rewrite_url(response.headers_mut(), (account.gateway(), call), origin);
+        Ok(match route.action {
+            Action::Download => response,
+            Action::Items => filter::with_ids(response, scope.into_rewriter(origin, OwnIds::Unchanged)),
+            Action::Object
+            | Action::Named
+            | Action::Upload
+            | Action::StartUpload
+            | Action::ContinueUpload
+            | Action::CreateBatch
+            | Action::Batch
+            | Action::List(_) => filter::with_ids(response, scope.into_rewriter(origin, OwnIds::Stored)),
+        })
+    }
+}
+
+/// Streams events and files, and reads any other body whole.
+async fn relay(
+    response: Response<PermitBody>,
+    account: &AccountClient,
+    action: Action,
+) -> Result<Response<Unmetered>, Refusal> {
+    let (mut head, upstream) = response.into_parts();
+    head.headers =
+        hop::client_visible(&head.headers).map(|(name, value)| (name.clone(), value.clone())).collect();
+    let is_stream = filter::is_event_stream(&head.headers);
+    let body = if is_stream || action == Action::Download {
+        // A model may reason for a long time without an event.
+        Unmetered::relay(upstream, TIMEOUT * 5)
+    } else {
+        Unmetered::Complete(account.collect(upstream).await?)
+    };
+    let mut response = Response::new(body);
+    (*response.status_mut(), *response.headers_mut()) = (head.status, head.headers);
+    Ok(response)
+}
+
+fn not_found(route: &Route, model: Option<String>) -> Refusal {
+    let no_storage = || Refusal::NoStorage { collection: route.collection, model };
+    first_id(route).map_or_else(no_storage, |id| Refusal::unknown_object(id, None))
+}
+
+/// Checks that a body is JSON, and marks the name of an object that is listed with its owner.
+fn normalize(route: &Route, body: &Bytes, name_prefix: &str) -> Result<Bytes, Refusal> {
+    let is_new = first_id(route).is_none();
+    let result = if route.action == Action::StartUpload {
+        names::mark_upload(body, name_prefix)
+    } else if route.action == Action::Named && (is_new || fields::has_member(body, "name")) {
+        names::mark(body, "name", name_prefix)
+    } else if route.action == Action::CreateBatch {
+        Ok(body.clone())
+    } else {
+        names::parse(body).map(|()| body.clone())
+    };
+    result.map_err(Refusal::Malformed)
+}
+
+/// Removes the owner's prefix from the name of a downloaded file.
+fn rewrite_file_name(headers: &mut HeaderMap, prefix: &str) {
+    let value = headers.remove(header::CONTENT_DISPOSITION);
+    let text = value.map(|value| String::from_utf8_lossy(value.as_bytes()).replace(prefix, ""));
+    headers.extend(
+        text.and_then(|text| HeaderValue::try_from(text).ok())
+            .map(|value| (header::CONTENT_DISPOSITION, value)),
+    );
+}

@@ -1,0 +1,244 @@
+//! Lists a caller's objects. A provider lists those of a whole account, so the gateway reads the list of each account
+//! that the caller can reach, and keeps the objects whose names it has marked for the caller. Batches have no
+//! name, so the ledger remembers their owners. Their result files belong to the same owners.
+
+use futures_util::{StreamExt as _, TryStreamExt as _, stream};
+use hashbrown::{HashMap, HashSet};
+use http::{Response, StatusCode};
+use serde_json::Value;
+use tollgate_api::endpoint::Dialect;
+use tollgate_api::objects::batches;
+use tollgate_api::objects::list::{self, Format, Parameter, Query};
+use tollgate_api::objects::routes::{Route, Segment};
+use tollgate_crds::ObjectPolicy;
+use tollgate_telemetry::context::RequestContext;
+
+use super::{batch, endpoint};
+use crate::json;
+use tollgate_pipeline::call::Ingress;
+use tollgate_pipeline::driver::Authorized;
+use tollgate_pipeline::objects::ObjectCipher;
+use tollgate_pipeline::objects::ids::{self, BackendId, Origin};
+use tollgate_pipeline::objects::scope::{OwnIds, Scope};
+use tollgate_pipeline::refusal::Refusal;
+use tollgate_pipeline::{AccountClient, ResponseBody, jobs};
+
+/// The max number of pages that are read from one account.
+const MAX_PAGES: usize = 100;
+/// OpenAI's limit.
+const MAX_BATCHES_PER_PAGE: u32 = 100;
+const CONCURRENT_ACCOUNTS: usize = 8;
+
+/// A request for a list.
+#[derive(Clone, Copy)]
+pub(super) struct Listing<'a> {
+    pub(super) route: &'a Route,
+    /// The max number of objects in one page.
+    pub(super) max_limit: u32,
+    pub(super) base_url: &'a str,
+}
+
+/// Responds with one page.
+pub(super) async fn serve(
+    Ingress { gateway, .. }: Ingress<'_>,
+    Listing { route, max_limit, base_url }: Listing<'_>,
+    grants: Vec<Authorized>,
+    context: &mut RequestContext,
+) -> Result<Response<ResponseBody>, Refusal> {
+    let pairs = grants.first().map(endpoint::query_of).unwrap_or_default();
+    let query = Query::read(pairs, max_limit).map_err(Refusal::Malformed)?;
+    if route.collection == "batches" || (route.collection, route.dialect) == ("files", Dialect::OpenAi) {
+        jobs::catch_up(gateway).await;
+    }
+    let (mut reads, mut seen, mut slots) = (Vec::new(), HashSet::new(), Vec::new());
+    for grant in grants {
+        let scope = Scope::new(gateway.cipher(), &grant.caller().consumer, ObjectPolicy::default());
+        let admitted = grant.admit(context).await?;
+        for account in admitted.accounts(route.dialect) {
+            if seen.insert((account.candidate().backend.name.clone(), account.key())) {
+                reads.push(Reader { account, scope: scope.clone(), route, base_url }.read(&query, max_limit));
+            }
+        }
+        slots.push(admitted);
+    }
+    let mut objects: Vec<Value> = stream::iter(reads).buffered(CONCURRENT_ACCOUNTS).try_concat().await?;
+    // Several keys may belong to one account.
+    let (mut ids, format) = (HashSet::new(), Format::of(route));
+    objects.retain(|object| ids.insert(object[format.id].to_string()));
+    Ok(json(query.page(format, objects).to_string().into()))
+}
+
+/// Reads the caller's objects in one account.
+struct Reader<'a> {
+    account: AccountClient,
+    scope: Scope,
+    route: &'a Route,
+    base_url: &'a str,
+}
+
+/// Objects that are known to be the caller's, by the provider's ID.
+type Known = HashMap<String, Origin>;
+
+/// What has been looked up to find the owners of result files.
+#[derive(Default)]
+struct ResultFiles {
+    batches: Option<Known>,
+    files: Option<Known>,
+}
+
+impl Reader<'_> {
+    /// Returns the objects with the gateway's IDs.
+    async fn read(self, query: &Query, max_limit: u32) -> Result<Vec<Value>, Refusal> {
+        let (format, mut filters) = (Format::of(self.route), query.filters.clone());
+        let is_batches = self.route.collection == "batches";
+        let mut known = if is_batches { self.batches() } else { self.open(query.ids.iter().cloned()) };
+        if query.ids.is_empty() || is_batches {
+            filters.push((format.limit.to_owned(), max_limit.to_string()));
+        } else {
+            filters.extend(known.keys().map(|id| ("ids[]".to_owned(), id.clone())));
+        }
+        let path =
+            self.route.segments.iter().map(|(Segment::Text(text) | Segment::Id(text))| &**text).collect();
+        let (mut pages, mut owned) = (Pages::new(&self.account, path, format, filters), Vec::new());
+        let mut results = ResultFiles::default();
+        let only_known = is_batches || !query.ids.is_empty();
+        while !(only_known && known.is_empty())
+            && let Some(objects) = pages.next().await?
+        {
+            for object in &objects {
+                let origin = if only_known {
+                    object[format.id].as_str().and_then(|id| known.remove(id))
+                } else if let Some(origin) = self.origin_of_name(list::name(object)) {
+                    Some(origin)
+                } else {
+                    self.origin_of_result(object, &mut results).await?
+                };
+                owned.extend(origin.and_then(|origin| self.present(object, origin)));
+            }
+        }
+        Ok(owned)
+    }
+
+    fn cipher(&self) -> &ObjectCipher {
+        self.account.gateway().cipher()
+    }
+
+    fn backend(&self) -> BackendId {
+        self.cipher().backend(&self.account.candidate().backend.name)
+    }
+
+    /// Those of the gateway's `ids` that are the caller's and at this backend.
+    fn open(&self, ids: impl Iterator<Item = String>) -> Known {
+        let backend = self.backend();
+        let is_own = |origin: &Origin| {
+            origin.account.backend == backend && self.scope.owners().any(|owner| owner == origin.owner)
+        };
+        let stored = ids.filter_map(|id| self.cipher().decrypt(&id)).filter(|(origin, _)| is_own(origin));
+        stored.map(|(origin, id)| (id, origin)).collect()
+    }
+
+    fn batches(&self) -> Known {
+        self.open(self.scope.owners().flat_map(|owner| jobs::ids_of(self.account.gateway(), owner)))
+    }
+
+    fn origin_of_name(&self, name: &str) -> Option<Origin> {
+        self.scope.owners().find_map(|owner| self.cipher().origin_of_name(name, owner, self.backend()))
+    }
+
+    /// The origin of a file that one of the caller's batches wrote. The account's batches are read only if the file's
+    /// name does not tell.
+    async fn origin_of_result(
+        &self,
+        file: &Value,
+        found: &mut ResultFiles,
+    ) -> Result<Option<Origin>, Refusal> {
+        let name = list::name(file);
+        if !batches::is_result_file(file) || ids::without_name_prefix(name).is_some() {
+            return Ok(None);
+        }
+        let own = found.batches.get_or_insert_with(|| self.batches());
+        if let Some(batch) = batches::id_in_file_name(name) {
+            return Ok(own.get(batch).copied());
+        } else if found.files.is_none() {
+            found.files = Some(self.result_files(own.clone()).await?);
+        }
+        Ok(found.files.as_ref().and_then(|files| files.get(file["id"].as_str()?).copied()))
+    }
+
+    async fn result_files(&self, mut own: Known) -> Result<Known, Refusal> {
+        let (format, mut files) = (Format::of(self.route), Known::new());
+        let limit = (format.limit.to_owned(), MAX_BATCHES_PER_PAGE.to_string());
+        let mut pages = Pages::new(&self.account, vec!["batches"], format, vec![limit]);
+        while !own.is_empty()
+            && let Some(page) = pages.next().await?
+        {
+            for batch in &page {
+                if let Some(origin) = batches::id(batch).and_then(|id| own.remove(id)) {
+                    files.extend(batches::result_files(batch).map(|id| (id.to_owned(), origin)));
+                }
+            }
+        }
+        Ok(files)
+    }
+
+    fn present(&self, object: &Value, origin: Origin) -> Option<Value> {
+        let (text, scope) = (object.to_string().into(), self.scope.clone());
+        let shown = if self.route.collection == "batches" {
+            batch::present(&text, (self.cipher(), scope), origin, self.base_url)
+        } else {
+            scope.into_rewriter(origin, OwnIds::Stored).rewrite(&text)
+        };
+        serde_json::from_slice(&shown).ok()
+    }
+}
+
+/// The pages of one of an account's lists.
+struct Pages<'a> {
+    account: &'a AccountClient,
+    path: Vec<&'a str>,
+    format: Format,
+    filters: Vec<Parameter>,
+    cursor: Option<Parameter>,
+    count: usize,
+}
+
+impl<'a> Pages<'a> {
+    const fn new(
+        account: &'a AccountClient,
+        path: Vec<&'a str>,
+        format: Format,
+        filters: Vec<Parameter>,
+    ) -> Self {
+        Self { account, path, format, filters, cursor: None, count: 0 }
+    }
+
+    /// Returns the objects of the next page.
+    async fn next(&mut self) -> Result<Option<Vec<Value>>, Refusal> {
+        if self.count > 0 && self.cursor.is_none() {
+            return Ok(None);
+        } else if self.count == MAX_PAGES {
+            let name = self.path.join("/");
+            return Err(self
+                .account
+                .invalid(&format!("the account's list of {name} has more than {MAX_PAGES} pages")));
+        }
+        self.count += 1;
+        let pairs: Vec<_> = self.filters.iter().cloned().chain(self.cursor.take()).collect();
+        let page = match self.account.get(&self.path, &pairs).await {
+            // The backend stores nothing, or nothing for this client.
+            Err(
+                Refusal::MissingCredential { .. }
+                | Refusal::Upstream {
+                    status:
+                        StatusCode::NOT_FOUND | StatusCode::METHOD_NOT_ALLOWED | StatusCode::NOT_IMPLEMENTED,
+                    ..
+                },
+            ) => return Ok(None),
+            page => page?,
+        };
+        let (objects, cursor) =
+            self.format.read(&page).ok_or_else(|| self.account.invalid("it is not a list"))?;
+        self.cursor = cursor;
+        Ok(Some(objects))
+    }
+}

@@ -1,0 +1,8 @@
+//! The endpoints for objects that providers store: files, vector stores, conversations, responses and batches.
+
+mod batch;
+pub mod endpoint;
+mod list;
+mod placement;
+mod resumable;
+mod upload;

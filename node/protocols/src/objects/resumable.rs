@@ -1,0 +1,68 @@
+//! Google's resumable uploads. An authenticated request starts one and gets a URL for the content. The SDKs send no key
+//! to that URL, so its ID authorizes the upload, as it does at Google.
+
+use http::uri::Authority;
+use http::{HeaderMap, HeaderName, HeaderValue, Method, Response, header};
+use tollgate_crds::{ObjectPolicy, Protocol};
+use tollgate_identity::consumer::Consumer;
+use tollgate_telemetry::context::RequestContext;
+
+use super::upload::Upload;
+use tollgate_pipeline::call::{Call, Ingress};
+use tollgate_pipeline::gateway::Gateway;
+use tollgate_pipeline::headers::hop;
+use tollgate_pipeline::objects::ids::Origin;
+use tollgate_pipeline::objects::scope::{OwnIds, Scope};
+use tollgate_pipeline::refusal::Refusal;
+use tollgate_pipeline::{AccountRequest, ResponseBody, filter};
+
+const UPLOAD_URL: HeaderName = HeaderName::from_static("x-goog-upload-url");
+
+/// Points the upload URL in a provider's response at the gateway. Its ID is the encrypted query string.
+pub(super) fn rewrite_url(headers: &mut HeaderMap, (gateway, call): (&Gateway, &Call), origin: Origin) {
+    headers.remove("x-goog-upload-control-url");
+    headers.remove("x-guploader-uploadid");
+    let url = headers.remove(UPLOAD_URL).and_then(|url| {
+        let id = gateway.cipher().encrypt(origin, url.to_str().ok()?.split_once('?')?.1);
+        HeaderValue::try_from(format!("{}/upload/v1beta/files/{id}", base_url(call))).ok()
+    });
+    headers.extend(url.map(|url| (UPLOAD_URL, url)));
+}
+
+/// The scheme and authority by which the client reached the gateway.
+pub(super) fn base_url(call: &Call) -> String {
+    let is_tls = call.inbound_port.protocol == Protocol::Https
+        || call.headers.get("x-forwarded-proto").is_some_and(|scheme| scheme == "https");
+    let authority = call.uri.authority().map(Authority::as_str);
+    let host = authority.or_else(|| call.headers.get(header::HOST)?.to_str().ok()).unwrap_or_default();
+    format!("{}://{host}", if is_tls { "https" } else { "http" })
+}
+
+/// Forwards a part of the upload `id`.
+pub(super) async fn proceed(
+    ingress @ Ingress { gateway, .. }: Ingress<'_>,
+    id: &str,
+    mut call: Call,
+    context: &mut RequestContext,
+) -> Result<Response<ResponseBody>, Refusal> {
+    "/upload/v1beta/files".clone_into(&mut context.path); // The ID is a credential, so it must not be logged.
+    let (authorized, origin, query) = ingress.authorize_upload_part(&mut call, id).await?;
+    let admitted = authorized.admit(context).await?;
+    let account = admitted.account(origin.account.key, context);
+    let upload = Upload::unchanged(gateway, call.take_body());
+    let query: Vec<_> = form_urlencoded::parse(query.as_bytes()).into_owned().collect();
+    let request = |payload| AccountRequest {
+        method: Method::POST,
+        segments: &["upload", "files"],
+        query: &query,
+        payload,
+    };
+    let (head, body) = upload.send("", |payload| account.send(request(payload))).await?.into_parts();
+    let mut response = Response::new(ResponseBody::from_bytes(account.collect(body).await?));
+    response
+        .headers_mut()
+        .extend(hop::client_visible(&head.headers).map(|(name, value)| (name.clone(), value.clone())));
+    rewrite_url(response.headers_mut(), (gateway, &call), origin);
+    let scope = Scope::new(gateway.cipher(), &Consumer::Anonymous, ObjectPolicy::default());
+    Ok(filter::with_ids(response, scope.into_rewriter(origin, OwnIds::Stored)))
+}

@@ -1,0 +1,150 @@
+//! Model APIs over WebSocket (RFC 6455). The handshake only opens the connection. Each turn on it is authenticated,
+//! routed, admitted and settled like an HTTP request, with the latest configuration and the handshake's headers.
+
+mod client;
+mod event;
+mod realtime;
+mod responses;
+mod socket;
+
+use std::pin::Pin;
+use std::sync::{Arc, Mutex};
+
+use http::{HeaderMap, HeaderValue, Method, Request, Response, StatusCode, Uri, header};
+use hyper::upgrade::OnUpgrade;
+use tokio::sync::watch;
+use tokio_tungstenite::tungstenite::handshake::derive_accept_key;
+use tollgate_telemetry::context::RequestContext;
+
+use client::Client;
+use socket::Socket;
+use tollgate_pipeline::ResponseBody;
+use tollgate_pipeline::call::kind::Kind;
+use tollgate_pipeline::call::{Call, Incoming, Ingress};
+use tollgate_pipeline::headers::hop;
+use tollgate_pipeline::refusal::Refusal;
+
+/// The subprotocol that carries an API key, for browsers, which cannot set headers.
+const KEY_PROTOCOL: &str = "openai-insecure-api-key.";
+const BETA_HEADER: &str = "openai-beta";
+
+/// The model APIs that are served over WebSocket.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Api {
+    Responses,
+    Realtime,
+}
+
+/// The rest of a connection after its handshake. It reaches the connection's task as an extension of the response.
+#[derive(Clone)]
+pub struct Session(Arc<Mutex<Option<Start>>>);
+
+/// Takes the signal that becomes true when the node drains.
+type Start = Box<dyn FnOnce(watch::Receiver<bool>) -> Pin<Box<dyn Future<Output = ()> + Send>> + Send>;
+
+impl Session {
+    /// Serves the connection until it closes. Later calls do nothing.
+    pub async fn run(&self, draining: watch::Receiver<bool>) {
+        let start = self.0.lock().ok().and_then(|mut start| start.take());
+        if let Some(start) = start {
+            start(draining).await;
+        }
+    }
+}
+
+/// Authenticates a handshake, and returns the response that switches protocols.
+pub async fn handle(
+    ingress: Ingress<'_>,
+    mut incoming: Incoming,
+    api: Api,
+    context: &mut RequestContext,
+) -> Result<Response<ResponseBody>, Refusal> {
+    context.operation = "websocket";
+    let (upgrade, mut response) = handshake(&mut incoming.request).ok_or(Refusal::NoWebSocket)?;
+    *incoming.request.headers_mut() = turn_headers(incoming.request.headers(), incoming.request.uri());
+    let (peer, kind) = (incoming.peer, if api == Api::Realtime { Kind::Realtime } else { Kind::Lookup });
+    let handshake = Call::new(ingress, incoming, kind).without_body();
+    let client = Client { gateway: Arc::clone(ingress.gateway), handshake, peer };
+    let provider = match api {
+        Api::Responses => client.authenticate(context).await.map(|()| None)?,
+        Api::Realtime => Some(realtime::open(&client, ingress, context).await?),
+    };
+    let max_bytes = ingress.max_body_bytes();
+    let start: Start = Box::new(move |draining| {
+        Box::pin(async move {
+            let Some(socket) = Socket::open(upgrade, &client.gateway, max_bytes, draining).await else {
+                return;
+            };
+            match provider {
+                None => responses::serve(&client, socket).await,
+                Some(provider) => Box::pin(realtime::serve(&client, socket, provider)).await,
+            }
+        })
+    });
+    response.extensions_mut().insert(Session(Arc::new(Mutex::new(Some(start)))));
+    Ok(response)
+}
+
+/// Browsers do not apply CORS to WebSocket connections, so the server must check the origin (RFC 6455, section 10.2).
+pub fn check_origin(headers: &HeaderMap) -> Result<(), Refusal> {
+    let Some(origin) = headers.get(header::ORIGIN) else { return Ok(()) };
+    let authority = origin.to_str().ok().and_then(|origin| Some(origin.split_once("://")?.1));
+    let host = headers.get(header::HOST).and_then(|host| host.to_str().ok());
+    let is_same = authority.zip(host).is_some_and(|(authority, host)| authority.eq_ignore_ascii_case(host));
+    if is_same { Ok(()) } else { Err(Refusal::ForeignOrigin) }
+}
+
+/// Returns `None` if the request is not a valid handshake (RFC 6455, section 4.2.1).
+fn handshake<B>(request: &mut Request<B>) -> Option<(OnUpgrade, Response<ResponseBody>)> {
+    let upgrade = request.extensions_mut().remove::<OnUpgrade>()?;
+    let headers = request.headers();
+    let is_valid = request.method() == Method::GET
+        && headers.get(header::UPGRADE)?.as_bytes().eq_ignore_ascii_case(b"websocket")
+        && headers.get(header::SEC_WEBSOCKET_VERSION)? == "13";
+    let key = headers.get(header::SEC_WEBSOCKET_KEY).filter(|_| is_valid)?;
+    let mut response = Response::builder()
+        .status(StatusCode::SWITCHING_PROTOCOLS)
+        .header(header::CONNECTION, "Upgrade")
+        .header(header::UPGRADE, "websocket")
+        .header(header::SEC_WEBSOCKET_ACCEPT, derive_accept_key(key.as_bytes()));
+    if subprotocols(headers).any(|protocol| protocol == "realtime") {
+        response = response.header(header::SEC_WEBSOCKET_PROTOCOL, "realtime");
+    }
+    Some((upgrade, response.body(ResponseBody::from_chunks(Vec::new())).ok()?))
+}
+
+/// The handshake's headers without those that concern the WebSocket protocol. Subprotocols and query parameters become
+/// the headers that they stand for.
+fn turn_headers(handshake: &HeaderMap, uri: &Uri) -> HeaderMap {
+    let mut headers = HeaderMap::new();
+    for (name, value) in hop::end_to_end(handshake) {
+        let is_transport = name.as_str().starts_with("sec-websocket-")
+            || name.as_str().starts_with("content-")
+            || (name == BETA_HEADER && value.as_bytes().starts_with(b"responses_websockets"));
+        if !is_transport {
+            headers.append(name, value.clone());
+        }
+    }
+    headers.insert(header::CONTENT_TYPE, HeaderValue::from_static("application/json"));
+    for protocol in subprotocols(handshake) {
+        if let Some(Ok(key)) =
+            protocol.strip_prefix(KEY_PROTOCOL).map(|key| format!("Bearer {key}").try_into())
+        {
+            headers.entry(header::AUTHORIZATION).or_insert(key);
+        } else if protocol == "openai-beta.realtime-v1" {
+            headers.insert(BETA_HEADER, HeaderValue::from_static("realtime=v1"));
+        }
+    }
+    // Azure's client for browsers sends a token this way (npm `openai`, `OpenAIRealtimeWebSocket.azure`).
+    let mut query = form_urlencoded::parse(uri.query().unwrap_or_default().as_bytes());
+    let token = query.find(|(name, _)| name.eq_ignore_ascii_case("authorization"));
+    if let Some(Ok(token)) = token.map(|(_, token)| HeaderValue::from_str(&token)) {
+        headers.entry(header::AUTHORIZATION).or_insert(token);
+    }
+    headers
+}
+
+fn subprotocols(headers: &HeaderMap) -> impl Iterator<Item = &str> {
+    let lists = headers.get_all(header::SEC_WEBSOCKET_PROTOCOL).iter().filter_map(|list| list.to_str().ok());
+    lists.flat_map(|list| list.split(',')).map(str::trim)
+}

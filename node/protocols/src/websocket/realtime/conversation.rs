@@ -1,0 +1,156 @@
+//! What the gateway knows of a session's conversation and settings: enough to size a reservation and to price its usage.
+
+use serde_json::Value;
+use tollgate_api::canonical::Usage;
+use tollgate_api::modalities::{Modalities, Tokens};
+use tollgate_api::usage_details::CallUsage;
+
+use tollgate_pipeline::driver::TurnSize;
+
+/// Base64 characters per second of 24 kHz 16-bit PCM, and of 8 kHz G.711.
+const PCM_CHARS_PER_S: u64 = 64_000;
+const G711_CHARS_PER_S: u64 = 10_667;
+const INPUT_TOKENS_PER_S: u64 = 10;
+const OUTPUT_TOKENS_PER_S: u64 = 20;
+/// The assumed tokens of an image.
+const IMAGE_TOKENS: u64 = 2_000;
+
+/// The state of a session, as its events show it.
+#[derive(Default)]
+pub(super) struct Conversation {
+    /// The model that the provider reported.
+    pub(super) model: Option<String>,
+    /// The most tokens that a response has read and written. The next one reads them again.
+    known_tokens: u64,
+    /// An upper bound on the input that no finished response has read.
+    pub(super) new_tokens: u64,
+    /// Whether the client has sent any audio.
+    pub(super) has_audio: bool,
+    /// Audio that is too short to be a token yet.
+    audio_chars: u64,
+    max_output_tokens: Option<u64>,
+    /// Whether the input and the output are G.711 instead of PCM.
+    is_g711: [bool; 2],
+    transcription_model: Option<String>,
+    is_transcribing: bool,
+    /// The number of audio items whose transcription has not ended.
+    pub(super) open_transcriptions: usize,
+    /// The usage of transcriptions that is not settled yet.
+    pub(super) transcriptions: Vec<CallUsage>,
+}
+
+impl Conversation {
+    /// The size of the next response. Its own `max_output_tokens`, a number or `inf`, replaces the session's.
+    pub(super) fn demand(&self, max_output_tokens: Option<Value>) -> TurnSize {
+        TurnSize {
+            input_tokens: self.known_tokens.saturating_add(self.new_tokens).max(1),
+            output_tokens: max_output_tokens.map_or(self.max_output_tokens, |own| own.as_u64()),
+        }
+    }
+
+    /// Counts `chars` of base64 audio input.
+    pub(super) fn add_audio(&mut self, chars: usize) {
+        let per_token = chars_per_s(self.is_g711[0]) / INPUT_TOKENS_PER_S;
+        self.has_audio = true;
+        self.audio_chars += chars as u64;
+        self.new_tokens += self.audio_chars / per_token;
+        self.audio_chars %= per_token;
+    }
+
+    /// Counts an item or a setting. Text has at most one token per byte.
+    pub(super) fn add_content(&mut self, name: &str, content: &Value) {
+        match (name, content) {
+            ("audio", Value::String(audio)) => self.add_audio(audio.len()),
+            ("image_url", Value::String(_)) => self.new_tokens += IMAGE_TOKENS,
+            (_, Value::String(text)) => self.new_tokens += (name.len() + text.len()) as u64,
+            (_, Value::Array(items)) => items.iter().for_each(|item| self.add_content("", item)),
+            (_, Value::Object(members)) => {
+                members.iter().for_each(|(name, value)| self.add_content(name, value));
+            }
+            (_, Value::Null | Value::Bool(_) | Value::Number(_)) => self.new_tokens += name.len() as u64,
+        }
+    }
+
+    pub(super) const fn output_audio_tokens(&self, chars: u64) -> u64 {
+        chars * OUTPUT_TOKENS_PER_S / chars_per_s(self.is_g711[1])
+    }
+
+    /// Records the settings in `session.created` or `session.updated`, under their current or their beta names.
+    pub(super) fn record_settings(&mut self, session: &Value) {
+        self.model = self.model.take().or_else(|| session["model"].as_str().map(str::to_owned));
+        self.max_output_tokens =
+            session["max_output_tokens"].as_u64().or(session["max_response_output_tokens"].as_u64());
+        self.is_g711 =
+            [("input", "input_audio_format"), ("output", "output_audio_format")].map(|(side, beta)| {
+                let format = session["audio"][side]["format"]["type"].as_str().or(session[beta].as_str());
+                matches!(format, Some("audio/pcmu" | "audio/pcma" | "g711_ulaw" | "g711_alaw"))
+            });
+        let model = transcription_models(session).next().map(str::to_owned);
+        self.is_transcribing = model.is_some();
+        self.transcription_model = model.or(self.transcription_model.take());
+    }
+
+    /// Records a finished response, which has read `new_tokens` of the new input.
+    pub(super) fn record_response(&mut self, usage: &Usage, new_tokens: u64) {
+        if usage.input > 0 {
+            self.known_tokens = self.known_tokens.max(usage.total);
+            self.new_tokens = self.new_tokens.saturating_sub(new_tokens);
+        }
+    }
+
+    /// Records that buffered audio has become an item.
+    pub(super) fn record_commit(&mut self) {
+        self.open_transcriptions += usize::from(self.is_transcribing);
+    }
+
+    /// Records the end of a transcription. A duration counts as audio tokens, as on `/v1/audio/transcriptions`.
+    pub(super) fn record_transcription(&mut self, usage: &Value) {
+        self.open_transcriptions = self.open_transcriptions.saturating_sub(1);
+        let by_duration = || {
+            let seconds = std::time::Duration::try_from_secs_f64(usage["seconds"].as_f64()?).ok()?.as_secs();
+            let input = seconds.saturating_add(1).saturating_mul(INPUT_TOKENS_PER_S);
+            let modalities =
+                Modalities { audio: Tokens { input, ..Tokens::default() }, ..Modalities::default() };
+            Some(CallUsage {
+                model: None,
+                usage: Usage { input, total: input, ..Usage::default() },
+                modalities,
+            })
+        };
+        let call = read_usage(usage).or_else(by_duration);
+        self.transcriptions
+            .extend(call.map(|call| CallUsage { model: self.transcription_model.clone(), ..call }));
+    }
+}
+
+/// The models that a session's settings name for transcribing its input.
+pub(super) fn transcription_models(session: &Value) -> impl Iterator<Item = &str> {
+    let settings = [&session["audio"]["input"]["transcription"], &session["input_audio_transcription"]];
+    settings.into_iter().filter_map(|settings| settings["model"].as_str())
+}
+
+/// Reads the usage of a response or a transcription. Cached tokens are part of the input.
+pub(super) fn read_usage(usage: &Value) -> Option<CallUsage> {
+    let count = |value: &Value| value.as_u64().unwrap_or(0);
+    let (input, output) = (usage["input_tokens"].as_u64()?, count(&usage["output_tokens"]));
+    let (read, written) = (&usage["input_token_details"], &usage["output_token_details"]);
+    let [audio, images] = ["audio_tokens", "image_tokens"].map(|name| Tokens {
+        input: count(&read[name]),
+        cached_input: count(&read["cached_tokens_details"][name]),
+        output: count(&written[name]),
+    });
+    let (cached_input, reasoning) = (count(&read["cached_tokens"]), count(&written["reasoning_tokens"]));
+    let usage = Usage {
+        input,
+        cached_input,
+        output,
+        reasoning,
+        total: input.saturating_add(output),
+        ..Usage::default()
+    };
+    Some(CallUsage { model: None, usage, modalities: Modalities { audio, images } })
+}
+
+const fn chars_per_s(is_g711: bool) -> u64 {
+    if is_g711 { G711_CHARS_PER_S } else { PCM_CHARS_PER_S }
+}

@@ -1,0 +1,157 @@
+//! Checks each event of the client, and admits those that lead to a response.
+
+use bytes::Bytes;
+use http::StatusCode;
+use serde_json::Value;
+use tokio_tungstenite::tungstenite::Utf8Bytes;
+use tokio_tungstenite::tungstenite::protocol::frame::coding::CloseCode;
+
+use super::Session;
+use super::conversation::transcription_models;
+use super::turn::Turn;
+use crate::websocket::event::{Failure, Object, invalid};
+use tollgate_pipeline::driver::{Cleared, TurnSize};
+use tollgate_pipeline::refusal::Refusal;
+
+/// The max number of requested and running responses in one session.
+const MAX_TURNS: usize = 32;
+/// A standby reservation covers this much input that has not arrived yet: one minute of audio.
+const STANDBY_TOKENS: u64 = 600;
+
+/// What to send to the provider.
+pub(super) enum Forward {
+    Event(Cleared, String),
+    /// A closing session lets the client only stop a response.
+    Cancel(Option<String>),
+}
+
+impl Session<'_> {
+    /// Returns what the provider gets.
+    pub(super) async fn on_client_event(&mut self, text: &Utf8Bytes) -> Result<Forward, Failure> {
+        let (kind, mut event) = Object::parse_event(text).map_err(|refusal| self.refuse(refusal))?;
+        let (event_id, text): (Value, Bytes) =
+            (event.get("event_id").unwrap_or_default(), text.clone().into());
+        let cleared = match &*kind {
+            "response.cancel" if self.ending.is_some() => {
+                return Ok(Forward::Cancel(event.get("response_id")));
+            }
+            // The error that ends the connection is already waiting, so the client does not get this one.
+            _ if self.ending.is_some() => {
+                Err(Failure::with_code(StatusCode::SERVICE_UNAVAILABLE, "closing", "")
+                    .closing(CloseCode::Away))
+            }
+            "response.create" => self.on_create(&mut event, text, event_id.clone()).await,
+            _ => self.on_other(&kind, &mut event, text).await,
+        };
+        cleared.map(|cleared| Forward::Event(cleared, event.to_json())).map_err(|mut failure| {
+            failure.event["error"]["event_id"] = event_id;
+            failure
+        })
+    }
+
+    /// Handles an event that requests no response.
+    async fn on_other(&mut self, kind: &str, event: &mut Object, text: Bytes) -> Result<Cleared, Failure> {
+        let (mut context, config) = (self.context(), self.client.gateway.config.latest());
+        let cleared = match self
+            .link
+            .clear(self.client.ingress(&config), &self.client.handshake, text, &mut context)
+            .await
+        {
+            Ok(cleared) => cleared,
+            Err(refusal) => return Err(Failure::of_turn(refusal, context)),
+        };
+        context.discard();
+        match kind {
+            "input_audio_buffer.append" => {
+                self.conversation.add_audio(event.raw("audio").map_or(0, str::len));
+                self.reserve_standby().await?;
+            }
+            "input_audio_buffer.commit" => self.reserve_standby().await?,
+            "session.update" | "transcription_session.update" => self.on_update(event)?,
+            _ => self.conversation.add_content("", &event.get("item").unwrap_or_default()),
+        }
+        Ok(cleared)
+    }
+
+    async fn on_create(
+        &mut self,
+        event: &mut Object,
+        text: Bytes,
+        event_id: Value,
+    ) -> Result<Cleared, Failure> {
+        if self.turns.len() >= MAX_TURNS {
+            let message = format!("a session can have at most {MAX_TURNS} unfinished responses");
+            return Err(Failure::with_code(StatusCode::TOO_MANY_REQUESTS, "too_many_responses", message));
+        }
+        let mut response = self.settings(event, "response")?;
+        let earlier_tokens = self.conversation.new_tokens;
+        self.conversation.add_content("", &event.get("response").unwrap_or_default());
+        let demand = self.conversation.demand(response.get("max_output_tokens"));
+        // The response's own instructions and input do not stay in the conversation.
+        self.conversation.new_tokens = earlier_tokens;
+        self.standby.take().into_iter().for_each(Turn::release);
+        let (mut turn, cleared) = self.admit(demand, text).await?;
+        if let Some(max_output) = turn.start() {
+            response.set("max_output_tokens", &max_output);
+        }
+        let reads_conversation = response.raw("input").is_none();
+        (turn.new_tokens, turn.client_event_id) =
+            (if reads_conversation { earlier_tokens } else { 0 }, event_id);
+        // The provider's errors name this ID. The client's own need not be unique.
+        event.set("event_id", &turn.call.context().request_id());
+        event.set("response", &response);
+        self.turns.push(turn);
+        Ok(cleared)
+    }
+
+    fn on_update(&mut self, event: &mut Object) -> Result<(), Failure> {
+        let session = self.settings(event, "session")?;
+        event.set("session", &session);
+        let session: Value = event
+            .get("session")
+            .ok_or_else(|| self.refuse(invalid("session", "`session` is nested too deeply")))?;
+        for model in transcription_models(&session) {
+            self.link.authorize_model(model).map_err(|refusal| self.refuse(refusal))?;
+        }
+        self.conversation.add_content("", &session);
+        Ok(())
+    }
+
+    /// Returns the settings in the member `name` without `model`, which must be the session's.
+    fn settings(&self, event: &Object, name: &str) -> Result<Object, Failure> {
+        let settings = event.raw(name).map_or_else(|| Some(Object::default()), |_| event.get(name));
+        let mut settings =
+            settings.ok_or_else(|| self.refuse(invalid(name, format!("`{name}` must be an object"))))?;
+        let known =
+            [Some(self.link.model()), Some(self.link.backend_model()), self.conversation.model.as_deref()];
+        let is_known = settings.get::<String>("model").is_some_and(|model| known.contains(&Some(&*model)));
+        if settings.raw("model").is_some() && !is_known {
+            let message = format!(
+                "this session's model is `{}`; open a new connection to change it",
+                self.link.model()
+            );
+            return Err(self.refuse(invalid(&format!("{name}.model"), message)));
+        }
+        settings.remove("model");
+        Ok(settings)
+    }
+
+    /// Makes sure that a reservation covers the audio so far. A refusal ends the session, because audio cannot wait.
+    async fn reserve_standby(&mut self) -> Result<(), Failure> {
+        let demand = self.conversation.demand(None);
+        let covers = |standby: &Turn| standby.demand.input_tokens >= demand.input_tokens;
+        // A second reservation would count twice toward a concurrency limit.
+        if !self.turns.is_empty() || self.standby.as_ref().is_some_and(covers) {
+            return Ok(());
+        }
+        self.standby.take().into_iter().for_each(Turn::release);
+        let demand = TurnSize { input_tokens: demand.input_tokens.saturating_add(STANDBY_TOKENS), ..demand };
+        let standby = self.admit(demand, Bytes::new()).await.map(|(turn, _)| turn);
+        self.standby = Some(standby.map_err(|failure| failure.closing(CloseCode::Policy))?);
+        Ok(())
+    }
+
+    fn refuse(&self, refusal: Refusal) -> Failure {
+        Failure::of_turn(refusal, self.context())
+    }
+}

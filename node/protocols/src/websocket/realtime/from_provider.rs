@@ -1,0 +1,128 @@
+//! Meters the provider's events, and settles each response when it ends.
+
+use bytes::Bytes;
+use serde_json::Value;
+use tokio_tungstenite::tungstenite::Utf8Bytes;
+use tokio_tungstenite::tungstenite::protocol::frame::coding::CloseCode;
+use tollgate_api::canonical::Usage;
+use tollgate_api::usage_details::CallUsage;
+use tollgate_telemetry::context::EndReason;
+
+use super::conversation::read_usage;
+use super::turn::{Turn, response_stats};
+use super::{End, Session};
+use tollgate_pipeline::driver::TurnSize;
+
+impl Session<'_> {
+    /// Returns the event for the client.
+    pub(super) async fn on_provider_event(&mut self, mut text: Utf8Bytes) -> Result<Utf8Bytes, End> {
+        // An event that cannot be read might carry usage.
+        let mut event: Value = serde_json::from_str(&text).map_err(|_| End::ProviderFailed)?;
+        let response_id =
+            event["response"]["id"].as_str().or(event["response_id"].as_str()).unwrap_or_default();
+        match event["type"].as_str().unwrap_or_default() {
+            "session.created" | "session.updated" | "transcription_session.updated" => {
+                self.conversation.record_settings(&event["session"]);
+            }
+            "response.created" => _ = self.turn_of(response_id).await?,
+            "response.done" if self.refused.iter().any(|id| id == response_id) => {
+                self.refused.retain(|id| id != response_id);
+                self.charge_unreserved(read_usage(&event["response"]["usage"]));
+            }
+            "response.done" => {
+                let index = self.turn_of(response_id).await?;
+                let (turn, reported) = (self.turns.remove(index), read_usage(&event["response"]["usage"]));
+                if let Some(reported) = &reported {
+                    self.conversation.record_response(&reported.usage, turn.new_tokens);
+                }
+                let end = if turn.call.context().is_abandoned {
+                    EndReason::ClientGone
+                } else {
+                    EndReason::Complete
+                };
+                turn.settle(reported, &mut self.conversation, end);
+            }
+            "input_audio_buffer.committed" => self.conversation.record_commit(),
+            "conversation.item.input_audio_transcription.completed"
+            | "conversation.item.input_audio_transcription.failed" => {
+                self.conversation.record_transcription(&event["usage"]);
+            }
+            "error" => {
+                let is_cause = |turn: &Turn| {
+                    turn.response_id.is_none()
+                        && event["error"]["event_id"] == turn.call.context().request_id()
+                };
+                if let Some(index) = self.turns.iter().position(is_cause) {
+                    let mut turn = self.turns.remove(index);
+                    event["error"]["event_id"] = turn.client_event_id.take();
+                    text = event.to_string().into();
+                    turn.reject();
+                }
+            }
+            kind => {
+                let turn =
+                    self.turns.iter_mut().find(|turn| turn.response_id.as_deref() == Some(response_id));
+                if let Some((turn, delta)) = turn.zip(event["delta"].as_str())
+                    && turn.observe(kind, delta, &self.conversation)
+                {
+                    self.link.cancel(Some(response_id)).await?;
+                }
+            }
+        }
+        self.settle_transcriptions().await?;
+        Ok(text)
+    }
+
+    /// Settles transcriptions as a request of their own, unless a response will take them.
+    pub(super) async fn settle_transcriptions(&mut self) -> Result<(), End> {
+        if !self.conversation.transcriptions.is_empty() && self.turns.is_empty() {
+            let mut turn = self.unrequested_turn(TurnSize::SMALLEST).await?;
+            turn.call.context_mut().operation = "realtime_transcription";
+            turn.settle(Some(CallUsage::default()), &mut self.conversation, EndReason::Complete);
+        }
+        Ok(())
+    }
+
+    /// Charges a response or transcriptions that could not be admitted. Without `reported` usage, the input is estimated.
+    pub(super) fn charge_unreserved(&mut self, reported: Option<CallUsage>) {
+        let input = self.conversation.demand(None).input_tokens;
+        let estimate =
+            CallUsage { usage: Usage { input, total: input, ..Usage::default() }, ..CallUsage::default() };
+        let stats = response_stats(reported, estimate, &mut self.conversation);
+        if let Some(payer) = self.payer.clone() {
+            payer.charge(stats);
+        }
+    }
+
+    /// The index of a response's turn. A new response belongs to the oldest request, if there is one.
+    async fn turn_of(&mut self, response_id: &str) -> Result<usize, End> {
+        let find = |id| self.turns.iter().position(|turn| turn.response_id.as_deref() == id);
+        let index = if let Some(index) = find(Some(response_id)).or_else(|| find(None)) {
+            index
+        } else {
+            let turn = self.unrequested_turn(self.conversation.demand(None)).await;
+            if turn.is_err() {
+                self.refused.push(response_id.to_owned());
+                let _the_session_ends_anyway = self.link.cancel(Some(response_id)).await;
+            }
+            let mut turn = turn?;
+            turn.new_tokens = self.conversation.new_tokens;
+            self.turns.push(turn);
+            self.turns.len() - 1
+        };
+        self.turns[index].response_id = Some(response_id.to_owned());
+        Ok(index)
+    }
+
+    /// Starts a turn for work that the provider has begun by itself. The session ends if it is refused.
+    async fn unrequested_turn(&mut self, demand: TurnSize) -> Result<Turn, End> {
+        let turn = match self.standby.take() {
+            Some(standby) => Ok(standby),
+            None => self.admit(demand, Bytes::new()).await.map(|(turn, _)| turn),
+        };
+        let mut turn = turn.map_err(|failure| End::Local(Some(failure.closing(CloseCode::Policy))))?;
+        turn.cancel_at_tokens = turn.start();
+        turn.demand.input_tokens = demand.input_tokens;
+        Ok(turn)
+    }
+}

@@ -1,0 +1,50 @@
+//! Reads the model and the protocol version from a session's handshake, and connects it to a backend.
+
+use bytes::Bytes;
+use tollgate_api::objects::routes::RealtimeProtocol;
+use tollgate_telemetry::context::RequestContext;
+
+use crate::websocket::BETA_HEADER;
+use crate::websocket::client::Client;
+use crate::websocket::event::invalid;
+use tollgate_pipeline::call::{Call, Ingress};
+use tollgate_pipeline::driver::{RealtimeLink, session_content};
+use tollgate_pipeline::refusal::Refusal;
+
+pub(super) const OPERATION: &str = "realtime";
+
+/// Connects the client to a backend.
+pub(crate) async fn open(
+    client: &Client,
+    ingress: Ingress<'_>,
+    context: &mut RequestContext,
+) -> Result<RealtimeLink, Refusal> {
+    let mut call = client.handshake.without_body();
+    call.set_content(session_content(&requested_model(&client.handshake)?, Bytes::new()))?;
+    context.original_model.clone_from(&call.peek.model);
+    ingress.authorize(call, context).await?.connect(protocol(&client.handshake), context).await
+}
+
+/// Azure's SDKs name the model `deployment`.
+fn requested_model(handshake: &Call) -> Result<String, Refusal> {
+    let query = form_urlencoded::parse(handshake.uri.query().unwrap_or_default().as_bytes());
+    let find = |wanted: &str| { query }.find(|(name, _)| name == wanted).map(|(_, value)| value.into_owned());
+    if let Some(name) = ["call_id", "intent"].into_iter().find(|name| find(name).is_some()) {
+        return Err(invalid(name, format!("the query parameter `{name}` is not supported")));
+    }
+    find("model")
+        .or_else(|| find("deployment"))
+        .ok_or_else(|| invalid("model", "the query parameter `model` is required"))
+}
+
+/// A client chooses the preview with OpenAI's beta header, or with Azure's dated path.
+fn protocol(Call { headers, uri, .. }: &Call) -> RealtimeProtocol {
+    let mut betas = headers.get_all(BETA_HEADER).iter().filter_map(|list| list.to_str().ok());
+    let is_dated = !uri.path().contains("/v1/")
+        && uri.query().unwrap_or_default().split('&').any(|pair| pair.starts_with("api-version="));
+    if is_dated || betas.any(|list| list.contains("realtime=v1")) {
+        RealtimeProtocol::Preview
+    } else {
+        RealtimeProtocol::Current
+    }
+}

@@ -1,0 +1,225 @@
+//! OpenAI's Realtime API. Events are relayed between the client and one backend, and each response is a turn.
+//!
+//! ```text
+//! response.create ─▶ reserve ─▶ requested ─┐
+//! audio ──────────▶ reserve ─▶ standby ────┴▶ response.created ─▶ response.done ─▶ settle
+//! ```
+//!
+//! The provider starts a response by itself when speech ends. So audio is forwarded only while a reservation is held.
+
+mod conversation;
+mod from_client;
+mod from_provider;
+mod link;
+mod turn;
+
+use std::time::Duration;
+
+use bytes::Bytes;
+use futures_util::{SinkExt as _, StreamExt as _};
+use http::StatusCode;
+use tokio::time::timeout;
+use tokio_tungstenite::tungstenite::Message;
+use tokio_tungstenite::tungstenite::protocol::CloseFrame;
+use tokio_tungstenite::tungstenite::protocol::frame::coding::CloseCode;
+use tollgate_api::usage_details::CallUsage;
+use tollgate_telemetry::context::{EndReason, RequestContext};
+
+use super::client::Client;
+use super::event::Failure;
+use super::socket::{Input, Socket};
+use conversation::Conversation;
+use from_client::Forward;
+pub(super) use link::open;
+use tollgate_pipeline::driver::{Cleared, LinkLost, RealtimeLink, TurnSize};
+use tollgate_pipeline::jobs::unreserved::Payer;
+use tollgate_pipeline::refusal::Refusal;
+use turn::Turn;
+
+/// The max time for the provider's reaction to `response.create`.
+const PROVIDER_TIMEOUT: Duration = Duration::from_secs(30);
+/// How long the provider has to report the usage of the responses that are cancelled when a session ends.
+const USAGE_TIMEOUT: Duration = Duration::from_secs(5);
+
+struct Session<'a> {
+    client: &'a Client,
+    link: RealtimeLink,
+    conversation: Conversation,
+    /// The responses that are requested or running, oldest first.
+    turns: Vec<Turn>,
+    /// The reservation for a response that the provider may start.
+    standby: Option<Turn>,
+    /// The responses that the provider started, that were refused, and whose usage has not arrived yet.
+    refused: Vec<String>,
+    /// Who pays for those: the payer of the last turn.
+    payer: Option<Payer>,
+    /// The error that closes the connection when no turn runs any more.
+    ending: Option<Failure>,
+}
+
+/// Why a session ends.
+enum End {
+    /// The client left, or the gateway closes the connection with this error.
+    Local(Option<Failure>),
+    ProviderClosed(Option<CloseFrame>),
+    ProviderFailed,
+}
+
+impl From<LinkLost> for End {
+    fn from(_: LinkLost) -> Self {
+        Self::ProviderFailed
+    }
+}
+
+/// Serves a session until either side closes it.
+pub(super) async fn serve(client: &Client, mut socket: Socket, link: RealtimeLink) {
+    let (conversation, turns, refused, payer) = Default::default();
+    let mut session =
+        Session { client, link, conversation, turns, standby: None, refused, payer, ending: None };
+    let end = loop {
+        if let Err(end) = session.step(&mut socket).await {
+            break end;
+        }
+    };
+    let reason = if matches!(end, End::Local(_)) { EndReason::ClientGone } else { EndReason::UpstreamClosed };
+    let close = async {
+        match end {
+            End::Local(failure) => socket.close(failure).await,
+            End::ProviderClosed(frame) => socket.close_with(frame).await,
+            End::ProviderFailed => {
+                let message = "the connection to the backend was lost";
+                let failure = Failure::with_code(StatusCode::BAD_GATEWAY, "upstream_error", message);
+                socket.close(Some(failure.closing(CloseCode::Error))).await;
+            }
+        }
+    };
+    tokio::join!(close, session.finish(reason));
+}
+
+impl Session<'_> {
+    /// Handles one message or tick.
+    async fn step(&mut self, socket: &mut Socket) -> Result<(), End> {
+        if self.turns.is_empty() && self.ending.is_some() {
+            return Err(End::Local(self.ending.take()));
+        }
+        tokio::select! {
+            message = self.link.next() => match message? {
+                Message::Text(text) => socket.send(self.on_provider_event(text).await?).await,
+                Message::Ping(_) | Message::Pong(_) | Message::Frame(_) => {}
+                Message::Close(frame) => return Err(End::ProviderClosed(frame)),
+                Message::Binary(_) => return Err(End::ProviderFailed),
+            },
+            input = socket.next() => match input {
+                Input::Text(text, _permit) => match self.on_client_event(&text).await {
+                    Ok(Forward::Event(cleared, event)) => self.link.send(cleared, event).await?,
+                    Ok(Forward::Cancel(id)) => self.link.cancel(id.as_deref()).await?,
+                    Err(failure) if failure.close.is_some() => _ = self.ending.get_or_insert(failure),
+                    Err(failure) => socket.send(failure.event.to_string()).await,
+                },
+                Input::Tick => self.check(socket).await?,
+                Input::Ending(failure) => _ = self.ending.get_or_insert(failure),
+                Input::Gone(failure) => return Err(End::Local(failure)),
+            },
+        }
+        Ok(())
+    }
+
+    /// Ends a session that is idle, or that the client could no longer open.
+    async fn check(&mut self, socket: &mut Socket) -> Result<(), End> {
+        socket.keep_alive().await;
+        if let Some(failure) = socket.idle_failure() {
+            return Err(End::Local(Some(failure)));
+        }
+        let is_ignored = |turn: &mut Turn| {
+            turn.response_id.is_none() && turn.call.context().started.elapsed() > PROVIDER_TIMEOUT
+        };
+        self.turns.extract_if(.., is_ignored).for_each(Turn::reject);
+        if self.ending.is_none() && socket.is_check_due() {
+            let mut context = self.context();
+            match self.authorize(Bytes::new(), &mut context).await {
+                Ok(_)
+                | Err(
+                    Refusal::JwksUnavailable { .. } | Refusal::ExternalAuthFailed { .. } | Refusal::Full(_),
+                ) => context.discard(),
+                Err(refusal) => {
+                    self.ending = Some(Failure::of_turn(refusal, context).closing(CloseCode::Policy));
+                }
+            }
+        }
+        Ok(())
+    }
+
+    /// The context of one turn or event.
+    fn context(&self) -> RequestContext {
+        let mut context = self.client.context(link::OPERATION);
+        self.link.model().clone_into(&mut context.original_model);
+        context
+    }
+
+    async fn authorize(&mut self, event: Bytes, context: &mut RequestContext) -> Result<Cleared, Refusal> {
+        let config = self.client.gateway.config.latest();
+        self.link.authorize(self.client.ingress(&config), &self.client.handshake, event, context).await
+    }
+
+    /// Reserves for one response. `event` is empty unless the client has asked for it.
+    async fn admit(&mut self, demand: TurnSize, event: Bytes) -> Result<(Turn, Cleared), Failure> {
+        let mut context = self.context();
+        context.request_bytes = event.len();
+        let admitted = async {
+            let cleared = self.authorize(event, &mut context).await?;
+            Ok((self.link.admit(&cleared, demand, &mut context).await?, cleared))
+        };
+        let (call, cleared) = admitted.await.map_err(|refusal| Failure::of_turn(refusal, context))?;
+        self.payer = call.payer(&self.client.gateway);
+        Ok((Turn::new(call, demand), cleared))
+    }
+
+    /// Settles every turn: with the provider's usage if it still arrives, and otherwise with an estimate.
+    async fn finish(mut self, reason: EndReason) {
+        if reason == EndReason::ClientGone {
+            let _estimated_below = timeout(USAGE_TIMEOUT, self.read_final_usage()).await;
+        }
+        for turn in std::mem::take(&mut self.turns) {
+            turn.settle(None, &mut self.conversation, reason);
+        }
+        for _ in std::mem::take(&mut self.refused) {
+            self.charge_unreserved(None);
+        }
+        if self.settle_transcriptions().await.is_err() {
+            self.charge_unreserved(Some(CallUsage::default()));
+        }
+        self.standby.take().into_iter().for_each(Turn::release);
+        self.link.close().await;
+    }
+
+    async fn read_final_usage(&mut self) -> Result<(), End> {
+        // Audio that the provider is still processing can start a response. Events are handled in order, so the reply
+        // to this one shows that none is left.
+        let mut has_audio = self.conversation.has_audio;
+        if has_audio {
+            self.link.clear_audio().await?;
+        }
+        while has_audio
+            || self.turns.len() + self.refused.len() > 0
+            || self.conversation.open_transcriptions > 0
+        {
+            while let Some(turn) = self
+                .turns
+                .iter_mut()
+                .find(|turn| turn.response_id.is_some() && !turn.call.context().is_abandoned)
+            {
+                turn.call.context_mut().is_abandoned = true;
+                let id = turn.response_id.clone().unwrap_or_default();
+                self.link.cancel(Some(&id)).await?;
+            }
+            if let Message::Text(text) = self.link.next().await? {
+                has_audio &= !text.contains("\"input_audio_buffer.cleared\"");
+                // A refusal does not stop the reading, because the session is already ending.
+                if matches!(self.on_provider_event(text).await, Err(End::ProviderFailed)) {
+                    return Err(End::ProviderFailed);
+                }
+            }
+        }
+        Ok(())
+    }
+}

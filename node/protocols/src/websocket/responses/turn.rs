@@ -1,0 +1,177 @@
+//! Runs one `response.create` through the pipeline, and turns its server-sent events into messages.
+
+use std::sync::Arc;
+
+use http::{Response, StatusCode};
+use http_body_util::BodyExt as _;
+use serde_json::json;
+use tokio::sync::mpsc;
+use tollgate_api::error::ApiError;
+use tollgate_runtime::clock;
+use tollgate_telemetry::context::RequestContext;
+
+use super::history::{Conversation, History, LOCAL_PREFIX, PREVIOUS};
+use super::{Create, Lane, OPERATION};
+use crate::websocket::client::Client;
+use crate::websocket::event::{Failure, Object};
+use tollgate_pipeline::ResponseBody;
+use tollgate_pipeline::refusal::Refusal;
+
+/// What a turn reports to its connection.
+pub(super) enum Output {
+    Event(String),
+    /// Precedes the event that lets the client continue from it.
+    History(History),
+    /// The turn has failed to continue the response with this ID.
+    Evict(Lane, String),
+    Ended(Lane, Option<Failure>),
+}
+
+/// A running turn.
+pub(super) struct Turn<'a> {
+    client: &'a Client,
+    lane: Lane,
+    outputs: mpsc::Sender<Output>,
+    /// Taken when the response ends.
+    conversation: Option<Conversation>,
+    may_be_stored: bool,
+    has_succeeded: bool,
+    items: Vec<Object>,
+    /// What the client is told if the stream has no final event. None after that event.
+    failure: Option<Failure>,
+}
+
+impl<'a> Turn<'a> {
+    pub(super) fn new(client: &'a Client, lane: Lane, outputs: mpsc::Sender<Output>) -> Self {
+        let message = "the backend's stream ended before the response did";
+        let failure = Some(Failure::with_code(StatusCode::BAD_GATEWAY, "upstream_error", message));
+        Self {
+            client,
+            lane,
+            outputs,
+            conversation: None,
+            may_be_stored: false,
+            has_succeeded: false,
+            items: Vec::new(),
+            failure,
+        }
+    }
+
+    pub(super) async fn run(mut self, create: Create, previous: Option<Arc<History>>) {
+        let mut context = self.client.context(OPERATION);
+        let continued: Option<String> = create.request.get(PREVIOUS);
+        let failure = match self.start(create, previous, &mut context).await {
+            Ok(response) => {
+                self.relay(context.finish(response).into_body()).await;
+                self.failure.take()
+            }
+            Err(refusal) => Some(Failure::of_turn(refusal, context)),
+        };
+        if let Some(id) = continued.filter(|_| !self.has_succeeded) {
+            self.send(Output::Evict(self.lane.clone(), id)).await;
+        }
+        self.send(Output::Ended(self.lane.clone(), failure)).await;
+    }
+
+    async fn start(
+        &mut self,
+        mut create: Create,
+        previous: Option<Arc<History>>,
+        context: &mut RequestContext,
+    ) -> Result<Response<ResponseBody>, Refusal> {
+        let request = &mut create.request;
+        let is_warmup = request.get("generate") == Some(false);
+        request.remove("generate");
+        self.may_be_stored = !is_warmup && request.get("store") != Some(false);
+        self.conversation = Some(Conversation::expand(request, previous.as_deref())?);
+        let (body, stored_id) = (request.to_json().into(), request.get::<String>(PREVIOUS));
+        drop((create, previous));
+
+        let authorized = self.client.authorize(body, context).await?;
+        if is_warmup {
+            context.operation = "responses_warmup";
+            return Ok(warmup_response(&authorized.call().peek.model));
+        }
+        authorized.admit(context).await?.call_model(context).await.map_err(|refusal| {
+            // A client that has reconnected sends its history again only after this error.
+            let is_missing = matches!(&refusal, Refusal::Untranslatable(error) if error.param.as_deref() == Some(PREVIOUS))
+                || matches!(refusal, Refusal::Upstream { status: StatusCode::NOT_FOUND, .. });
+            stored_id.filter(|_| is_missing).map_or(refusal, |id| Refusal::unknown_object(&id, Some(PREVIOUS)))
+        })
+    }
+
+    /// Reads the body to its end, which settles the turn. The pipeline limits the size of an event.
+    async fn relay(&mut self, mut body: ResponseBody) {
+        let (mut line, mut data) = (Vec::new(), Vec::new());
+        while let Some(Ok(frame)) = body.frame().await {
+            let Ok(chunk) = frame.into_data() else { continue };
+            for part in chunk.split_inclusive(|byte| *byte == b'\n') {
+                line.extend_from_slice(part);
+                if !line.ends_with(b"\n") {
+                    continue;
+                }
+                if let Some(more) = line.strip_prefix(b"data:") {
+                    data.extend_from_slice(more);
+                } else if line.trim_ascii().is_empty() {
+                    self.on_event(&std::mem::take(&mut data)).await;
+                }
+                line.clear();
+            }
+        }
+    }
+
+    async fn on_event(&mut self, data: &[u8]) {
+        let Ok(mut event) = serde_json::from_slice::<Object>(data) else { return };
+        if self.failure.is_none() {
+            return; // The client would take it for an event of its next turn.
+        }
+        match event.get::<String>("type").as_deref() {
+            // A turn has one final event, and `response.failed` may follow.
+            Some("error") | None => return self.failure = Some(Failure::new(&ApiError::from_event(data))),
+            Some("response.output_item.done") => self.items.extend(event.get::<Object>("item")),
+            Some("response.completed" | "response.incomplete") => {
+                (self.failure, self.has_succeeded) = (None, true);
+                if let Some(history) = event.get("response").and_then(|response| self.history(&response)) {
+                    self.send(Output::History(history)).await;
+                }
+            }
+            Some("response.failed") => self.failure = None,
+            Some(_) => {}
+        }
+        if let Some(lane) = &self.lane {
+            event.set("stream_id", lane);
+        }
+        self.send(Output::Event(event.to_json())).await;
+    }
+
+    /// Returns `None` if the provider has stored the response.
+    fn history(&mut self, response: &Object) -> Option<History> {
+        let is_stored = self.may_be_stored && response.get("store") != Some(false);
+        let mut conversation = self.conversation.take().filter(|_| !is_stored)?;
+        let items = std::mem::take(&mut self.items);
+        conversation.extend(if items.is_empty() {
+            response.get("output").unwrap_or_default()
+        } else {
+            items
+        });
+        conversation.into_history(self.lane.clone(), response.get("id")?, &self.client.handshake.memory)
+    }
+
+    async fn send(&self, output: Output) {
+        let _the_connection_outlives_its_turns = self.outputs.send(output).await;
+    }
+}
+
+/// The stream for `generate: false`: an empty response that a later turn can continue.
+fn warmup_response(model: &str) -> Response<ResponseBody> {
+    let id = format!("{LOCAL_PREFIX}{:032x}", rand::random::<u128>());
+    let now_s = clock::unix_ms() / 1_000;
+    let mut response = tollgate_api::exchange::empty_response(&id, model, now_s);
+    let events = [(0, "response.created", "in_progress"), (1, "response.completed", "completed")];
+    let events = events.map(|(number, kind, status)| {
+        response["status"] = status.into();
+        response["completed_at"] = (status == "completed").then_some(now_s).into();
+        format!("data: {}\n\n", json!({"type": kind, "sequence_number": number, "response": response})).into()
+    });
+    Response::new(ResponseBody::from_chunks(events.into()))
+}

@@ -1,0 +1,256 @@
+//! The client's side of a connection: its messages within the size and memory limits, its timers, and the drain signal.
+
+use std::io;
+use std::pin::Pin;
+use std::sync::Arc;
+use std::task::{Context, Poll, ready};
+use std::time::{Duration, Instant};
+
+use futures_util::{SinkExt as _, StreamExt as _};
+use http::StatusCode;
+use hyper::upgrade::{OnUpgrade, Upgraded};
+use hyper_util::rt::TokioIo;
+use tokio::io::{AsyncRead, AsyncWrite, AsyncWriteExt as _, ReadBuf};
+use tokio::sync::watch;
+use tokio::time::{Interval, MissedTickBehavior, interval, timeout};
+use tokio_tungstenite::WebSocketStream;
+use tokio_tungstenite::tungstenite::protocol::frame::coding::CloseCode;
+use tokio_tungstenite::tungstenite::protocol::{CloseFrame, Role, WebSocketConfig};
+use tokio_tungstenite::tungstenite::{Error, Message, Utf8Bytes};
+
+use super::event::Failure;
+use tollgate_pipeline::gateway::Gateway;
+use tollgate_pipeline::pools::{Full, Permit, Resource, Shortage};
+use tollgate_pipeline::refusal::Refusal;
+
+const TICK: Duration = Duration::from_secs(1);
+/// The time between two checks of a credential, which can expire without a change of the configuration.
+const EXPIRY_INTERVAL: Duration = Duration::from_secs(20);
+/// Below the common idle timeout of proxies, which is 30 s.
+const PING_INTERVAL: Duration = Duration::from_secs(20);
+/// The idle timeout is this many client timeouts, because a connection stays open while its user reads or thinks.
+const IDLE_FACTOR: u32 = 10;
+const CLOSE_TIMEOUT: Duration = Duration::from_secs(5);
+const READ_BUFFER_BYTES: usize = 16 * 1024;
+
+/// An open connection to a client.
+pub(super) struct Socket {
+    stream: WebSocketStream<CountedIo>,
+    gateway: Arc<Gateway>,
+    max_bytes: usize,
+    /// None once the drain has been reported.
+    draining: Option<watch::Receiver<bool>>,
+    ticks: Interval,
+    last_message: Instant,
+    last_write: Instant,
+    /// The configuration revision and the time of the last check of the credential.
+    checked: (Option<u64>, Instant),
+}
+
+/// What happened on the client's side.
+pub(super) enum Input {
+    /// A message, and the permit for its memory.
+    Text(Utf8Bytes, Permit),
+    /// A second has passed.
+    Tick,
+    /// The connection must close once its running turns have ended.
+    Ending(Failure),
+    /// Nothing more can be read. The client may still be told why.
+    Gone(Option<Failure>),
+}
+
+impl Socket {
+    /// Returns `None` if the client disconnected during the handshake.
+    pub(super) async fn open(
+        upgrade: OnUpgrade,
+        gateway: &Arc<Gateway>,
+        max_bytes: usize,
+        draining: watch::Receiver<bool>,
+    ) -> Option<Self> {
+        let io = TokioIo::new(timeout(CLOSE_TIMEOUT, upgrade).await.ok()?.ok()?);
+        let (permit, max_counted) =
+            (gateway.body_memory.empty_permit(), max_bytes.saturating_mul(2) + 2 * READ_BUFFER_BYTES);
+        let io = CountedIo { io, permit, max_counted, is_broken: false };
+        let config = WebSocketConfig::default()
+            .read_buffer_size(READ_BUFFER_BYTES)
+            .max_message_size(Some(max_bytes))
+            .max_frame_size(Some(max_bytes));
+        let stream = WebSocketStream::from_raw_socket(io, Role::Server, Some(config)).await;
+        let (mut ticks, now) = (interval(TICK), Instant::now());
+        ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
+        let (gateway, draining, checked) = (Arc::clone(gateway), Some(draining), (None, now));
+        Some(Self {
+            stream,
+            gateway,
+            max_bytes,
+            draining,
+            ticks,
+            last_message: now,
+            last_write: now,
+            checked,
+        })
+    }
+
+    /// Cancel safe.
+    pub(super) async fn next(&mut self) -> Input {
+        loop {
+            let message = tokio::select! {
+                biased;
+                () = drain(&mut self.draining) => {
+                    let message = "this node is shutting down; open a new connection";
+                    let failure = Failure::with_code(StatusCode::SERVICE_UNAVAILABLE, "server_shutting_down", message);
+                    return Input::Ending(failure.closing(CloseCode::Away));
+                }
+                _ = self.ticks.tick() => return Input::Tick,
+                message = self.stream.next() => message,
+            };
+            match message {
+                Some(Ok(Message::Text(text))) => {
+                    self.last_message = Instant::now();
+                    let empty = self.gateway.body_memory.empty_permit();
+                    return Input::Text(text, std::mem::replace(&mut self.stream.get_mut().permit, empty));
+                }
+                Some(Ok(Message::Ping(_) | Message::Pong(_) | Message::Frame(_))) => {}
+                Some(Ok(Message::Binary(_))) => {
+                    let message = "expected a text message, got a binary one";
+                    let failure = Failure::with_code(StatusCode::BAD_REQUEST, "invalid_frame", message);
+                    return Input::Gone(Some(failure.closing(CloseCode::Unsupported)));
+                }
+                Some(Ok(Message::Close(_))) | None => return Input::Gone(None),
+                Some(Err(error)) => return Input::Gone(Some(self.explain(&error))),
+            }
+        }
+    }
+
+    /// A failed write is not reported, because the next read fails too.
+    pub(super) async fn send(&mut self, text: impl Into<Utf8Bytes>) {
+        self.last_message = Instant::now();
+        self.write(Message::Text(text.into())).await;
+    }
+
+    /// Sends a ping if nothing has been sent for a while.
+    pub(super) async fn keep_alive(&mut self) {
+        if self.last_write.elapsed() >= PING_INTERVAL {
+            self.write(Message::Ping(bytes::Bytes::new())).await;
+        }
+    }
+
+    /// Returns the error that closes the connection if it has had no message for too long.
+    pub(super) fn idle_failure(&self) -> Option<Failure> {
+        let limit = self.gateway.limits.client_timeout.saturating_mul(IDLE_FACTOR);
+        (self.last_message.elapsed() >= limit).then(|| {
+            let message = format!("the connection was idle for {} s; open a new one", limit.as_secs());
+            Failure::with_code(StatusCode::REQUEST_TIMEOUT, "idle_timeout", message)
+                .closing(CloseCode::Normal)
+        })
+    }
+
+    /// Whether the client should be authenticated again now.
+    pub(super) fn is_check_due(&mut self) -> bool {
+        let revision = Some(self.gateway.config.latest().revision);
+        let is_due = self.checked.0 != revision || self.checked.1.elapsed() >= EXPIRY_INTERVAL;
+        if is_due {
+            self.checked = (revision, Instant::now());
+        }
+        is_due
+    }
+
+    /// Sends the error, if any, and closes the connection.
+    pub(super) async fn close(mut self, failure: Option<Failure>) {
+        let code = failure.as_ref().and_then(|failure| failure.close).unwrap_or(CloseCode::Normal);
+        let reason = failure.as_ref().and_then(|failure| failure.event["error"]["code"].as_str());
+        let reason = reason.unwrap_or_default().into();
+        if let Some(failure) = failure {
+            self.send(failure.event.to_string()).await;
+        }
+        self.close_with(Some(CloseFrame { code, reason })).await;
+    }
+
+    pub(super) async fn close_with(mut self, frame: Option<CloseFrame>) {
+        let closed = async {
+            // If the client closed first, the first call fails and the second sends the reply.
+            let _ = self.stream.close(frame).await;
+            let _ = self.stream.flush().await;
+            self.stream.get_mut().shutdown().await
+        };
+        let _the_client_may_be_gone = timeout(CLOSE_TIMEOUT, closed).await;
+    }
+
+    async fn write(&mut self, message: Message) {
+        self.last_write = Instant::now();
+        if self.stream.send(message).await.is_err() {
+            self.stream.get_mut().is_broken = true;
+        }
+    }
+
+    fn explain(&self, error: &Error) -> Failure {
+        let (refusal, code) = if matches!(error, Error::Capacity(_)) {
+            (Refusal::TooLarge { limit: self.max_bytes }, CloseCode::Size)
+        } else if matches!(error, Error::Io(error) if error.kind() == io::ErrorKind::OutOfMemory) {
+            (
+                Refusal::Full(Full {
+                    resource: Resource::Memory,
+                    limit: self.gateway.body_memory.limit(),
+                    shortage: Shortage::Node,
+                }),
+                CloseCode::Again,
+            )
+        } else {
+            (Refusal::UnreadableBody { reason: error.to_string() }, CloseCode::Protocol)
+        };
+        Failure::new(&refusal.into_error()).closing(code)
+    }
+}
+
+/// Completes once, when the node starts to drain.
+async fn drain(draining: &mut Option<watch::Receiver<bool>>) {
+    let Some(signal) = draining else { return std::future::pending().await };
+    let _ = signal.wait_for(|draining| *draining).await; // A closed channel also means draining.
+    *draining = None;
+}
+
+/// Counts the bytes of an incomplete message as body memory.
+struct CountedIo {
+    io: TokioIo<Upgraded>,
+    permit: Permit,
+    /// Control frames are counted too, so the size limit of a message does not bound the permit.
+    max_counted: usize,
+    /// A write has failed, for example because the client stopped reading.
+    is_broken: bool,
+}
+
+impl AsyncRead for CountedIo {
+    fn poll_read(
+        mut self: Pin<&mut Self>,
+        cx: &mut Context<'_>,
+        buffer: &mut ReadBuf<'_>,
+    ) -> Poll<io::Result<()>> {
+        if self.is_broken {
+            return Poll::Ready(Err(io::ErrorKind::BrokenPipe.into()));
+        } else if self.permit.amount() > self.max_counted {
+            return Poll::Ready(Err(io::Error::other("too many control frames")));
+        }
+        let before = buffer.filled().len();
+        ready!(Pin::new(&mut self.io).poll_read(cx, buffer))?;
+        Poll::Ready(
+            self.permit.grow(buffer.filled().len() - before).map_err(|_| io::ErrorKind::OutOfMemory.into()),
+        )
+    }
+}
+
+impl AsyncWrite for CountedIo {
+    fn poll_write(mut self: Pin<&mut Self>, cx: &mut Context<'_>, bytes: &[u8]) -> Poll<io::Result<usize>> {
+        if self.is_broken {
+            return Poll::Ready(Err(io::ErrorKind::BrokenPipe.into()));
+        }
+        Pin::new(&mut self.io).poll_write(cx, bytes)
+    }
+
+    fn poll_flush(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<io::Result<()>> {
+        Pin::new(&mut self.io).poll_flush(cx)
+    }
+
+    fn poll_shutdown(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<io::Result<()>> {
+        Pin::new(&mut self.io).poll_shutdown(cx)
+    }
+}

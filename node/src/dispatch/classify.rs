@@ -1,0 +1,312 @@
+//! Classifies a request by its listener, host, method and path, before its body is read.
+//!
+//! If both an AIGatewayRoute and an HTTPRoute or MCPRoute match a model API path, the route with the more specific
+//! hostname wins, and the AIGatewayRoute wins a tie. All other paths belong to HTTPRoutes and MCPRoutes.
+
+use std::sync::Arc;
+
+use http::{HeaderMap, Method, Request, Response, header};
+use tollgate_api::endpoint::{Dialect, Endpoint};
+use tollgate_api::exchange::Adapter;
+use tollgate_api::objects::routes::{self, Route};
+use tollgate_api::peek::PathParams;
+use tollgate_config::ActiveConfig;
+use tollgate_crds::{HttpMatchInput, ListenerId, MatchedHttpRule, McpEndpoint};
+
+use super::{cors, listener};
+use tollgate_mcp::{ErrorFormat, MetadataDocument};
+use tollgate_pipeline::call::{self, Incoming};
+use tollgate_pipeline::refusal::Refusal;
+use tollgate_protocols::model::ModelTarget;
+use tollgate_protocols::models::ModelQuery;
+use tollgate_protocols::objects::endpoint;
+use tollgate_protocols::websocket;
+
+const AZURE_PREFIX: &str = "/openai";
+
+/// What the request line and headers determine about a request.
+pub(crate) struct Classified {
+    /// None if no Gateway serves the host on this port.
+    pub(crate) listener: Option<ListenerId>,
+    pub(crate) target: Result<Target, Refusal>,
+    /// The dialect of error responses.
+    pub(crate) dialect: Dialect,
+    /// Set if a CORS policy allows the request's origin.
+    pub(crate) cors: Option<cors::AllowedOrigin>,
+    /// Set for an MCP endpoint, whose errors are JSON-RPC messages.
+    pub(crate) mcp_errors: Option<ErrorFormat>,
+}
+
+/// The resource that a request addresses.
+pub(crate) enum Target {
+    Model(ModelTarget),
+    /// Any request that an HTTPRoute matches.
+    Http,
+    /// The endpoint of an MCPRoute.
+    Mcp,
+    /// The model list, or a single model.
+    Models {
+        /// None if the path does not determine the dialect. The headers then determine it.
+        dialect: Option<Dialect>,
+        query: ModelQuery,
+    },
+    /// The budgets of the caller.
+    KeyInfo,
+    /// An endpoint for stored objects.
+    Object(Box<Route>),
+    /// The handshake of a model API over WebSocket.
+    WebSocket(websocket::Api),
+    McpMetadata(MetadataDocument),
+    /// A CORS preflight, with its response.
+    Preflight(Box<Response<()>>),
+}
+
+impl Target {
+    /// Released versions left these paths to HTTPRoutes. A path with one of the gateway's IDs means nothing elsewhere.
+    fn yields_to_http_routes(&self, path: &str) -> bool {
+        match self {
+            Self::Object(route) => !endpoint::has_gateway_id(route),
+            Self::WebSocket(_)
+            | Self::KeyInfo
+            | Self::Models { query: ModelQuery::Info, .. }
+            | Self::Model(
+                ModelTarget {
+                    endpoint: Endpoint::Compact | Endpoint::Moderations | Endpoint::CreateCache,
+                    ..
+                }
+                | ModelTarget { adapter: Some(_), .. },
+            ) => true,
+            Self::Model(_)
+            | Self::Http
+            | Self::Mcp
+            | Self::Models { .. }
+            | Self::McpMetadata(_)
+            | Self::Preflight(_) => is_azure(path),
+        }
+    }
+}
+
+pub(crate) fn classify(config: &ActiveConfig, incoming: &Incoming) -> Classified {
+    let request = &incoming.request;
+    let target = model_endpoint(request);
+    let dialect = dialect(&target, request.headers());
+    let listener = match listener::find(config, incoming) {
+        Ok(listener) => listener,
+        Err(refusal) => {
+            let target = Err(refusal);
+            return Classified { listener: None, target, dialect, cors: None, mcp_errors: None };
+        }
+    };
+    let route = listener.and_then(|listener| http_route(config, listener, request, &target));
+    let cors = cors::allowed_origin(config, listener, route.as_ref(), request.headers());
+
+    let mut mcp_errors = None;
+    let target = match (&cors, route.as_ref().map(|route| &route.rule.mcp)) {
+        (Some(cors), _) if cors::is_preflight(request.method(), request.headers()) => {
+            Ok(Target::Preflight(Box::new(cors.preflight_response())))
+        }
+        (None, None) if matches!(target, Ok(Target::WebSocket(_))) => {
+            websocket::check_origin(request.headers()).and(target)
+        }
+        (_, None) => target,
+        (_, Some(None)) => Ok(Target::Http),
+        (_, Some(Some(McpEndpoint::ResourceMetadata(json)))) => {
+            Ok(Target::McpMetadata(MetadataDocument::resource(json, incoming)))
+        }
+        (_, Some(Some(McpEndpoint::IssuerMetadata(jwks)))) => {
+            Ok(Target::McpMetadata(MetadataDocument::Issuer(Box::new(jwks.clone()))))
+        }
+        (_, Some(Some(McpEndpoint::Servers(route)))) => {
+            mcp_errors = Some(ErrorFormat::new(route, incoming));
+            let origin = if cors.is_some() { Ok(()) } else { tollgate_mcp::check_origin(incoming) };
+            origin.map(|()| Target::Mcp)
+        }
+    };
+    Classified { listener, target, dialect, cors, mcp_errors }
+}
+
+/// The HTTPRoute or MCPRoute rule that serves the request, if any.
+fn http_route<B>(
+    config: &ActiveConfig,
+    listener: ListenerId,
+    request: &Request<B>,
+    model_api: &Result<Target, Refusal>,
+) -> Option<MatchedHttpRule> {
+    if config.snapshot.http.is_empty() {
+        return None;
+    }
+    let (method, uri, headers) = (request.method(), request.uri(), request.headers());
+    let (host, path, query) = (&call::host_of(uri, headers), uri.path(), uri.query().unwrap_or_default());
+    let input = HttpMatchInput { host, listener_id: listener, method, path, query, headers };
+    let found = config.snapshot.http.find(&input)?;
+    let model_specificity = model_api.as_ref().ok().filter(|target| !target.yields_to_http_routes(path));
+    let model_specificity =
+        model_specificity.and_then(|_| config.snapshot.routes.host_specificity(listener, host));
+    // A tenant's HTTPRoute must not take model requests by naming a more specific host.
+    let is_tenant = || config.snapshot.tenants.has_route(&found.rule.rule.route);
+    model_specificity
+        .is_none_or(|model_specificity| model_specificity < found.host_specificity && !is_tenant())
+        .then_some(found)
+}
+
+/// Matches the method and path against the model APIs. Base URLs work with and without `/v1`, because SDKs differ in
+/// whether they append it. Google's SDKs append `/v1beta` or a project prefix.
+fn model_endpoint<B>(request: &Request<B>) -> Result<Target, Refusal> {
+    let (method, path) = (request.method(), request.uri().path());
+    let (anthropic, rest) = match path.strip_prefix("/anthropic") {
+        Some(rest) if rest.starts_with('/') => (true, rest),
+        Some(_) | None => (false, path),
+    };
+    let provider_endpoint = match path {
+        "/cohere/v2/chat" => Some(Endpoint::CohereChat),
+        "/cohere/v2/rerank" => Some(Endpoint::Rerank),
+        "/typesafe/v1/systemone" => Some(Endpoint::SystemOne),
+        _ => None,
+    };
+    if let Some(endpoint) = provider_endpoint {
+        return require_method((method, path), Method::POST, Target::Model(endpoint.into()));
+    }
+    if let Some(adapter) = Adapter::of_path(path) {
+        let (endpoint, adapter) = (adapter.endpoint, Some(Arc::new(adapter)));
+        let target = Target::Model(ModelTarget { endpoint, path_params: None, adapter });
+        return require_method((method, path), Method::POST, target);
+    }
+    if let Some(rest) = path.strip_prefix("/upload").filter(|rest| rest.starts_with("/v1")) {
+        let rest = strip_version(strip_google(rest).unwrap_or(rest));
+        return object_endpoint(request, Some(Dialect::Gemini), &format!("/upload{rest}"));
+    }
+    let rest = strip_version(if is_azure(rest) { &rest[AZURE_PREFIX.len()..] } else { rest });
+    let (google, rest) = match strip_google(rest) {
+        Some(rest) => (true, rest),
+        None => (false, strip_version(rest)),
+    };
+    let dialect = if anthropic { Some(Dialect::Anthropic) } else { google.then_some(Dialect::Gemini) };
+    let post = |endpoint: Endpoint| (Method::POST, Target::Model(endpoint.into()));
+    let (expected, target) = match rest {
+        "/chat/completions" if dialect.is_none() => post(Endpoint::ChatCompletions),
+        "/completions" if dialect.is_none() => post(Endpoint::Completions),
+        "/embeddings" if dialect.is_none() => post(Endpoint::Embeddings),
+        "/responses" if dialect.is_none() && is_websocket(request) => {
+            (Method::GET, Target::WebSocket(websocket::Api::Responses))
+        }
+        "/realtime" if dialect.is_none() => (Method::GET, Target::WebSocket(websocket::Api::Realtime)),
+        "/responses" if dialect.is_none() => post(Endpoint::Responses),
+        "/responses/input_tokens" if dialect.is_none() => post(Endpoint::InputTokens),
+        "/responses/compact" if dialect.is_none() => post(Endpoint::Compact),
+        "/moderations" if dialect.is_none() => post(Endpoint::Moderations),
+        "/images/generations" if dialect.is_none() => post(Endpoint::ImageGenerations),
+        "/tokenize" if dialect.is_none() => post(Endpoint::Tokenize),
+        "/audio/speech" if dialect.is_none() => post(Endpoint::Speech),
+        "/audio/transcriptions" if dialect.is_none() => post(Endpoint::Transcriptions),
+        "/audio/translations" if dialect.is_none() => post(Endpoint::Translations),
+        "/images/edits" if dialect.is_none() => post(Endpoint::ImageEdits),
+        "/images/variations" if dialect.is_none() => post(Endpoint::ImageVariations),
+        "/cachedContents" if method == Method::POST && !anthropic => post(Endpoint::CreateCache),
+        "/messages" if !google => post(Endpoint::Messages),
+        "/messages/count_tokens" if !google => post(Endpoint::CountTokens),
+        "/key/info" => (Method::GET, Target::KeyInfo),
+        "/models" => (Method::GET, Target::Models { dialect, query: ModelQuery::List }),
+        "/model/info" => (Method::GET, Target::Models { dialect, query: ModelQuery::Info }),
+        _ => match rest.strip_prefix("/models/").filter(|model_id| !model_id.is_empty()) {
+            Some(model_id) if model_id.ends_with(":batchGenerateContent") => {
+                return object_endpoint(request, Some(Dialect::Gemini), rest);
+            }
+            Some(model_id) => match gemini_target(model_id).filter(|_| !anthropic) {
+                Some(upstream) => (Method::POST, Target::Model(upstream)),
+                None => (
+                    Method::GET,
+                    Target::Models { dialect, query: ModelQuery::One(percent_decode(model_id)) },
+                ),
+            },
+            None => return object_endpoint(request, dialect, rest),
+        },
+    };
+    require_method((method, path), expected, target)
+}
+
+/// `rest` is the path without its version prefix. OpenAI and Anthropic have the same paths for files.
+fn object_endpoint<B>(request: &Request<B>, dialect: Option<Dialect>, rest: &str) -> Result<Target, Refusal> {
+    let (method, path) = (request.method(), request.uri().path().to_owned());
+    let dialect = dialect.unwrap_or_else(|| dialect_of_headers(request.headers()));
+    match routes::find(dialect, method, rest) {
+        Some(Ok(route)) => Ok(Target::Object(Box::new(route))),
+        Some(Err(expected)) => Err(Refusal::WrongMethod { got: method.to_string(), path, expected }),
+        None => Err(Refusal::UnknownPath { path }),
+    }
+}
+
+fn is_azure(path: &str) -> bool {
+    path.strip_prefix(AZURE_PREFIX).is_some_and(|rest| rest.starts_with('/'))
+}
+
+fn is_websocket<B>(request: &Request<B>) -> bool {
+    let upgrade = request.headers().get(header::UPGRADE);
+    request.method() == Method::GET
+        && upgrade.is_some_and(|to| to.as_bytes().eq_ignore_ascii_case(b"websocket"))
+}
+
+fn require_method(
+    (method, path): (&Method, &str),
+    expected: Method,
+    target: Target,
+) -> Result<Target, Refusal> {
+    if *method == expected || (expected == Method::GET && *method == Method::HEAD) {
+        Ok(target)
+    } else {
+        Err(Refusal::WrongMethod { got: method.to_string(), path: path.to_owned(), expected })
+    }
+}
+
+/// Parses `{model}:generateContent`, `{model}:streamGenerateContent` and `{model}:countTokens`.
+fn gemini_target(suffix: &str) -> Option<ModelTarget> {
+    let (model, verb) = suffix.rsplit_once(':')?;
+    let (endpoint, stream) = match verb {
+        "generateContent" => (Endpoint::GenerateContent, false),
+        "streamGenerateContent" => (Endpoint::GenerateContent, true),
+        "countTokens" => (Endpoint::CountContents, false),
+        _ => return None,
+    };
+    let path_params = Some(PathParams { model: percent_decode(model), stream });
+    Some(ModelTarget { endpoint, path_params, adapter: None })
+}
+
+/// Strips the Gemini API's `/v1beta` prefix, or Vertex AI's version, project and publisher. None for other paths.
+fn strip_google(path: &str) -> Option<&str> {
+    const PUBLISHER: &str = "/publishers/google";
+    // `contains` is much cheaper than `find`.
+    if path.contains(PUBLISHER)
+        && let Some(at) = path.find(PUBLISHER)
+    {
+        return Some(&path[at + PUBLISHER.len()..]);
+    }
+    ["/v1beta1", "/v1beta"].iter().find_map(|version| path.strip_prefix(version))
+}
+
+/// The dialect of the response, even if the path is unknown.
+fn dialect(target: &Result<Target, Refusal>, headers: &HeaderMap) -> Dialect {
+    match target {
+        Ok(Target::Model(ModelTarget { endpoint, .. })) => endpoint.dialect(),
+        Ok(Target::Models { dialect: Some(dialect), .. }) => *dialect,
+        Ok(Target::Object(route)) => route.dialect,
+        Ok(_) | Err(_) => dialect_of_headers(headers),
+    }
+}
+
+/// For paths that several dialects share. Only Anthropic's and Google's SDKs send these headers.
+fn dialect_of_headers(headers: &HeaderMap) -> Dialect {
+    if headers.contains_key("anthropic-version") {
+        Dialect::Anthropic
+    } else if headers.contains_key("x-goog-api-key") || headers.contains_key("x-goog-api-client") {
+        Dialect::Gemini
+    } else {
+        Dialect::OpenAi
+    }
+}
+
+fn strip_version(path: &str) -> &str {
+    path.strip_prefix("/v1").filter(|rest| rest.starts_with('/')).unwrap_or(path)
+}
+
+fn percent_decode(text: &str) -> String {
+    percent_encoding::percent_decode_str(text).decode_utf8_lossy().into_owned()
+}

@@ -1,0 +1,65 @@
+//! Hands a request to the protocol that its path belongs to, and renders refusals in that protocol's format.
+
+mod classify;
+mod cors;
+mod listener;
+
+use std::sync::Arc;
+
+use http::{Response, header};
+use tollgate_telemetry::context::RequestContext;
+
+use classify::{Classified, Target};
+use tollgate_mcp::McpGateway;
+use tollgate_pipeline::call::{Incoming, Ingress};
+use tollgate_pipeline::{ResponseBody, filter, path};
+use tollgate_protocols::objects::endpoint;
+use tollgate_protocols::{http_route, key_info, model, models, websocket};
+
+/// Handles one request. It never fails: a refusal becomes an error response in the client's protocol.
+pub(crate) async fn handle(node: &Arc<McpGateway>, mut incoming: Incoming) -> Response<ResponseBody> {
+    let gateway = &node.pipeline;
+    path::normalize(incoming.request.uri_mut());
+    let config = gateway.config.latest(); // One snapshot for the whole request.
+    let Classified { listener, target, dialect, cors, mcp_errors } = classify::classify(&config, &incoming);
+    let mut context = RequestContext::new(&gateway.telemetry, &incoming.request, incoming.peer, dialect);
+    context.span = gateway.telemetry.begin_span(incoming.request.headers_mut());
+
+    let ingress = Ingress { gateway, config: &config, listener };
+    let adapter = if let Ok(Target::Model(model)) = &target { model.adapter.clone() } else { None };
+    let result = match target {
+        Ok(Target::Model(target)) => model::serve(ingress, incoming, &target, &mut context).await,
+        Ok(Target::Http) => Box::pin(http_route::serve(ingress, incoming, &mut context)).await,
+        Ok(Target::Mcp) => Box::pin(tollgate_mcp::serve(node, ingress, incoming, &mut context)).await,
+        Ok(Target::Models { query, .. }) => {
+            Box::pin(models::serve(ingress, incoming, dialect, query, &mut context)).await
+        }
+        Ok(Target::KeyInfo) => Box::pin(key_info::serve(ingress, incoming, &mut context)).await,
+        Ok(Target::Object(route)) => Box::pin(endpoint::serve(ingress, incoming, *route, &mut context)).await,
+        Ok(Target::WebSocket(api)) => Box::pin(websocket::handle(ingress, incoming, api, &mut context)).await,
+        Ok(Target::McpMetadata(document)) => {
+            Ok(Box::pin(document.serve(gateway, incoming.request.method())).await)
+        }
+        Ok(Target::Preflight(response)) => Ok(response.map(|()| ResponseBody::from_chunks(Vec::new()))),
+        Err(refusal) => Err(refusal),
+    };
+    let is_mcp = mcp_errors.is_some();
+    let dialect = adapter.as_ref().and_then(|adapter| adapter.error_dialect()).unwrap_or(dialect);
+    let mut response = result.unwrap_or_else(|refusal| match mcp_errors {
+        Some(format) => format.render(refusal, &mut context).map(ResponseBody::from_bytes),
+        None => refusal.into_response(dialect, &mut context).map(ResponseBody::from_bytes),
+    });
+    if let Some(adapter) = adapter {
+        response = filter::adapted(response, &adapter);
+    }
+    if let Some(cors) = cors {
+        cors.write_headers(response.headers_mut());
+        if is_mcp {
+            response
+                .headers_mut()
+                .append(header::ACCESS_CONTROL_EXPOSE_HEADERS, tollgate_mcp::EXPOSED_HEADERS);
+        }
+    }
+    tollgate_pipeline::disable_proxy_buffering(&mut response, &context);
+    context.finish(response)
+}
