@@ -102,6 +102,9 @@ impl Connection {
     }
 }
 
+/// How long a call waits for the result of its POST after its connection has closed.
+const REJECTION_TIMEOUT: Duration = Duration::from_secs(5);
+
 impl OpenCall {
     /// Waits for the next message of this call. Cancel safe.
     pub(super) async fn next(&mut self) -> Result<Message, Failure> {
@@ -118,6 +121,13 @@ impl OpenCall {
                     }
                 }
                 closed = self.connection.closed(), if !has_own_stream => {
+                    // If the server rejects the message that is on its way, the call has not run and can be repeated.
+                    let sending = OptionFuture::from(self.sending.as_mut());
+                    let sent = tokio::time::timeout(REJECTION_TIMEOUT, sending).await;
+                    self.sending = None;
+                    if matches!(sent, Ok(Some(Err(Failure::SessionLost)))) {
+                        break Err(Failure::SessionLost);
+                    }
                     break Err(Failure::Interrupted(match closed {
                         Closed::Unused => "the gateway closed the connection".to_owned(),
                         Closed::Failed(reason) => reason,

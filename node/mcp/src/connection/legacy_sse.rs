@@ -89,7 +89,8 @@ pub(super) async fn post(
             EventReader::new(response.into_body()).drain();
             Ok(())
         }
-        404 | 410 => {
+        // The endpoint exists only as long as its session.
+        404 | 405 | 410 => {
             connection.close(Closed::Failed("the server has forgotten the session".to_owned()));
             Err(Failure::SessionLost)
         }
