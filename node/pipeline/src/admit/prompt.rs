@@ -10,7 +10,7 @@ use crate::call::Call;
 use crate::call::plan::Routed;
 use crate::quota::Account;
 use crate::refusal::Refusal;
-use crate::refusal::budget::BudgetRefusal;
+use crate::refusal::budget::Unavailable;
 
 /// Larger bodies are tokenized on a blocking thread, so that other requests are not delayed.
 const MAX_INLINE_COUNT_BYTES: usize = 16 * 1024;
@@ -75,8 +75,8 @@ impl Prompt {
         };
         let counted =
             if is_quick { Ok(count()) } else { compute::run(plan.caller.consumer.name(), count).await };
-        let reason = "counting the input tokens failed";
-        self.counted = Some(Box::new(counted.map_err(|_| BudgetRefusal::NoQuorum { budget: None, reason })?));
+
+        self.counted = Some(Box::new(counted.map_err(|_| Unavailable::TokenizerFailed)?));
         Ok(())
     }
 

@@ -27,7 +27,7 @@ use crate::call::upstream_request::InputCounter;
 use crate::gateway::Gateway;
 use crate::quota::{self, Remaining, Share};
 use crate::refusal::Refusal;
-use crate::refusal::budget::BudgetRefusal;
+use crate::refusal::budget::{BudgetRefusal, Unavailable};
 use crate::refusal::budget_state::BudgetState;
 
 /// While waiting for other requests to release quota, the backoff is 1/N of the time waited so far. Jitter scales it to
@@ -67,7 +67,8 @@ impl Denial {
         if let (Refusal::Budget(BudgetRefusal::Exhausted(state)), Some(share)) = (&self.refusal, &self.share)
         {
             gateway.history.exhausted.record_refusal(share.allotment.name(), state.requested_and_left());
-        } else if self.is_inconclusive() {
+        } else if matches!(self.refusal, Refusal::Budget(BudgetRefusal::Unavailable { cause, .. }) if cause.is_lost_quorum())
+        {
             gateway.member.wallet.record_unreachable();
         }
     }
@@ -92,7 +93,7 @@ impl Denial {
 
     /// Whether the cluster gave no decision, for example because of a timeout.
     fn is_inconclusive(&self) -> bool {
-        matches!(self.refusal, Refusal::Budget(BudgetRefusal::NoQuorum { .. }))
+        matches!(self.refusal, Refusal::Budget(BudgetRefusal::Unavailable { .. }))
     }
 }
 
@@ -148,8 +149,9 @@ pub(crate) async fn estimate(routed: Routed<'_>, candidate: usize) -> Result<Cos
     let new_deadline = || Instant::now() + routed.gateway.admission_wait().max(MIN_NEW_BUDGET_WAIT);
     loop {
         match CostEstimate::new(routed, candidate) {
-            Err(Refusal::Budget(BudgetRefusal::NoQuorum { budget: Some(_), .. }))
-                if Instant::now() < *deadline.get_or_insert_with(new_deadline) => {}
+            Err(Refusal::Budget(BudgetRefusal::Unavailable {
+                cause: Unavailable::NotRegistered, ..
+            })) if Instant::now() < *deadline.get_or_insert_with(new_deadline) => {}
             estimate => return estimate,
         }
         tokio::time::sleep(MIN_BACKOFF).await;
@@ -382,11 +384,7 @@ impl PendingReservation<'_> {
         amount: Amount,
     ) -> Result<Result<Box<ActiveReservation>, Denial>, Denial> {
         let Some(share @ Share { budget, .. }) = self.estimate.account.shares.get(index) else {
-            return Err(BudgetRefusal::NoQuorum {
-                budget: None,
-                reason: "this node cannot write to its journal",
-            }
-            .into());
+            return Err(BudgetRefusal::Unavailable { budget: None, cause: Unavailable::JournalFailed }.into());
         };
         let on_exhausted = budget.budget.on_exhausted;
         let remaining = quota::remaining_uncached(&self.routed.gateway.member, share);
@@ -396,7 +394,7 @@ impl PendingReservation<'_> {
             Box::new(BudgetState::new(budget, amount, Remaining { until_ms, ..remaining }, standing))
         };
         let budget_name = || Some(budget.resource.clone());
-        let inconclusive = |reason| Denial::from(BudgetRefusal::NoQuorum { budget: budget_name(), reason });
+        let inconclusive = |cause| Denial::from(BudgetRefusal::Unavailable { budget: budget_name(), cause });
         let deny = |refusal: BudgetRefusal| {
             Ok(Err(Denial { refusal: refusal.into(), on_exhausted, share: Some(share.clone()) }))
         };
@@ -404,17 +402,15 @@ impl PendingReservation<'_> {
             RefusalReason::Exhausted { until_ms, .. } => {
                 deny(BudgetRefusal::Exhausted(state(Some(until_ms))))
             }
-            RefusalReason::NeedsLease => Ok(Err(inconclusive("this node did not get a lease in time"))),
+            RefusalReason::NeedsLease => Ok(Err(inconclusive(Unavailable::NoLease))),
             RefusalReason::Contended { .. } => {
                 deny(BudgetRefusal::Contended { state: state(None), wait: self.typical_duration() })
             }
             RefusalReason::TooLarge { .. } => deny(BudgetRefusal::OverBudget(state(None))),
-            RefusalReason::Unreachable => Ok(Err(inconclusive("the cluster did not respond in time"))),
-            RefusalReason::NoBucket { .. } => Err(inconclusive("the cluster has no bucket for this budget")),
-            RefusalReason::Draining => Err(inconclusive("this node is draining")),
-            RefusalReason::QueueFull { .. } => {
-                Err(inconclusive("too many requests are waiting for this budget"))
-            }
+            RefusalReason::Unreachable => Ok(Err(inconclusive(Unavailable::NoResponse))),
+            RefusalReason::NoBucket { .. } => Err(inconclusive(Unavailable::NoBucket)),
+            RefusalReason::Draining => Err(inconclusive(Unavailable::Draining)),
+            RefusalReason::QueueFull { .. } => Err(inconclusive(Unavailable::QueueFull)),
         }
     }
 

@@ -8,7 +8,7 @@ use tollgate_runtime::clock;
 use crate::call::plan::Routed;
 use crate::quota::{self, Account, AllotmentError};
 use crate::refusal::Refusal;
-use crate::refusal::budget::BudgetRefusal;
+use crate::refusal::budget::{BudgetRefusal, Unavailable};
 
 /// Looks up the budgets and the price that currently apply to the request at `candidate`.
 pub(crate) fn account(routed: Routed<'_>, candidate: usize) -> Result<Arc<Account>, Refusal> {
@@ -30,13 +30,12 @@ pub(crate) fn account(routed: Routed<'_>, candidate: usize) -> Result<Arc<Accoun
     quota::account(&gateway.member, &plan.config, &facts, row).map_err(|error| {
         Refusal::Budget(match error {
             AllotmentError::KeyTooLong { budget } => BudgetRefusal::KeyTooLong { budget },
-            AllotmentError::NotInLedger { budget } => BudgetRefusal::NoQuorum {
-                budget: Some(budget),
-                reason: "the budget is not registered in the cluster yet",
-            },
+            AllotmentError::NotInLedger { budget } => {
+                BudgetRefusal::Unavailable { budget: Some(budget), cause: Unavailable::NotRegistered }
+            }
             AllotmentError::InvalidBudget { budget } => BudgetRefusal::InvalidBudget { budget },
             AllotmentError::TooManyBuckets { .. } => {
-                BudgetRefusal::NoQuorum { budget: None, reason: "this node has reached its bucket limit" }
+                BudgetRefusal::Unavailable { budget: None, cause: Unavailable::BucketLimit }
             }
         })
     })

@@ -21,7 +21,7 @@ use super::bill::{self, Bill};
 use super::post_charge::Charges;
 use super::{Admission, AttemptState, meter};
 use crate::quota::{self, Account, Share};
-use crate::refusal::budget::BudgetRefusal;
+use crate::refusal::budget::{BudgetRefusal, Unavailable};
 use crate::refusal::budget_state::BudgetState;
 
 /// A budget with a shorter window is a rate limit.
@@ -145,7 +145,7 @@ impl JobCost {
     /// The refusal by a part. `wait` is set if other requests have reserved what is missing.
     pub(crate) fn refusal(&self, member: &Member, part: usize, wait: Option<Duration>) -> BudgetRefusal {
         let Some((share, amount)) = self.parts.get(part) else {
-            return BudgetRefusal::NoQuorum { budget: None, reason: "the cluster refused the reservation" };
+            return BudgetRefusal::Unavailable { budget: None, cause: Unavailable::Rejected };
         };
         let standing = quota::standing_of_key(member, &share.budget, &share.allotment.name().key.0);
         let remaining = quota::remaining_uncached(member, share);

@@ -12,6 +12,7 @@ use crate::call::upstream_request::RequestOptions;
 use crate::jobs::submission::Submission;
 use crate::jobs::{self, Job, JobKind};
 use crate::refusal::Refusal;
+use crate::refusal::budget::Unavailable;
 use crate::send::account::AccountClient;
 use crate::translate::{self, ClientRequest};
 use crate::{admit, route};
@@ -41,7 +42,7 @@ impl AccountClient {
     /// Fails if the cluster could not settle a batch in this account.
     pub fn check_batches(&self) -> Result<(), Refusal> {
         if !jobs::are_supported(&self.gateway) {
-            Err(jobs::no_quorum("batches need data format 6; finish the upgrade of all nodes").into())
+            Err(Unavailable::UpgradePending.into())
         } else if self.has_client_credentials() {
             let message = "a batch cannot use your own provider key, because the gateway could not read its usage later";
             Err(Refusal::Malformed(Malformed::new(message)))
@@ -63,6 +64,6 @@ impl Admitted {
         let job = Job::new(&self.state.gateway, what, &cost, context);
         // The submission must end even if the client disconnects. It keeps the slot, so a draining node waits for it.
         let submitted = tokio::spawn(async move { (submission.run(job, cost).await, self).0 });
-        submitted.await.unwrap_or_else(|_| Err(jobs::no_quorum("this node is stopping").into()))
+        submitted.await.unwrap_or_else(|_| Err(Unavailable::Draining.into()))
     }
 }

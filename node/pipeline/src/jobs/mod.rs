@@ -31,7 +31,7 @@ use crate::detach::detach;
 use crate::gateway::Gateway;
 use crate::objects::ids::Owner;
 use crate::refusal::Refusal;
-use crate::refusal::budget::BudgetRefusal;
+use crate::refusal::budget::Unavailable;
 
 /// Long enough for a leader election.
 const WRITE_TIMEOUT: Duration = Duration::from_secs(10);
@@ -133,12 +133,10 @@ impl Job {
                 Err(Rejected::Unfunded { part, is_leased }) => {
                     cost.refusal(&self.gateway.member, part as usize, is_leased.then_some(max_wait))
                 }
-                Err(Rejected::Full { .. }) => {
-                    no_quorum("the cluster has reached its limit of running batches")
-                }
+                Err(Rejected::Full { .. }) => Unavailable::JobLimit.into(),
                 Err(rejected) => {
                     tracing::warn!("cannot reserve a batch or a background response: {rejected}");
-                    no_quorum("the cluster refused the reservation")
+                    Unavailable::Rejected.into()
                 }
             };
             return Err(ReserveError::Refused(refusal.into()));
@@ -208,10 +206,6 @@ impl Job {
         };
         Some(if let Outcome::Rejected(rejected) = outcomes.pop()? { Err(rejected) } else { Ok(()) })
     }
-}
-
-pub(crate) const fn no_quorum(reason: &'static str) -> BudgetRefusal {
-    BudgetRefusal::NoQuorum { budget: None, reason }
 }
 
 /// Whether all nodes can apply the commands of jobs.

@@ -16,11 +16,12 @@ use tollgate_telemetry::context::{EndReason, RequestContext};
 use tollgate_telemetry::timing::OutputTiming;
 
 use super::lines::Lines;
-use super::{Job, JobKind, no_quorum};
+use super::{Job, JobKind};
 use crate::billing::job::{JobMeter, JobUsage};
 use crate::detach::detach;
 use crate::objects;
 use crate::refusal::Refusal;
+use crate::refusal::budget::Unavailable;
 use crate::send::account::{AccountClient, AccountRequest, OVERSIZED_BATCH, Payload};
 
 const MAX_RESULT_BYTES: usize = 64 * 1024 * 1024;
@@ -159,7 +160,7 @@ impl Job {
         };
         if is_open() {
             let written = self.write(self.settlement(usage)).await.and_then(Result::ok);
-            written.ok_or(no_quorum("the cluster did not respond in time"))?;
+            written.ok_or(Unavailable::NoResponse)?;
             self.log(usage, account);
         }
         Ok(())

@@ -7,10 +7,11 @@ use http::Method;
 use tollgate_api::endpoint::Endpoint;
 use tollgate_api::objects::batches;
 
-use super::{Job, ReserveError, no_quorum};
+use super::{Job, ReserveError};
 use crate::billing::job::JobCost;
 use crate::objects::ids::Origin;
 use crate::refusal::Refusal;
+use crate::refusal::budget::Unavailable;
 use crate::send::account::{AccountClient, AccountRequest, Payload};
 use crate::send::transport::CLOSED;
 
@@ -52,7 +53,7 @@ impl Submission {
                 Err(ReserveError::Refused(refusal)) => refusal,
                 Err(ReserveError::Unknown) => {
                     tokio::spawn(job.release());
-                    no_quorum("the cluster did not respond in time").into()
+                    Unavailable::NoResponse.into()
                 }
             };
         if let Some(copy) = &self.copy {

@@ -15,6 +15,8 @@ const MAX_RETRY_AFTER: Duration = Duration::from_mins(1);
 /// The min `Retry-After` for temporary conditions, such as quota that in-flight requests will release.
 const MIN_RETRY_AFTER: Duration = Duration::from_secs(1);
 
+const NO_QUORUM: &str = "no_quorum";
+
 /// The reason why a budget refused a request.
 #[derive(Debug)]
 pub enum BudgetRefusal {
@@ -24,8 +26,8 @@ pub enum BudgetRefusal {
     Contended { state: Box<BudgetState>, wait: Duration },
     /// The request alone exceeds the budget's limit.
     OverBudget(Box<BudgetState>),
-    /// The balance cannot be checked right now. `reason` gives the cause, which is not always a lost quorum.
-    NoQuorum { budget: Option<String>, reason: &'static str },
+    /// The balance cannot be checked right now.
+    Unavailable { budget: Option<String>, cause: Unavailable },
     /// The budget limits cost, but the model has no price.
     NoPrice { budget: String, model: String, backend: String },
     /// The budget reserves the worst case, but the request has a hosted tool with no limit on its uses.
@@ -38,6 +40,63 @@ pub enum BudgetRefusal {
     InvalidBudget { budget: String },
 }
 
+/// Why a balance cannot be checked. `Display` is a part of the client's message.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
+pub enum Unavailable {
+    #[error("the cluster did not respond in time")]
+    NoResponse,
+    #[error("this node did not get a lease in time")]
+    NoLease,
+    #[error("the budget is not registered in the cluster yet")]
+    NotRegistered,
+    #[error("the cluster has no bucket for this budget")]
+    NoBucket,
+    #[error("this node has reached its bucket limit")]
+    BucketLimit,
+    #[error("this node cannot write to its journal")]
+    JournalFailed,
+    #[error("this node is draining")]
+    Draining,
+    #[error("too many requests are waiting for this budget")]
+    QueueFull,
+    #[error("counting the input tokens failed")]
+    TokenizerFailed,
+    #[error("the cluster has reached its limit of running batches")]
+    JobLimit,
+    #[error("the cluster refused the reservation")]
+    Rejected,
+    #[error("batches need data format 6; finish the upgrade of all nodes")]
+    UpgradePending,
+}
+
+impl Unavailable {
+    const fn name(self) -> &'static str {
+        match self {
+            Self::NoResponse | Self::NoLease | Self::NotRegistered => NO_QUORUM,
+            Self::NoBucket => "no_bucket",
+            Self::BucketLimit => "bucket_limit",
+            Self::JournalFailed => "journal_failed",
+            Self::Draining => "draining",
+            Self::QueueFull => "queue_full",
+            Self::TokenizerFailed => "tokenizer_failed",
+            Self::JobLimit => "job_limit",
+            Self::Rejected => "reservation_rejected",
+            Self::UpgradePending => "upgrade_pending",
+        }
+    }
+
+    /// Whether this node could not get a decision from the cluster.
+    pub(crate) fn is_lost_quorum(self) -> bool {
+        self.name() == NO_QUORUM
+    }
+}
+
+impl From<Unavailable> for BudgetRefusal {
+    fn from(cause: Unavailable) -> Self {
+        Self::Unavailable { budget: None, cause }
+    }
+}
+
 impl BudgetRefusal {
     /// A fixed label for logs and metrics.
     pub(crate) const fn name(&self) -> &'static str {
@@ -45,7 +104,7 @@ impl BudgetRefusal {
             Self::Exhausted(_) => "budget_exhausted",
             Self::Contended { .. } => "budget_held",
             Self::OverBudget(_) => "over_budget",
-            Self::NoQuorum { .. } => "no_quorum",
+            Self::Unavailable { cause, .. } => cause.name(),
             Self::NoPrice { .. } => "no_price",
             Self::UnboundedTool { .. } => "unbounded_tool",
             Self::ExpressionFailed { .. } => "uncountable",
@@ -59,7 +118,7 @@ impl BudgetRefusal {
         match self {
             Self::Exhausted(state) => state.reset_after().filter(|until| *until <= MAX_RETRY_AFTER),
             Self::Contended { wait, .. } => Some((*wait).clamp(MIN_RETRY_AFTER, MAX_RETRY_AFTER)),
-            Self::NoQuorum { .. } => Some(MIN_RETRY_AFTER),
+            Self::Unavailable { .. } => Some(MIN_RETRY_AFTER),
             Self::OverBudget(_)
             | Self::NoPrice { .. }
             | Self::UnboundedTool { .. }
@@ -84,7 +143,7 @@ impl BudgetRefusal {
                 (state.refusal_status(), ErrorKind::QuotaExhausted)
             }
             Self::Contended { .. } => (StatusCode::TOO_MANY_REQUESTS, ErrorKind::RateLimited),
-            Self::NoQuorum { .. } => (StatusCode::SERVICE_UNAVAILABLE, ErrorKind::Overloaded),
+            Self::Unavailable { .. } => (StatusCode::SERVICE_UNAVAILABLE, ErrorKind::Overloaded),
             Self::NoPrice { .. } => (StatusCode::FORBIDDEN, ErrorKind::Permission),
             Self::ExpressionFailed { .. } | Self::InvalidBudget { .. } => {
                 (StatusCode::INTERNAL_SERVER_ERROR, ErrorKind::Internal)
@@ -101,7 +160,7 @@ impl BudgetRefusal {
             Self::Exhausted(state) | Self::Contended { state, .. } | Self::OverBudget(state) => {
                 Some(state.budget())
             }
-            Self::NoQuorum { budget, .. } => budget.as_deref(),
+            Self::Unavailable { budget, .. } => budget.as_deref(),
             Self::NoPrice { budget, .. }
             | Self::UnboundedTool { budget }
             | Self::ExpressionFailed { budget }
@@ -114,7 +173,7 @@ impl BudgetRefusal {
     pub fn state(&self) -> Option<&BudgetState> {
         match self {
             Self::Exhausted(state) | Self::Contended { state, .. } | Self::OverBudget(state) => Some(state),
-            Self::NoQuorum { .. }
+            Self::Unavailable { .. }
             | Self::NoPrice { .. }
             | Self::UnboundedTool { .. }
             | Self::ExpressionFailed { .. }
@@ -144,11 +203,11 @@ impl fmt::Display for BudgetRefusal {
             Self::OverBudget(state) => {
                 write!(f, "this request may use up to {}, which exceeds {state}", state.format_requested())
             }
-            Self::NoQuorum { budget: Some(budget), reason } => {
-                write!(f, "cannot check the balance of {budget}: {reason}; try again")
+            Self::Unavailable { budget: Some(budget), cause } => {
+                write!(f, "cannot check the balance of {budget}: {cause}; try again")
             }
-            Self::NoQuorum { budget: None, reason } => {
-                write!(f, "cannot check budgets: {reason}; try again")
+            Self::Unavailable { budget: None, cause } => {
+                write!(f, "cannot check budgets: {cause}; try again")
             }
             Self::NoPrice { budget, model, backend } => write!(
                 f,

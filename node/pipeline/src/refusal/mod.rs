@@ -20,7 +20,7 @@ use tollgate_runtime::clock;
 use tollgate_telemetry::context::{EndReason, FailedAttempt, RequestContext};
 
 use crate::pools::{Full, Resource, Shortage};
-use budget::BudgetRefusal;
+use budget::{BudgetRefusal, Unavailable};
 
 /// The OpenAI and Anthropic SDKs follow this header instead of deciding by the status code.
 pub(crate) const SHOULD_RETRY: HeaderName = HeaderName::from_static("x-should-retry");
@@ -140,6 +140,12 @@ impl From<JsonRpcError> for Refusal {
 impl From<Full> for Refusal {
     fn from(full: Full) -> Self {
         Self::Full(full)
+    }
+}
+
+impl From<Unavailable> for Refusal {
+    fn from(cause: Unavailable) -> Self {
+        Self::Budget(cause.into())
     }
 }
 
