@@ -25,16 +25,14 @@ use crate::billing::active::ActiveReservation;
 use crate::call::plan::Routed;
 use crate::call::upstream_request::InputCounter;
 use crate::gateway::Gateway;
+use crate::quota::wait::Wait;
 use crate::quota::{self, Remaining, Share};
 use crate::refusal::Refusal;
 use crate::refusal::budget::{BudgetRefusal, Unavailable};
 use crate::refusal::budget_state::BudgetState;
 
-/// While waiting for other requests to release quota, the backoff is 1/N of the time waited so far. Jitter scales it to
-/// 50-100%.
-const BACKOFF_DIVISOR: u32 = 8;
-const MIN_BACKOFF: Duration = Duration::from_millis(10);
-const MAX_BACKOFF: Duration = Duration::from_millis(200);
+/// Each further read of an outdated balance is delayed by this much more, to let the replica catch up.
+const READ_DELAY: Duration = Duration::from_millis(10);
 /// The max number of times that a request reads the balance again after the cluster refused an amount that the balance
 /// seemed to cover.
 const MAX_OUTDATED_READS: u32 = 6;
@@ -145,16 +143,17 @@ pub(crate) async fn reserve_for(
 
 /// Estimates the request's cost. If one of its budgets is new, waits for the cluster to register it.
 pub(crate) async fn estimate(routed: Routed<'_>, candidate: usize) -> Result<CostEstimate<'_>, Refusal> {
-    let mut deadline = None;
-    let new_deadline = || Instant::now() + routed.gateway.admission_wait().max(MIN_NEW_BUDGET_WAIT);
+    let mut wait = None;
     loop {
-        match CostEstimate::new(routed, candidate) {
-            Err(Refusal::Budget(BudgetRefusal::Unavailable {
-                cause: Unavailable::NotRegistered, ..
-            })) if Instant::now() < *deadline.get_or_insert_with(new_deadline) => {}
-            estimate => return estimate,
+        let estimate = CostEstimate::new(routed, candidate);
+        let is_new = matches!(
+            estimate,
+            Err(Refusal::Budget(BudgetRefusal::Unavailable { cause: Unavailable::NotRegistered, .. }))
+        );
+        let limit = || routed.gateway.admission_wait().max(MIN_NEW_BUDGET_WAIT);
+        if !is_new || !wait.get_or_insert_with(Wait::start).pause(limit()).await {
+            return estimate;
         }
-        tokio::time::sleep(MIN_BACKOFF).await;
     }
 }
 
@@ -244,7 +243,7 @@ impl PendingReservation<'_> {
             sizes
         };
         if let Some(reads) = outdated_reads.filter(|_| !decide().is_empty()) {
-            tokio::time::sleep(MIN_BACKOFF * reads).await;
+            tokio::time::sleep(READ_DELAY * reads).await;
         }
         decide()
     }
@@ -267,12 +266,11 @@ impl PendingReservation<'_> {
         let permit = self.routed.gateway.long_waiters.take(self.routed.call.memory.principal());
         let max_wait =
             if permit.is_ok() { limits.contention_wait } else { self.routed.gateway.admission_wait() };
-        let started = Instant::now();
+        let wait = Wait::start();
         // The last attempt needs its whole timeout. Otherwise it would settle for a smaller reservation.
-        let time_left = self.final_deadline.saturating_duration_since(started);
+        let time_left = self.final_deadline.saturating_duration_since(Instant::now());
         let contention_wait = max_wait.min(time_left.saturating_sub(self.routed.gateway.admission_wait()));
         loop {
-            let waited = started.elapsed();
             let max_wait = if last_denial.is_temporary() {
                 contention_wait
             } else if last_denial.is_inconclusive()
@@ -284,16 +282,12 @@ impl PendingReservation<'_> {
             };
             let should_fail_over =
                 last_denial.on_exhausted == OnExhausted::NextPriority && others == OtherCandidates::Available;
-            if waited >= max_wait || should_fail_over {
-                return Err(last_denial);
-            }
+
             // The ledger has just reported contention, so waiting requests do not each query it again. They retry
             // against this node's leases, which regain the quota that other requests release.
-            let backoff = (waited / BACKOFF_DIVISOR).clamp(MIN_BACKOFF, MAX_BACKOFF);
-            tokio::time::sleep(
-                backoff.mul_f64(0.5 + rand::random::<f64>() / 2.0).min(max_wait.saturating_sub(waited)),
-            )
-            .await;
+            if should_fail_over || !wait.pause(max_wait).await {
+                return Err(last_denial);
+            }
             match self.try_all(others, Instant::now() + self.routed.gateway.admission_wait()).await? {
                 Ok(active) => return Ok(active),
                 // A timeout is less informative than the earlier refusal, except in a partition.

@@ -14,7 +14,7 @@ pub mod submission;
 pub mod unreserved;
 
 use std::sync::Arc;
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use serde::{Deserialize, Serialize};
 use tollgate_api::endpoint::Endpoint;
@@ -30,6 +30,7 @@ use crate::billing::job::{JobCharges, JobCost, JobUsage};
 use crate::detach::detach;
 use crate::gateway::Gateway;
 use crate::objects::ids::Owner;
+use crate::quota::wait::Wait;
 use crate::refusal::Refusal;
 use crate::refusal::budget::Unavailable;
 
@@ -119,16 +120,13 @@ impl Job {
         cost: &mut JobCost,
         max_wait: Duration,
     ) -> Result<(), ReserveError> {
-        let started = Instant::now();
+        let wait = Wait::start();
         loop {
             self.task.charges = cost.charges();
             let command = JobCommand::Reserve { id: self.id, parts: cost.parts(), task: encode(&self.task) };
             let refusal = match self.write(command).await.ok_or(ReserveError::Unknown)? {
                 Ok(()) => return Ok(()),
-                Err(Rejected::Unfunded { is_leased: true, .. }) if started.elapsed() < max_wait => {
-                    tokio::time::sleep(RETRY_INTERVAL).await;
-                    continue;
-                }
+                Err(Rejected::Unfunded { is_leased: true, .. }) if wait.pause(max_wait).await => continue,
                 Err(Rejected::Unfunded { part, .. }) if cost.use_alternative(part as usize) => continue,
                 Err(Rejected::Unfunded { part, is_leased }) => {
                     cost.refusal(&self.gateway.member, part as usize, is_leased.then_some(max_wait))

@@ -9,6 +9,7 @@ pub mod large_reservations;
 mod reporting;
 mod shares;
 mod standing;
+pub(crate) mod wait;
 
 pub use account::is_free;
 pub(crate) use account::{Account, RowContext};
