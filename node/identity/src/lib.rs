@@ -12,4 +12,5 @@ pub mod key_sets;
 pub mod person;
 pub mod secret;
 pub mod session;
+pub mod share;
 pub mod token;

@@ -111,7 +111,7 @@ impl McpContext {
         if links.is_empty() {
             return Ok(method_not_allowed());
         }
-        let permit = Arc::clone(&self.gateway.mcp.streams).try_acquire_owned();
+        let permit = self.gateway.mcp.streams.take(self.head.memory.principal());
         let permit = permit.map_err(|_| {
             JsonRpcError::new(StatusCode::SERVICE_UNAVAILABLE, REFUSED, "too many open streams")
         })?;

@@ -7,14 +7,14 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::{Duration, Instant};
 
 use lru::LruCache;
-use tokio::sync::Semaphore;
 use tollgate_member::Member;
+use tollgate_pipeline::gateway::Gateway;
+use tollgate_pipeline::pools::{self, Resource};
 
 use super::connection::{Pool, Waiters};
 use super::health::Health;
 use super::list_cache::ListCache;
 use super::session::StateCipher;
-use tollgate_pipeline::gateway::Gateway;
 
 /// The max number of open streams for server-initiated messages.
 const MAX_STREAMS: usize = 10_000;
@@ -46,7 +46,7 @@ pub struct McpState {
     pub(super) waiters: Waiters,
     pub(super) health: Health,
     pub(super) list_cache: ListCache,
-    pub(super) streams: Arc<Semaphore>,
+    pub(super) streams: Arc<pools::Pool>,
     /// For each server, whether it is stateless.
     pub(super) protocols: Cache<String, bool>,
     /// The servers that are not stateless, but issue no session IDs.
@@ -72,7 +72,7 @@ impl McpState {
             waiters: Waiters::default(),
             health: Health::new(),
             list_cache: ListCache::new(),
-            streams: Arc::new(Semaphore::new(MAX_STREAMS)),
+            streams: pools::Pool::new(Resource::Streams, MAX_STREAMS),
             protocols: Cache::new(SERVER_TTL),
             sessionless: Cache::new(SERVER_TTL),
             redirects: Cache::new(SERVER_TTL),

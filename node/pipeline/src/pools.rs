@@ -1,8 +1,4 @@
-//! The node's limited resources, and how much of each a principal holds.
-//!
-//! Anybody may use a pool while it has room, but a principal may hold only seven times what remains free. One principal
-//! alone gets 7/8 of a pool, several together nearly all of it, and a newcomer always finds room. This is the dynamic
-//! threshold of Choudhury and Hahne, "Dynamic queue length thresholds for shared-memory packet switches" (1998).
+//! The node's limited resources, and how much of each a principal holds. [`is_fair_share`] limits that.
 
 use std::fmt;
 use std::hash::BuildHasher as _;
@@ -10,9 +6,8 @@ use std::sync::atomic::{AtomicUsize, Ordering};
 use std::sync::{Arc, Mutex, PoisonError};
 
 use hashbrown::{DefaultHashBuilder, HashMap};
+use tollgate_identity::share::is_fair_share;
 
-/// A principal may hold this many times what is free.
-const SHARE_FACTOR: usize = 7;
 const SHARDS: usize = 16;
 
 /// What a pool limits.
@@ -74,11 +69,6 @@ pub enum Shortage {
     Share,
     /// The permit alone would exceed what one principal may hold.
     Never { needed: usize },
-}
-
-/// Whether a principal may hold `held` of a pool of which `free` then remains.
-pub(crate) const fn is_fair_share(held: usize, free: usize) -> bool {
-    held <= free.saturating_mul(SHARE_FACTOR)
 }
 
 impl Pool {
@@ -180,7 +170,7 @@ impl Permit {
         result
     }
 
-    pub(crate) const fn principal(&self) -> Option<&Principal> {
+    pub const fn principal(&self) -> Option<&Principal> {
         self.principal.as_ref()
     }
 

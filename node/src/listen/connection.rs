@@ -24,6 +24,7 @@ use tokio::net::TcpStream;
 use tokio_rustls::TlsAcceptor;
 use tollgate_crds::{InboundPort, Protocol};
 use tollgate_pipeline::call::Incoming;
+use tollgate_pipeline::call::connection::Connection;
 use tollgate_protocols::websocket::Session;
 
 use super::activity::Activity;
@@ -42,16 +43,22 @@ const MAX_HEADER_BYTES: u32 = 64 * 1024;
 /// Time that an idle connection gets to complete a graceful shutdown.
 const CLOSE_GRACE_PERIOD: Duration = Duration::from_secs(1);
 
+/// Who has connected, and where.
+pub(crate) struct Client {
+    pub(crate) peer: SocketAddr,
+    pub(crate) address: Address,
+    pub(crate) link: Arc<Connection>,
+}
+
 /// Serves a connection until it closes.
 pub(crate) async fn serve(
     stream: std::net::TcpStream,
-    peer: SocketAddr,
-    address: Address,
+    Client { peer, address, link }: Client,
     context: ListenerContext,
 ) {
     // This registers the socket with the current worker's runtime.
     let Ok(stream) = TcpStream::from_std(stream) else { return };
-    let client = ClientConnection { peer, address, context, activity: Arc::default() };
+    let client = ClientConnection { peer, address, link, context, activity: Arc::default() };
     if let Err(error) = client.run(stream).await {
         tracing::debug!(%peer, error, "connection ended");
     }
@@ -66,6 +73,7 @@ type ConnectionResult = Result<(), Box<dyn Error + Send + Sync>>;
 struct ClientConnection {
     peer: SocketAddr,
     address: Address,
+    link: Arc<Connection>,
     context: ListenerContext,
     activity: Arc<Activity>,
 }
@@ -105,12 +113,12 @@ impl ClientConnection {
         let gateway = Arc::clone(&self.context.gateway);
         let Address { port, is_node_address } = self.address;
         let inbound_port = InboundPort { port, protocol, is_node_address };
-        let (peer, activity) = (self.peer, Arc::clone(&self.activity));
+        let (peer, activity, link) = (self.peer, Arc::clone(&self.activity), Arc::clone(&self.link));
         let service = service_fn(move |request: Request<IncomingBody>| {
             let gateway = Arc::clone(&gateway);
-            let (guard, server_name) = (activity.begin(), server_name.clone());
+            let (guard, server_name, connection) = (activity.begin(), server_name.clone(), Arc::clone(&link));
             async move {
-                let incoming = Incoming { request, peer, inbound_port, sni: server_name };
+                let incoming = Incoming { request, peer, inbound_port, connection, sni: server_name };
                 let mut response = dispatch::handle(&gateway, incoming).await;
                 if let Some(session) = response.extensions_mut().remove::<Session>() {
                     guard.0.session.get_or_init(|| session);
@@ -129,7 +137,8 @@ impl ClientConnection {
         // The task wakes several times per request. `FuturesUnordered` polls these futures only when they cause it.
         let mut stop = FuturesUnordered::from_iter([
             self.draining().left_future(),
-            self.first_request_timeout().right_future(),
+            self.first_request_timeout().left_future().right_future(),
+            self.link.refused().right_future().right_future(),
         ]);
         tokio::select! {
             biased;

@@ -20,9 +20,12 @@ use tokio::net::{TcpListener, TcpStream};
 use tokio::sync::{Semaphore, watch};
 use tollgate_config::ActiveConfig;
 use tollgate_mcp::McpGateway;
+use tollgate_pipeline::call::connection::Connection;
+use tollgate_pipeline::pools::{Pool, Resource};
 use tollgate_runtime::tasks::Spawner;
 use tollgate_runtime::workers::Workers;
 
+use connection::Client;
 use tls::Certificates;
 
 /// Max open client connections. Further connections wait in the accept queue.
@@ -57,6 +60,8 @@ pub(crate) struct ListenerContext {
     /// Becomes true on SIGTERM.
     pub(crate) draining: watch::Receiver<bool>,
     connection_permits: Arc<Semaphore>,
+    /// The same limit, divided among principals.
+    connections: Arc<Pool>,
 }
 
 impl ListenerContext {
@@ -70,7 +75,8 @@ impl ListenerContext {
         let certificates = Certificates::default();
         certificates.load(&gateway.config.latest().snapshot);
         let connection_permits = Arc::new(Semaphore::new(max_connections(open_files)));
-        Self { gateway, certificates, workers, spawner, draining, connection_permits }
+        let connections = Pool::new(Resource::Connections, max_connections(open_files));
+        Self { gateway, certificates, workers, spawner, draining, connection_permits, connections }
     }
 }
 
@@ -109,11 +115,8 @@ pub(crate) async fn serve(
             continue;
         };
         let Ok(stream) = stream.into_std() else { continue };
-        let connection_context = context.clone();
-        let task = async move {
-            connection::serve(stream, peer, address, connection_context).await;
-            drop(permit);
-        };
+        let link = Connection::new(&context.connections, permit);
+        let task = connection::serve(stream, Client { peer, address, link }, context.clone());
         context.spawner.spawn_on(context.workers.next(), "connection", task);
     }
 }

@@ -38,7 +38,7 @@ use super::session::BackendSession;
 use super::state::{McpGateway, lock};
 use super::transport::{Failure, SHORT_TIMEOUT, Target, within};
 use mux::Mux;
-pub(super) use operation::{Action, Client, Event, Events, Operation, Spec};
+pub(crate) use operation::{Action, Client, Event, Events, Operation, Spec};
 pub(crate) use peers::{Placement, broadcast, dispatch, node_of_principal};
 pub use peers::{apply_notice, deliver_response, relay_handler};
 pub(crate) use pool::Pool;

@@ -2,6 +2,7 @@
 
 pub mod caller;
 pub(crate) mod choice;
+pub mod connection;
 pub mod kind;
 pub mod plan;
 pub mod response;
@@ -24,6 +25,7 @@ use tollgate_crds::{InboundPort, ListenerId};
 use super::gateway::Gateway;
 use crate::pools::Permit;
 use crate::refusal::Refusal;
+use connection::Connection;
 use kind::Kind;
 
 /// The header by which rules match the model. It is set from the body and replaces any value that the client sent.
@@ -37,6 +39,7 @@ pub struct Incoming {
     pub request: Request<IncomingBody>,
     pub peer: SocketAddr,
     pub inbound_port: InboundPort,
+    pub connection: Arc<Connection>,
     /// The TLS server name (SNI), in lower case.
     pub sni: Option<Arc<str>>,
 }
@@ -68,6 +71,8 @@ pub struct Call {
     pub(crate) session_tokens: Option<u64>,
     /// Accounts for `body` and its copies.
     pub memory: Permit,
+    /// Taken when the client is authenticated.
+    pub(crate) connection: Option<Arc<Connection>>,
     pub(crate) is_authenticated: bool,
 }
 
@@ -85,8 +90,13 @@ impl Call {
     pub fn new(ingress: Ingress<'_>, incoming: Incoming, kind: Kind) -> Self {
         let (mut parts, body) = incoming.request.into_parts();
         Self {
-            upgrade: if kind == Kind::Http { Upgrade::from_request(&mut parts) } else { None },
+            upgrade: if kind == Kind::Http {
+                Upgrade::from_request(&mut parts, &incoming.connection)
+            } else {
+                None
+            },
             unread_body: Some(body),
+            connection: Some(incoming.connection),
             ..Self::from_parts(ingress, parts, incoming.peer.ip(), incoming.inbound_port).of_kind(kind)
         }
     }
@@ -113,6 +123,7 @@ impl Call {
             peek: Peek::default(),
             session_tokens: None,
             memory: ingress.gateway.body_memory.empty_permit(),
+            connection: None,
             is_authenticated: false,
         }
     }
@@ -136,6 +147,7 @@ impl Call {
             unread_body: None,
             upgrade: None,
             memory: self.memory.sibling(),
+            connection: None,
             ..*self
         }
     }
@@ -202,14 +214,15 @@ pub fn host_of(uri: &Uri, headers: &HeaderMap) -> String {
 pub(crate) struct Upgrade {
     pub(crate) client: OnUpgrade,
     pub(crate) protocol: HeaderValue,
+    pub(crate) connection: Arc<Connection>,
 }
 
 impl Upgrade {
     /// Takes the upgrade out of a request, if it has one.
-    pub(crate) fn from_request(parts: &mut Parts) -> Option<Self> {
+    pub(crate) fn from_request(parts: &mut Parts, connection: &Arc<Connection>) -> Option<Self> {
         let protocol = parts.headers.get(header::UPGRADE)?.clone();
         let client = parts.extensions.remove::<OnUpgrade>()?;
-        Some(Self { client, protocol })
+        Some(Self { client, protocol, connection: Arc::clone(connection) })
     }
 
     /// Adds the upgrade headers, which were removed with the other hop-by-hop headers.

@@ -60,7 +60,8 @@ impl Ingress<'_> {
             if let Some(
                 refusal @ (Refusal::ExternalAuthFailed { .. }
                 | Refusal::ExternalAuthDenied { .. }
-                | Refusal::JwksUnavailable { .. }),
+                | Refusal::JwksUnavailable { .. }
+                | Refusal::Full(_)),
             ) = refusal
             {
                 return Err(refusal);
@@ -78,7 +79,7 @@ impl Ingress<'_> {
     ) -> Result<Option<Authorized>, Refusal> {
         let mut call = Call { rule: Some(granted[0].index), ..head.without_body() };
         let Identified { caller, .. } = identify::caller(self, &mut call, context).await?;
-        head.is_authenticated = true;
+        self.assign(head, caller.consumer.authenticated())?;
         // Authentication sets and removes the headers that stand for claims, so conditions are checked after it.
         let routes = &self.config.snapshot.routes;
         let matching = self.listener.map(|id| routes.rules_of_host(id, &call.host, Some(&call.headers)));
@@ -104,6 +105,11 @@ impl Ingress<'_> {
         let mut rules = rules_with(self, &call.host, has_upload);
         remove_other_tenants(self, call, Some(origin.account.backend), &mut rules).await;
         let rule = rules.into_iter().next().ok_or_else(unknown)?;
+        // The ID does not tell the consumer's name, so an owner's uploads have a share of their own.
+        let principal = self.gateway.principals.get(&origin.owner.to_hex());
+        call.connection.take().map_or(Ok(()), |connection| connection.claim(&principal))?;
+        call.memory.assign(&principal)?;
+        call.is_authenticated = true;
         let is_forwarded =
             |name: &HeaderName| name.as_str().starts_with("x-goog-upload-") || name == header::CONTENT_TYPE;
         let headers = call.headers.iter().filter(|(name, _)| is_forwarded(name));

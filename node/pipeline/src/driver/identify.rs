@@ -4,6 +4,7 @@
 use std::sync::Arc;
 
 use tollgate_crds::{KeyRecord, RequestScope};
+use tollgate_identity::consumer::{ANONYMOUS, Consumer};
 use tollgate_telemetry::context::RequestContext;
 
 use crate::authenticate::{self, Authentication};
@@ -31,7 +32,10 @@ pub(super) async fn caller(
     let config = &**ingress.config;
     let original = (call.kind == Kind::McpMessage).then(|| Arc::new(call.without_body()));
     let (auth, mut matched) = authenticate_for_rule(ingress, call).await?;
-    call.is_authenticated = true;
+    let consumer = auth.identity.as_ref().map(|record| &record.consumer);
+    // From here on, a refusal is logged with its consumer.
+    context.consumer = Some(consumer.cloned().map_or(Consumer::Anonymous, Consumer::Authenticated));
+    ingress.assign(call, consumer)?;
     let external = matched.as_ref().and_then(Matched::access).and_then(|access| access.external.clone());
     let changes = match &external {
         Some(settings) => Some(Box::pin(inspect::check(ingress, settings, call)).await?),
@@ -49,7 +53,7 @@ pub(super) async fn caller(
         matched = after;
     }
     let mut caller = auth.into_caller();
-    context.consumer = Some(caller.consumer.clone());
+
     context.api_key.clone_from(&caller.api_key);
     (caller.consumer, caller.original) =
         (authenticate::with_end_user(config, call, caller.consumer), original);
@@ -118,9 +122,34 @@ impl Ingress<'_> {
     /// Refuses an unknown client before its call takes memory or CPU.
     pub async fn require_client(self, call: &mut Call) -> Result<(), Refusal> {
         if !call.is_authenticated {
-            self.authenticate(call, ExternalCheck::Skipped).await?;
-            call.is_authenticated = true;
+            let identity = self.authenticate(call, ExternalCheck::Skipped).await?;
+            self.assign(call, identity.as_ref().map(|record| &record.consumer))?;
         }
         Ok(())
+    }
+
+    /// Counts the call's connection, memory and slot toward the share of its consumer.
+    pub(super) fn assign(
+        self,
+        call: &mut Call,
+        consumer: Option<&Arc<tollgate_crds::Consumer>>,
+    ) -> Result<(), Refusal> {
+        call.is_authenticated = true;
+        let connection = call.connection.take();
+        if consumer.is_none() && !self.has_known_clients() {
+            return Ok(());
+        }
+        let principal = self.gateway.principals.get(consumer.map_or(ANONYMOUS, |known| &known.full_name));
+        connection.map_or(Ok(()), |connection| connection.claim(&principal))?;
+        Ok(call.memory.assign(&principal)?)
+    }
+
+    /// Whether any client can have an identity. If not, there is nobody for whom anonymous clients must leave room.
+    fn has_known_clients(self) -> bool {
+        let snapshot = &self.config.snapshot;
+        let policies = self.listener.map_or(&[][..], |listener| snapshot.routes.auth_requirements(listener));
+        !snapshot.quota.consumers.all().is_empty()
+            || snapshot.sign_in.is_some()
+            || policies.iter().flatten().any(|access| access.jwt.is_some() || access.api_keys.is_some())
     }
 }

@@ -20,7 +20,9 @@ use serde::{Deserialize, Serialize};
 use tollgate_api::endpoint::Endpoint;
 use tollgate_cluster::state::{Applied, Proposal};
 use tollgate_cluster::wallet::clock;
+use tollgate_identity::share::is_fair_share;
 use tollgate_ratelimit::ledger::jobs::{JobCommand, JobId};
+use tollgate_ratelimit::ledger::limits::MAX_OPEN_JOBS;
 use tollgate_ratelimit::ledger::outcome::Rejected;
 use tollgate_ratelimit::time::Timestamp;
 use tollgate_ratelimit::{Command, Outcome};
@@ -121,6 +123,9 @@ impl Job {
         max_wait: Duration,
     ) -> Result<(), ReserveError> {
         let wait = Wait::start();
+        if !self.has_fair_share() {
+            return Err(ReserveError::Refused(Unavailable::JobShare.into()));
+        }
         loop {
             self.task.charges = cost.charges();
             let command = JobCommand::Reserve { id: self.id, parts: cost.parts(), task: encode(&self.task) };
@@ -139,6 +144,16 @@ impl Job {
             };
             return Err(ReserveError::Refused(refusal.into()));
         }
+    }
+
+    /// Whether the consumer may have another open job. One without an owner is a debt that is settled at once.
+    fn has_fair_share(&self) -> bool {
+        let consumer = format!(r#","consumer":{},"#, encode(&self.task.consumer));
+        self.task.owner.is_empty()
+            || self.gateway.member.node.replica().with_state(|state| {
+                let open = &state.quota().jobs().open;
+                has_room(open.values().map(|job| &*job.task), &consumer, MAX_OPEN_JOBS)
+            })
     }
 
     /// Records the ID that the provider gave the job, from which on the leader polls it.
@@ -248,10 +263,35 @@ impl Job {
     }
 }
 
+/// Whether one more of `limit` jobs may contain `mark`. The tasks are searched only when most jobs are in use.
+fn has_room<'a>(tasks: impl ExactSizeIterator<Item = &'a str>, mark: &str, limit: usize) -> bool {
+    let (used, free) = (tasks.len() + 1, limit.saturating_sub(tasks.len() + 1));
+    is_fair_share(used, free)
+        || tasks
+            .filter(|task| task.contains(mark))
+            .try_fold(1, |held, _| is_fair_share(held + 1, free).then_some(held + 1))
+            .is_some()
+}
+
 fn owner_prefix(owner: Owner) -> String {
     format!(r#"{{"owner":"{}""#, owner.to_hex())
 }
 
 fn encode(value: &impl Serialize) -> String {
     serde_json::to_string(value).expect("tasks and receipts have only string keys")
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn one_consumer_leaves_jobs_for_the_others() {
+        let tasks = |a: usize, b: usize| [vec!["a"; a], vec!["b"; b]].concat().into_iter();
+        assert!(has_room(tasks(69, 0), "a", 80));
+        assert!(!has_room(tasks(70, 0), "a", 80), "7/8 of the limit");
+        assert!(has_room(tasks(70, 7), "b", 80));
+        assert!(!has_room(tasks(70, 8), "b", 80), "7/8 of the rest");
+        assert!(has_room(tasks(70, 9), "c", 80), "the first job needs only room");
+    }
 }

@@ -1,6 +1,8 @@
 //! Protocol upgrades such as WebSocket (RFC 9110, section 7.8). After the handshake, bytes are copied in both directions
 //! until one side closes.
 
+use std::sync::Arc;
+
 use hyper::upgrade::OnUpgrade;
 use hyper_util::rt::TokioIo;
 use tokio::io::copy_bidirectional;
@@ -8,6 +10,7 @@ use tollgate_telemetry::context::EndReason;
 use tollgate_upstream::selection::InFlightGuard;
 
 use crate::call::Upgrade;
+use crate::call::connection::Connection;
 use crate::settle::SettlementGuard;
 
 /// An upgrade that the upstream accepted.
@@ -15,16 +18,18 @@ pub struct Tunnel {
     client: OnUpgrade,
     upstream: OnUpgrade,
     in_flight: InFlightGuard,
+    /// The tunnel outlives the task that served the connection.
+    connection: Arc<Connection>,
 }
 
 impl Tunnel {
     pub(crate) fn new(upgrade: Upgrade, upstream: OnUpgrade, in_flight: InFlightGuard) -> Box<Self> {
-        Box::new(Self { client: upgrade.client, upstream, in_flight })
+        Box::new(Self { client: upgrade.client, upstream, in_flight, connection: upgrade.connection })
     }
 
     /// Copies bytes until the connection ends, then settles the request.
     pub(crate) async fn run(self, mut settlement: SettlementGuard) {
-        let Self { client, upstream, in_flight: _in_flight } = self;
+        let Self { client, upstream, in_flight: _in_flight, connection: _connection } = self;
         let context = settlement.context();
         context.end = EndReason::UpstreamClosed;
         if let (Ok(client), Ok(upstream)) = tokio::join!(client, upstream) {

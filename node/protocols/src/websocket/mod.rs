@@ -63,7 +63,9 @@ pub async fn handle(
     let (upgrade, mut response) = handshake(&mut incoming.request).ok_or(Refusal::NoWebSocket)?;
     *incoming.request.headers_mut() = turn_headers(incoming.request.headers(), incoming.request.uri());
     let (peer, kind) = (incoming.peer, if api == Api::Realtime { Kind::Realtime } else { Kind::Lookup });
-    let handshake = Call::new(ingress, incoming, kind).without_body();
+    let mut handshake = Call::new(ingress, incoming, kind);
+    ingress.require_client(&mut handshake).await?;
+    let handshake = handshake.without_body();
     let client = Client { gateway: Arc::clone(ingress.gateway), handshake, peer };
     let provider = match api {
         Api::Responses => client.authenticate(context).await.map(|()| None)?,

@@ -1,0 +1,44 @@
+//! A client's connection. It counts toward the share of the first principal that authenticates on it.
+
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::{Arc, Mutex, PoisonError};
+
+use tokio::sync::{Notify, OwnedSemaphorePermit};
+
+use crate::pools::{Full, Permit, Pool, Principal};
+
+/// An open connection, for as long as any task uses it.
+pub struct Connection {
+    permit: Mutex<Permit>,
+    is_claimed: AtomicBool,
+    refused: Notify,
+    /// Lets the listener accept another connection.
+    _accepted: OwnedSemaphorePermit,
+}
+
+impl Connection {
+    pub fn new(pool: &Arc<Pool>, accepted: OwnedSemaphorePermit) -> Arc<Self> {
+        let mut permit = pool.empty_permit();
+        permit.grow_anyway(1);
+        Arc::new(Self {
+            permit: Mutex::new(permit),
+            is_claimed: AtomicBool::new(false),
+            refused: Notify::new(),
+            _accepted: accepted,
+        })
+    }
+
+    /// Completes when the connection must close, because its principal has too many.
+    pub async fn refused(&self) {
+        self.refused.notified().await;
+    }
+
+    pub(crate) fn claim(&self, principal: &Principal) -> Result<(), Full> {
+        if !self.is_claimed.load(Ordering::Relaxed) {
+            let assigned = self.permit.lock().unwrap_or_else(PoisonError::into_inner).assign(principal);
+            assigned.inspect_err(|_| self.refused.notify_one())?;
+            self.is_claimed.store(true, Ordering::Relaxed);
+        }
+        Ok(())
+    }
+}
