@@ -46,6 +46,7 @@ pub async fn serve(
     if authorized.call().method == Method::POST {
         let body = authorized.take_body().await?;
         context.request_bytes = body.len();
+        let _memory = authorized.call().memory_to_parse(&body)?;
         batch = Message::read_batch(&body).transpose()?;
         message = batch.is_none().then(|| Message::read(&body)).transpose()?;
         context.mcp = message.as_ref().map(describe).map(Box::new);

@@ -30,7 +30,7 @@ pub mod peer;
 pub mod pools;
 pub mod quota;
 pub mod refusal;
-mod relay;
+pub mod relay;
 mod retry;
 mod route;
 mod send;

@@ -110,6 +110,11 @@ impl Permit {
         self.amount
     }
 
+    /// What any principal may hold while the pool has room.
+    pub(crate) fn min_share(&self) -> usize {
+        self.pool.min_share
+    }
+
     /// Another permit of the same pool and principal, for nothing yet.
     #[must_use]
     pub fn sibling(&self) -> Self {

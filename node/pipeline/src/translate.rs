@@ -39,8 +39,11 @@ pub(crate) fn prepare(
     } else {
         exchange::without_betas(body, beta_flags(&call.headers).filter(is_removed))
     };
+    let is_decoded = exchange::needs_translation(endpoint, &call.peek, &target);
+    let mut memory = is_decoded.then(|| call.memory_to_parse(&body)).transpose()?;
     let upstream =
         exchange::prepare(endpoint, &client, &body, &call.peek, &target).map_err(Refusal::Untranslatable)?;
+    memory.iter_mut().for_each(|memory| memory.shrink_to(upstream.body.len()));
     if rule.refuses_unknown_fields {
         upstream.response_context.dropped().refuse_unknown().map_err(Refusal::Untranslatable)?;
     }
@@ -63,5 +66,6 @@ pub(crate) fn prepare(
         added_fields: upstream.added,
         output_cap: upstream.output_cap,
         is_translated: upstream.translated,
+        _memory: memory,
     })
 }

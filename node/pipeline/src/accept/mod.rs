@@ -20,6 +20,9 @@ const BODY_TIMEOUT: Duration = Duration::from_mins(1);
 /// The most memory that is allocated from `Content-Length` alone, before the data arrives.
 const MAX_PREALLOCATED_BYTES: usize = 1024 * 1024;
 
+/// A connection's read buffer grows to this size while it receives a long body.
+const READ_BUFFER_BYTES: usize = 64 * 1024;
+
 /// The part of a body that needs more than one read, or decompression.
 pub(crate) struct Rest {
     body: IncomingBody,
@@ -56,6 +59,7 @@ impl Rest {
                 drop(chunk); // The connection can then reuse its read buffer.
                 next = self.next_chunk(call).await?;
             }
+            call.memory.grow_anyway(buffer.len().min(READ_BUFFER_BYTES));
             call.body = buffer.freeze();
         }
         if self.encoding == Encoding::Gzip {

@@ -15,6 +15,7 @@ use bytes::Bytes;
 use http::request::Parts;
 use http::{HeaderMap, HeaderName, HeaderValue, Method, Request, Uri, header};
 use http_body_util::{Either, Full};
+use hyper::body::Body as _;
 use hyper::body::Incoming as IncomingBody;
 use hyper::upgrade::OnUpgrade;
 use tollgate_api::error::Malformed;
@@ -33,6 +34,11 @@ pub const MODEL_HEADER: HeaderName = HeaderName::from_static("x-ai-eg-model");
 
 /// Model names are stored in logs, metric labels and the ledger, so their length is limited.
 pub const MAX_MODEL_BYTES: usize = 256;
+
+/// The socket buffers and queued chunks of a body that is forwarded as it arrives.
+const STREAM_BUFFER_BYTES: usize = 256 * 1024;
+/// A body up to this size is not scanned for what parsing it takes. A worker parses only one at a time.
+const MAX_UNCOUNTED_PARSE_BYTES: usize = 16 * 1024;
 
 /// A request as received from a listener.
 pub struct Incoming {
@@ -174,9 +180,24 @@ impl Call {
     }
 
     /// Takes the body, to forward it.
-    pub fn take_body(&mut self) -> ClientBody {
-        let buffered = || Either::Right(Full::new(std::mem::take(&mut self.body)));
-        self.unread_body.take().map_or_else(buffered, Either::Left)
+    pub fn take_body(&mut self) -> Result<ClientBody, Refusal> {
+        let Some(unread) = self.unread_body.take() else {
+            return Ok(Either::Right(Full::new(std::mem::take(&mut self.body))));
+        };
+        let length = unread.size_hint().exact().and_then(|length| usize::try_from(length).ok());
+        let buffers = length.unwrap_or(usize::MAX).min(STREAM_BUFFER_BYTES).min(self.memory.min_share());
+        self.memory.grow(buffers)?;
+        Ok(Either::Left(unread))
+    }
+
+    /// Takes the memory for parsing or translating `body`, which may be far more than its size.
+    pub fn memory_to_parse(&self, body: &[u8]) -> Result<Permit, Refusal> {
+        let bytes = if body.len() > MAX_UNCOUNTED_PARSE_BYTES {
+            tollgate_api::json::parsed_bytes(body)
+        } else {
+            body.len()
+        };
+        Ok(self.memory.more(bytes)?)
     }
 }
 

@@ -7,6 +7,7 @@ use tollgate_api::exchange::{Additions, ApiSupport, Project, ResponseContext, Ta
 use tollgate_crds::Candidate;
 
 use super::plan::Routed;
+use crate::pools::Permit;
 
 /// The upstream request of one attempt.
 pub(crate) struct PreparedRequest {
@@ -22,6 +23,8 @@ pub(crate) struct PreparedRequest {
     /// The output cap that the gateway chose. If the upstream rejects it as too high, the request is retried with half.
     pub(crate) output_cap: Option<u64>,
     pub(crate) is_translated: bool,
+    /// Accounts for a translated `body`.
+    pub(crate) _memory: Option<Permit>,
 }
 
 /// The request for one endpoint of a backend.

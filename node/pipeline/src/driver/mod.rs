@@ -157,10 +157,12 @@ impl Authorized {
         }))
     }
 
-    /// Reads the body, and takes it. Its memory stays counted until the call ends.
+    /// Reads the body, and takes it. It and one copy stay counted until the call ends.
     pub async fn take_body(&mut self) -> Result<Bytes, Refusal> {
         self.0.read_body().await?;
-        Ok(std::mem::take(&mut self.0.call.body))
+        let call = &mut self.0.call;
+        call.memory.grow(call.body.len())?;
+        Ok(std::mem::take(&mut call.body))
     }
 
     /// The call, without the client's credentials.

@@ -160,6 +160,10 @@ impl Exchange for ModelCall<'_> {
         let (request, tracking) = self.attempt.as_mut().expect("the attempt has begun");
         let attempt = Attempt::new(failover, self.endpoint, self.context.request_id(), tracking);
         let target = upstream_request::target(attempt.candidate(), &attempt.model, request.options());
+        // Splitting embedding inputs lists and copies them.
+        let may_split = (self.endpoint == Endpoint::Embeddings)
+            .then(|| attempt.call.memory.more(attempt.call.body.len()));
+        let _parts = may_split.transpose().map_err(|full| AttemptError::permanent(full.into()))?;
         let mut response = match exchange::parts(self.endpoint, &attempt.call.body, &target) {
             _ if self.endpoint.only_counts() => Box::pin(attempt.count_tokens()).await?,
             Ok(None) => request.send(&attempt).await?,

@@ -4,6 +4,7 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use http::{HeaderMap, Request, Response, StatusCode};
+use http_body_util::Either;
 use tollgate_api::edit::Segments;
 use tollgate_crds::{Candidate, LoadBalancing, MatchedHttpRule};
 use tollgate_telemetry::context::RequestContext;
@@ -79,8 +80,8 @@ impl Admitted {
             self.state.read_body().await?;
         }
         let State { gateway, call, .. } = &mut *self.state;
-        let (mut buffered, unread, method) =
-            (Segments::from(std::mem::take(&mut call.body)), call.unread_body.take(), &call.method);
+        let (mut buffered, method) = (Segments::from(std::mem::take(&mut call.body)), &call.method.clone());
+        let unread = if let Either::Left(unread) = call.take_body()? { Some(unread) } else { None };
         let outgoing =
             UpstreamRequest { model: "", method, path, headers: &mut headers, body: &mut buffered };
         let mut selection = EndpointSelection::select(upstream, gateway.elapsed_ms(), outgoing)

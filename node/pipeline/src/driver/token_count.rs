@@ -71,10 +71,11 @@ impl Attempt<'_> {
 
     async fn estimate_tokens(&self) -> Result<ModelResponse, AttemptError> {
         let (endpoint, body) = (self.endpoint, self.call.body.clone());
-        let model = self.model.to_string();
+        let (model, memory) =
+            (self.model.to_string(), self.call.memory_to_parse(&body).map_err(AttemptError::permanent)?);
         // The largest bodies take about a second to tokenize, which must not block other requests.
         let task = compute::run(self.plan.caller.consumer.name(), move || {
-            exchange::estimate(endpoint, &body, &model)
+            (exchange::estimate(endpoint, &body, &model), memory).0
         });
         let result = task.await.map_err(|_| self.unreachable("local token counting failed"))?;
         let (processor, body) =

@@ -6,8 +6,12 @@ use http_body_util::BodyExt as _;
 use tollgate_api::error::Malformed;
 
 use crate::call::response::PermitBody;
+use crate::pools::Permit;
 use crate::refusal::Refusal;
 use crate::send::account::{AccountClient, AccountRequest, Payload, TIMEOUT};
+
+/// A line is in the buffer, and may be changed into a copy.
+const LINE_COPIES: usize = 2;
 
 /// A file that is being downloaded.
 pub struct Lines<'a> {
@@ -16,6 +20,8 @@ pub struct Lines<'a> {
     body: Option<PermitBody>,
     pending: BytesMut,
     max_line_bytes: usize,
+    /// Accounts for the longest line so far.
+    memory: Permit,
     /// The number of the last line, from 1.
     pub number: u64,
 }
@@ -33,7 +39,14 @@ impl<'a> Lines<'a> {
             payload: Payload::Json(Bytes::new()),
         };
         let body = Some(account.send(request).await?.into_body());
-        Ok(Self { account, body, pending: BytesMut::new(), max_line_bytes, number: 0 })
+        Ok(Self {
+            account,
+            body,
+            pending: BytesMut::new(),
+            max_line_bytes,
+            memory: account.memory.sibling(),
+            number: 0,
+        })
     }
 
     /// Returns the next line that is not blank, without its line break.
@@ -56,6 +69,7 @@ impl<'a> Lines<'a> {
         loop {
             let end = memchr::memchr(b'\n', &self.pending[searched..]).map(|at| searched + at + 1);
             searched = self.pending.len();
+            self.memory.grow((searched * LINE_COPIES).saturating_sub(self.memory.amount()))?;
             if end.unwrap_or(searched) > self.max_line_bytes {
                 let message =
                     format!("line {} is longer than {} bytes", self.number + 1, self.max_line_bytes);

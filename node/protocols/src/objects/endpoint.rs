@@ -6,13 +6,6 @@ use tollgate_api::error::Malformed;
 use tollgate_api::objects::routes::{Action, Route, Segment};
 use tollgate_api::objects::{fields, names};
 use tollgate_crds::{Candidate, ObjectIds, ObjectPolicy};
-use tollgate_telemetry::context::RequestContext;
-
-use super::list::{self, Listing};
-use super::placement::{self, Place};
-use super::upload::Upload;
-use super::{batch, resumable};
-use crate::json;
 use tollgate_pipeline::call::kind::Kind;
 use tollgate_pipeline::call::response::PermitBody;
 use tollgate_pipeline::call::{Call, Incoming, Ingress};
@@ -24,7 +17,15 @@ use tollgate_pipeline::objects::ids::{self, Origin};
 use tollgate_pipeline::objects::scope::{OwnIds, Scope};
 use tollgate_pipeline::objects::{self, api};
 use tollgate_pipeline::refusal::Refusal;
-use tollgate_pipeline::{AccountClient, AccountRequest, Payload, ResponseBody, TIMEOUT, Unmetered, filter};
+use tollgate_pipeline::relay::filter;
+use tollgate_pipeline::{AccountClient, AccountRequest, Payload, ResponseBody, TIMEOUT, Unmetered};
+use tollgate_telemetry::context::RequestContext;
+
+use super::list::{self, Listing};
+use super::placement::{self, Place};
+use super::upload::Upload;
+use super::{batch, resumable};
+use crate::json;
 
 /// Query parameters that are not forwarded: the choice of a backend, and Azure's version, which the backend sets.
 const GATEWAY_PARAMETERS: [&str; 2] = ["model", "api-version"];
@@ -82,7 +83,7 @@ pub async fn serve(
             .await;
         }
         Action::Upload => {
-            let body = call.take_body();
+            let body = call.take_body()?;
             Input::Form(Upload::start(gateway, &call.headers, body).await?)
         }
         Action::Object
@@ -99,6 +100,8 @@ pub async fn serve(
                 )));
             }
             ingress.read_body(&mut call).await?;
+            // The IDs and names are replaced in a copy, and a batch's lines are copied once more.
+            call.memory.grow(call.body.len() * if route.action == Action::CreateBatch { 2 } else { 1 })?;
             Input::Json(std::mem::take(&mut call.body))
         }
     };

@@ -5,16 +5,17 @@ use http::uri::Authority;
 use http::{HeaderMap, HeaderName, HeaderValue, Method, Response, header};
 use tollgate_crds::{ObjectPolicy, Protocol};
 use tollgate_identity::consumer::Consumer;
-use tollgate_telemetry::context::RequestContext;
-
-use super::upload::Upload;
 use tollgate_pipeline::call::{Call, Ingress};
 use tollgate_pipeline::gateway::Gateway;
 use tollgate_pipeline::headers::hop;
 use tollgate_pipeline::objects::ids::Origin;
 use tollgate_pipeline::objects::scope::{OwnIds, Scope};
 use tollgate_pipeline::refusal::Refusal;
-use tollgate_pipeline::{AccountRequest, ResponseBody, filter};
+use tollgate_pipeline::relay::filter;
+use tollgate_pipeline::{AccountRequest, ResponseBody};
+use tollgate_telemetry::context::RequestContext;
+
+use super::upload::Upload;
 
 const UPLOAD_URL: HeaderName = HeaderName::from_static("x-goog-upload-url");
 
@@ -49,7 +50,7 @@ pub(super) async fn proceed(
     let (authorized, origin, query) = ingress.authorize_upload_part(&mut call, id).await?;
     let admitted = authorized.admit(context).await?;
     let account = admitted.account(origin.account.key, context);
-    let upload = Upload::unchanged(gateway, call.take_body());
+    let upload = Upload::unchanged(gateway, call.take_body()?);
     let query: Vec<_> = form_urlencoded::parse(query.as_bytes()).into_owned().collect();
     let request = |payload| AccountRequest {
         method: Method::POST,

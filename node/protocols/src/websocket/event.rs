@@ -23,6 +23,7 @@ pub(super) struct Object(BTreeMap<String, Box<RawValue>>);
 impl Object {
     /// Parses a client's event, and returns it with its type.
     pub(super) fn parse_event(text: &str) -> Result<(String, Self), Refusal> {
+        tollgate_api::json::check_depth(text.as_bytes()).map_err(Refusal::Malformed)?;
         let event: Self = serde_json::from_str(text)
             .map_err(|_| Refusal::Malformed(Malformed::new("a message must be a JSON object")))?;
         Ok((event.get("type").ok_or_else(|| invalid("type", "`type` must be a string"))?, event))

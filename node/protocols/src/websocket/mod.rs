@@ -74,7 +74,7 @@ pub async fn handle(
     let max_bytes = ingress.max_body_bytes();
     let start: Start = Box::new(move |draining| {
         Box::pin(async move {
-            let Some(socket) = Socket::open(upgrade, &client.gateway, max_bytes, draining).await else {
+            let Some(socket) = Socket::open(upgrade, &client, max_bytes, draining).await else {
                 return;
             };
             match provider {

@@ -17,11 +17,12 @@ use tokio_tungstenite::WebSocketStream;
 use tokio_tungstenite::tungstenite::protocol::frame::coding::CloseCode;
 use tokio_tungstenite::tungstenite::protocol::{CloseFrame, Role, WebSocketConfig};
 use tokio_tungstenite::tungstenite::{Error, Message, Utf8Bytes};
-
-use super::event::Failure;
 use tollgate_pipeline::gateway::Gateway;
-use tollgate_pipeline::pools::{Full, Permit, Resource, Shortage};
+use tollgate_pipeline::pools::{Full, Permit};
 use tollgate_pipeline::refusal::Refusal;
+
+use super::client::Client;
+use super::event::Failure;
 
 const TICK: Duration = Duration::from_secs(1);
 /// The time between two checks of a credential, which can expire without a change of the configuration.
@@ -49,8 +50,8 @@ pub(super) struct Socket {
 
 /// What happened on the client's side.
 pub(super) enum Input {
-    /// A message, and the permit for its memory.
-    Text(Utf8Bytes, Permit),
+    /// A message.
+    Text(Utf8Bytes),
     /// A second has passed.
     Tick,
     /// The connection must close once its running turns have ended.
@@ -63,14 +64,22 @@ impl Socket {
     /// Returns `None` if the client disconnected during the handshake.
     pub(super) async fn open(
         upgrade: OnUpgrade,
-        gateway: &Arc<Gateway>,
+        Client { gateway, handshake, .. }: &Client,
         max_bytes: usize,
         draining: watch::Receiver<bool>,
     ) -> Option<Self> {
         let io = TokioIo::new(timeout(CLOSE_TIMEOUT, upgrade).await.ok()?.ok()?);
-        let (permit, max_counted) =
-            (gateway.body_memory.empty_permit(), max_bytes.saturating_mul(2) + 2 * READ_BUFFER_BYTES);
-        let io = CountedIo { io, permit, max_counted, is_broken: false };
+        let max_pending = max_bytes.saturating_mul(2) + 2 * READ_BUFFER_BYTES;
+        let (read_buffer, write_buffer) = (handshake.memory.sibling(), handshake.memory.sibling());
+        let io = CountedIo {
+            io,
+            read_buffer,
+            write_buffer,
+            pending: 0,
+            max_pending,
+            full: None,
+            is_broken: false,
+        };
         let config = WebSocketConfig::default()
             .read_buffer_size(READ_BUFFER_BYTES)
             .max_message_size(Some(max_bytes))
@@ -107,8 +116,8 @@ impl Socket {
             match message {
                 Some(Ok(Message::Text(text))) => {
                     self.last_message = Instant::now();
-                    let empty = self.gateway.body_memory.empty_permit();
-                    return Input::Text(text, std::mem::replace(&mut self.stream.get_mut().permit, empty));
+                    self.stream.get_mut().pending = 0;
+                    return Input::Text(text);
                 }
                 Some(Ok(Message::Ping(_) | Message::Pong(_) | Message::Frame(_))) => {}
                 Some(Ok(Message::Binary(_))) => {
@@ -178,6 +187,8 @@ impl Socket {
 
     async fn write(&mut self, message: Message) {
         self.last_write = Instant::now();
+        let buffer = &mut self.stream.get_mut().write_buffer;
+        buffer.grow_anyway(message.len().saturating_sub(buffer.amount()));
         if self.stream.send(message).await.is_err() {
             self.stream.get_mut().is_broken = true;
         }
@@ -186,15 +197,8 @@ impl Socket {
     fn explain(&self, error: &Error) -> Failure {
         let (refusal, code) = if matches!(error, Error::Capacity(_)) {
             (Refusal::TooLarge { limit: self.max_bytes }, CloseCode::Size)
-        } else if matches!(error, Error::Io(error) if error.kind() == io::ErrorKind::OutOfMemory) {
-            (
-                Refusal::Full(Full {
-                    resource: Resource::Memory,
-                    limit: self.gateway.body_memory.limit(),
-                    shortage: Shortage::Node,
-                }),
-                CloseCode::Again,
-            )
+        } else if let Some(full) = self.stream.get_ref().full {
+            (full.into(), CloseCode::Again)
         } else {
             (Refusal::UnreadableBody { reason: error.to_string() }, CloseCode::Protocol)
         };
@@ -209,12 +213,17 @@ async fn drain(draining: &mut Option<watch::Receiver<bool>>) {
     *draining = None;
 }
 
-/// Counts the bytes of an incomplete message as body memory.
+/// Counts the connection's buffers as body memory. Each stays as large as the longest message that it has held.
 struct CountedIo {
     io: TokioIo<Upgraded>,
-    permit: Permit,
-    /// Control frames are counted too, so the size limit of a message does not bound the permit.
-    max_counted: usize,
+    read_buffer: Permit,
+    write_buffer: Permit,
+    /// The bytes that were read since the last message.
+    pending: usize,
+    /// Control frames are counted too, so the size limit of a message does not bound `pending`.
+    max_pending: usize,
+    /// Why the read buffer could not grow.
+    full: Option<Full>,
     /// A write has failed, for example because the client stopped reading.
     is_broken: bool,
 }
@@ -227,14 +236,15 @@ impl AsyncRead for CountedIo {
     ) -> Poll<io::Result<()>> {
         if self.is_broken {
             return Poll::Ready(Err(io::ErrorKind::BrokenPipe.into()));
-        } else if self.permit.amount() > self.max_counted {
+        } else if self.pending > self.max_pending {
             return Poll::Ready(Err(io::Error::other("too many control frames")));
         }
         let before = buffer.filled().len();
         ready!(Pin::new(&mut self.io).poll_read(cx, buffer))?;
-        Poll::Ready(
-            self.permit.grow(buffer.filled().len() - before).map_err(|_| io::ErrorKind::OutOfMemory.into()),
-        )
+        self.pending += buffer.filled().len() - before;
+        let growth = self.pending.saturating_sub(self.read_buffer.amount());
+        self.full = self.read_buffer.grow(growth).err();
+        Poll::Ready(self.full.map_or(Ok(()), |_| Err(io::ErrorKind::OutOfMemory.into())))
     }
 }
 

@@ -28,6 +28,8 @@ pub(super) enum Forward {
 impl Session<'_> {
     /// Returns what the provider gets.
     pub(super) async fn on_client_event(&mut self, text: &Utf8Bytes) -> Result<Forward, Failure> {
+        let _memory =
+            self.client.handshake.memory_to_parse(text.as_bytes()).map_err(|refusal| self.refuse(refusal))?;
         let (kind, mut event) = Object::parse_event(text).map_err(|refusal| self.refuse(refusal))?;
         let (event_id, text): (Value, Bytes) =
             (event.get("event_id").unwrap_or_default(), text.clone().into());

@@ -110,7 +110,7 @@ impl Session<'_> {
                 Message::Binary(_) => return Err(End::ProviderFailed),
             },
             input = socket.next() => match input {
-                Input::Text(text, _permit) => match self.on_client_event(&text).await {
+                Input::Text(text) => match self.on_client_event(&text).await {
                     Ok(Forward::Event(cleared, event)) => self.link.send(cleared, event).await?,
                     Ok(Forward::Cancel(id)) => self.link.cancel(id.as_deref()).await?,
                     Err(failure) if failure.close.is_some() => _ = self.ending.get_or_insert(failure),

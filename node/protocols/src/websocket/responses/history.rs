@@ -25,7 +25,13 @@ pub(super) struct History {
     lane: Lane,
     response_id: String,
     conversation: Conversation,
-    _permit: Permit,
+    permit: Permit,
+}
+
+impl History {
+    pub(super) const fn bytes(&self) -> usize {
+        self.permit.amount()
+    }
 }
 
 /// The items that follow the last stored response.
@@ -102,11 +108,14 @@ impl Conversation {
         self.items.extend(output.iter().filter_map(|item| to_raw_value(item).ok()));
     }
 
+    pub(super) fn bytes(&self) -> usize {
+        self.items.iter().map(|item| item.get().len() + size_of::<Box<RawValue>>()).sum()
+    }
+
     /// Returns `None` if the node has no memory for it.
     pub(super) fn into_history(self, lane: Lane, response_id: String, memory: &Permit) -> Option<History> {
-        let bytes = self.items.iter().map(|item| item.get().len() + size_of::<Box<RawValue>>()).sum();
-        let permit = memory.more(bytes).ok()?;
-        Some(History { lane, response_id, conversation: self, _permit: permit })
+        let permit = memory.more(self.bytes()).ok()?;
+        Some(History { lane, response_id, conversation: self, permit })
     }
 }
 

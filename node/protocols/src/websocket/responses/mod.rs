@@ -11,13 +11,14 @@ use futures_util::StreamExt as _;
 use futures_util::stream::FuturesUnordered;
 use http::StatusCode;
 use tokio::sync::mpsc;
+use tokio_tungstenite::tungstenite::protocol::frame::coding::CloseCode;
+use tollgate_pipeline::pools::Permit;
+use tollgate_pipeline::refusal::Refusal;
 
 use super::client::Client;
 use super::event::{self, Failure, Object, invalid};
 use super::socket::{Input, Socket};
 use history::{Histories, PREVIOUS};
-use tollgate_pipeline::pools::Permit;
-use tollgate_pipeline::refusal::Refusal;
 use turn::{Output, Turn};
 
 /// The max number of running and waiting turns on one connection.
@@ -34,7 +35,8 @@ type Lane = Option<String>;
 struct Create {
     lane: Lane,
     request: Object,
-    _permit: Permit,
+    /// Accounts for the parsed event, and later for the conversation that the turn keeps.
+    memory: Permit,
 }
 
 struct Connection<'a> {
@@ -65,7 +67,7 @@ pub(super) async fn serve(client: &Client, socket: Socket) {
             Some(()) = turns.next() => {}
             Some(output) = outputs.recv() => connection.apply(output).await,
             input = connection.socket.next() => match input {
-                Input::Text(text, permit) => connection.enqueue(&text, permit).await,
+                Input::Text(text) => connection.enqueue(&text).await,
                 Input::Tick => connection.check().await,
                 Input::Ending(failure) => _ = connection.ending.get_or_insert(failure),
                 Input::Gone(failure) => break failure,
@@ -85,11 +87,23 @@ impl Connection<'_> {
         Some(create)
     }
 
-    async fn enqueue(&mut self, text: &str, permit: Permit) {
+    async fn enqueue(&mut self, text: &str) {
         let mut lane = None;
+        let memory = match self.client.handshake.memory_to_parse(text.as_bytes()) {
+            Ok(memory) => memory,
+            // Without parsing the event, its lane is not known, so all lanes must learn of the failure.
+            Err(refusal) => {
+                return self
+                    .report(
+                        Failure::of_turn(refusal, self.client.context(OPERATION)).closing(CloseCode::Again),
+                        None,
+                    )
+                    .await;
+            }
+        };
         let failure = match parse(text, &mut lane) {
             Ok(request) if self.waiting.len() + self.running.len() < MAX_TURNS => {
-                return self.waiting.push_back(Create { lane, request, _permit: permit });
+                return self.waiting.push_back(Create { lane, request, memory });
             }
             Ok(_) => {
                 let message = format!("a connection can have at most {MAX_TURNS} unfinished responses");

@@ -7,6 +7,9 @@ use http_body_util::BodyExt as _;
 use serde_json::json;
 use tokio::sync::mpsc;
 use tollgate_api::error::ApiError;
+use tollgate_pipeline::ResponseBody;
+use tollgate_pipeline::pools::Permit;
+use tollgate_pipeline::refusal::Refusal;
 use tollgate_runtime::clock;
 use tollgate_telemetry::context::RequestContext;
 
@@ -14,8 +17,6 @@ use super::history::{Conversation, History, LOCAL_PREFIX, PREVIOUS};
 use super::{Create, Lane, OPERATION};
 use crate::websocket::client::Client;
 use crate::websocket::event::{Failure, Object};
-use tollgate_pipeline::ResponseBody;
-use tollgate_pipeline::refusal::Refusal;
 
 /// What a turn reports to its connection.
 pub(super) enum Output {
@@ -33,7 +34,7 @@ pub(super) struct Turn<'a> {
     lane: Lane,
     outputs: mpsc::Sender<Output>,
     /// Taken when the response ends.
-    conversation: Option<Conversation>,
+    conversation: Option<(Conversation, Permit)>,
     may_be_stored: bool,
     has_succeeded: bool,
     items: Vec<Object>,
@@ -83,9 +84,14 @@ impl<'a> Turn<'a> {
         let is_warmup = request.get("generate") == Some(false);
         request.remove("generate");
         self.may_be_stored = !is_warmup && request.get("store") != Some(false);
-        self.conversation = Some(Conversation::expand(request, previous.as_deref())?);
+        // The earlier items are copied into the conversation, and from there into the request.
+        create.memory.grow(2 * previous.as_ref().map_or(0, |history| history.bytes()))?;
+        let conversation = Conversation::expand(request, previous.as_deref())?;
         let (body, stored_id) = (request.to_json().into(), request.get::<String>(PREVIOUS));
-        drop((create, previous));
+        let mut memory = create.memory;
+        drop((create.request, previous));
+        memory.shrink_to(conversation.bytes());
+        self.conversation = Some((conversation, memory));
 
         let authorized = self.client.authorize(body, context).await?;
         if is_warmup {
@@ -147,7 +153,7 @@ impl<'a> Turn<'a> {
     /// Returns `None` if the provider has stored the response.
     fn history(&mut self, response: &Object) -> Option<History> {
         let is_stored = self.may_be_stored && response.get("store") != Some(false);
-        let mut conversation = self.conversation.take().filter(|_| !is_stored)?;
+        let (mut conversation, _) = self.conversation.take().filter(|_| !is_stored)?;
         let items = std::mem::take(&mut self.items);
         conversation.extend(if items.is_empty() {
             response.get("output").unwrap_or_default()
