@@ -40,7 +40,13 @@ pub(crate) fn max_body_bytes(access: Option<&Arc<Access>>) -> Option<usize> {
     access?.external.as_ref()?.max_body_bytes
 }
 
-/// Checks a call whose rule is known.
+/// Refuses a body that is known to be too large for the service, before it is read.
+pub(crate) fn check_declared_size(call: &Call, limit: usize) -> Result<(), Refusal> {
+    let declared = call.unread_body.as_ref().map_or(0, |unread| unread.size_hint().lower());
+    if declared > limit as u64 { Err(Refusal::TooLarge { limit }) } else { Ok(()) }
+}
+
+/// Checks a call. Its body must have been read if the service wants it.
 pub(crate) async fn check(
     ingress: Ingress<'_>,
     settings: &ExtAuth,
@@ -48,12 +54,7 @@ pub(crate) async fn check(
 ) -> Result<HeaderChanges, Refusal> {
     let body = match settings.max_body_bytes {
         None => Bytes::new(),
-        Some(_) if call.unread_body.as_ref().is_some_and(|unread| !unread.is_end_stream()) => {
-            tracing::warn!(
-                "extAuth.bodyToExtAuth is supported only for model requests: refusing a request with a body"
-            );
-            return Err(Refusal::ExternalAuthFailed { status: settings.error_status });
-        }
+
         Some(limit) if call.body.len() > limit => return Err(Refusal::TooLarge { limit }),
         Some(_) => call.body.clone(),
     };

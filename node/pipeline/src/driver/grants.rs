@@ -4,6 +4,7 @@
 use std::borrow::Cow;
 use std::sync::Arc;
 
+use bytes::Bytes;
 use http::{HeaderName, header};
 use tollgate_api::endpoint::Dialect;
 use tollgate_crds::{Candidate, ObjectIds, Rule, Snapshot};
@@ -18,7 +19,7 @@ use crate::call::{Call, Ingress, MODEL_HEADER};
 use crate::objects::ids::{BackendId, Origin};
 use crate::refusal::Refusal;
 use crate::send::account::AccountClient;
-use crate::{authorize, objects};
+use crate::{authorize, inspect, objects};
 
 /// The rules that a call could use.
 #[derive(Clone, Copy)]
@@ -49,6 +50,14 @@ impl Ingress<'_> {
         while let Some(first) = rules.first().cloned() {
             let scope = |rule: &Rule| (rule.access.as_ref().map(Arc::as_ptr), rule.route.namespace.clone());
             let group = rules.extract_if(.., |rule| scope(rule) == scope(&first)).collect();
+            if let Some(limit) = inspect::max_body_bytes(first.access.as_ref()) {
+                if let Err(too_large) = inspect::check_declared_size(call, limit) {
+                    refusal.get_or_insert(too_large);
+                    continue;
+                }
+                // No other rule could take a body that was read only in part.
+                self.read_body(call).await?;
+            }
             match self.grant(call, group, context).await {
                 Ok(grant) => grants.extend(grant),
                 Err(error) => _ = refusal.get_or_insert(error),
@@ -61,6 +70,7 @@ impl Ingress<'_> {
                 refusal @ (Refusal::ExternalAuthFailed { .. }
                 | Refusal::ExternalAuthDenied { .. }
                 | Refusal::JwksUnavailable { .. }
+                | Refusal::TooLarge { .. }
                 | Refusal::Full(_)),
             ) = refusal
             {
@@ -77,8 +87,9 @@ impl Ingress<'_> {
         mut granted: Vec<Arc<Rule>>,
         context: &mut RequestContext,
     ) -> Result<Option<Authorized>, Refusal> {
-        let mut call = Call { rule: Some(granted[0].index), ..head.without_body() };
+        let mut call = Call { rule: Some(granted[0].index), body: head.body.clone(), ..head.without_body() };
         let Identified { caller, .. } = identify::caller(self, &mut call, context).await?;
+        call.body = Bytes::new();
         self.assign(head, caller.consumer.authenticated())?;
         // Authentication sets and removes the headers that stand for claims, so conditions are checked after it.
         let routes = &self.config.snapshot.routes;
@@ -110,6 +121,11 @@ impl Ingress<'_> {
         call.connection.take().map_or(Ok(()), |connection| connection.claim(&principal))?;
         call.memory.assign(&principal)?;
         call.is_authenticated = true;
+        // A service that reads no bodies has allowed all that it can see when the upload started.
+        let external = rule.access.as_ref().and_then(|access| access.external.as_ref());
+        if let Some(settings) = external.filter(|settings| settings.max_body_bytes.is_some()) {
+            self.inspect(settings, call).await?;
+        }
         let is_forwarded =
             |name: &HeaderName| name.as_str().starts_with("x-goog-upload-") || name == header::CONTENT_TYPE;
         let headers = call.headers.iter().filter(|(name, _)| is_forwarded(name));

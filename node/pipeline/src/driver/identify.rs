@@ -3,7 +3,7 @@
 
 use std::sync::Arc;
 
-use tollgate_crds::{KeyRecord, RequestScope};
+use tollgate_crds::{ExtAuth, KeyRecord, RequestScope};
 use tollgate_identity::consumer::{ANONYMOUS, Consumer};
 use tollgate_telemetry::context::RequestContext;
 
@@ -12,8 +12,9 @@ use crate::call::caller::Caller;
 use crate::call::kind::Kind;
 use crate::call::plan::Matched;
 use crate::call::{Call, Ingress};
+use crate::inspect::HeaderChanges;
 use crate::refusal::Refusal;
-use crate::{inspect, route};
+use crate::route;
 
 /// A client, and the rule that it was authenticated for.
 pub(super) struct Identified {
@@ -38,7 +39,7 @@ pub(super) async fn caller(
     ingress.assign(call, consumer)?;
     let external = matched.as_ref().and_then(Matched::access).and_then(|access| access.external.clone());
     let changes = match &external {
-        Some(settings) => Some(Box::pin(inspect::check(ingress, settings, call)).await?),
+        Some(settings) => Some(Box::pin(ingress.inspect(settings, call)).await?),
         None => None,
     };
     auth.remove_credentials(config, call);
@@ -117,6 +118,15 @@ impl Ingress<'_> {
             Some(refusal) => Err(refusal),
             None => authenticate::verify(self, None, scope, call).await.map(|auth| auth.identity),
         }
+    }
+
+    /// Asks the external authorization service, after reading the body if the service wants it.
+    pub(super) async fn inspect(self, settings: &ExtAuth, call: &mut Call) -> Result<HeaderChanges, Refusal> {
+        if let Some(limit) = settings.max_body_bytes {
+            inspect::check_declared_size(call, limit)?;
+            self.read_body(call).await?;
+        }
+        inspect::check(self, settings, call).await
     }
 
     /// Refuses an unknown client before its call takes memory or CPU.
