@@ -34,7 +34,7 @@ pub enum Kind {
 
 /// The steps that some kinds of call skip. Routing, external authorization and the memory limit apply to all.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Step {
+pub enum Step {
     /// The model is checked against `limitedTo`.
     ModelLimit,
     /// The IDs of stored objects are checked and replaced.
@@ -96,8 +96,7 @@ impl Kind {
                 Lookup => "it is answered at once",
             },
             Step::Budgets => match self {
-                Model(_) | BatchLine(_) | Realtime | Http | ToolCall => return None,
-                ObjectWrite => "it calls no model",
+                Model(_) | BatchLine(_) | Realtime | Http | ToolCall | ObjectWrite => return None,
                 ObjectRead => "a caller must be able to fetch, stop and delete what it has paid for",
                 NewBatch => "each of its lines is a call",
                 UploadPart => "the request that started the upload was counted",
