@@ -1,7 +1,7 @@
 //! Authorize: checks a call against the `limitedTo` of its consumer and of its key.
 
 use tollgate_api::bound::{self, ImageRule};
-use tollgate_crds::Rule;
+use tollgate_crds::{Allowlist, Rule, Snapshot};
 
 use crate::call::Call;
 use crate::call::caller::Caller;
@@ -21,8 +21,25 @@ pub(crate) fn check(caller: &Caller, rule: &Rule, call: &Call) -> Result<(), Ref
     Ok(())
 }
 
-/// Whether a call that names no model may use `rule`.
-pub(crate) fn may_use(caller: &Caller, rule: &Rule) -> bool {
-    let allows = |model: &String| caller.authorize(rule, model).is_ok();
-    caller.authorize_route(rule).is_ok() && (rule.any_model || rule.models.iter().any(allows))
+/// Whether a call that names no model may use `rule`, because the caller may use some model through it.
+pub(crate) fn may_use(snapshot: &Snapshot, caller: &Caller, rule: &Rule, call: &Call) -> bool {
+    let allows = |model: &str| caller.authorize(rule, model).is_ok();
+    let is_routed = |model: &str| {
+        let found = call
+            .listener
+            .and_then(|id| snapshot.routes.find_including_protected(id, &call.host, model, &call.headers));
+        found.is_some_and(|found| found.index == rule.index)
+    };
+    // A rule may match a regular expression, so two patterns cannot be intersected. A name that both match is proof
+    // enough: one made from an allowed pattern, or one from the catalog.
+    let has_example = || {
+        let mut patterns = caller.allowlists().flat_map(Allowlist::model_patterns);
+        let is_example = |model: &str| allows(model) && is_routed(model);
+        patterns.any(|pattern| ["", "0"].iter().any(|text| is_example(&pattern.replace('*', text))))
+            || !snapshot.wildcard_models(rule, is_example).is_empty()
+    };
+    // A lookup checks each model that it returns.
+    let has_wildcard_model = || call.kind == Kind::Lookup || !caller.limits_models() || has_example();
+    caller.authorize_route(rule).is_ok()
+        && (rule.models.iter().any(|model| allows(model)) || (rule.any_model && has_wildcard_model()))
 }

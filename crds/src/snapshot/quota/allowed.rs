@@ -30,6 +30,11 @@ impl Allowlist {
         is_allowed(&self.models, model)
     }
 
+    /// The patterns of the allowed models. Empty if all are allowed.
+    pub fn model_patterns(&self) -> &[String] {
+        &self.models
+    }
+
     /// Whether some models are not allowed.
     pub const fn limits_models(&self) -> bool {
         !self.models.is_empty()

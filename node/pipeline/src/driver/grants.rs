@@ -95,7 +95,9 @@ impl Ingress<'_> {
         let routes = &self.config.snapshot.routes;
         let matching = self.listener.map(|id| routes.rules_of_host(id, &call.host, Some(&call.headers)));
         let matching: hashbrown::HashSet<usize> = matching.iter().flatten().map(|rule| rule.index).collect();
-        granted.retain(|rule| matching.contains(&rule.index) && authorize::may_use(&caller, rule));
+        granted.retain(|rule| {
+            matching.contains(&rule.index) && authorize::may_use(&self.config.snapshot, &caller, rule, &call)
+        });
         let Some(rule) = granted.first().cloned() else { return Ok(None) };
         let (gateway, plan) = (Arc::clone(self.gateway), Plan::new(Arc::clone(self.config), rule, caller));
         Ok(Some(Authorized(Box::new(State { gateway, call, plan, http: None, granted }))))
