@@ -25,6 +25,7 @@ use crate::call::response::ClientLink;
 use crate::call::{Call, CallContent, Ingress};
 use crate::gateway::Gateway;
 use crate::jobs::unreserved::Payer;
+use crate::objects::scope::Scope;
 use crate::refusal::Refusal;
 use crate::retry::{Cause, Next};
 use crate::send::account::AccountClient;
@@ -160,6 +161,12 @@ impl RealtimeLink {
     /// Checks that the client may use another model within the session.
     pub fn authorize_model(&self, model: &str) -> Result<(), Refusal> {
         self.latest.caller().authorize(self.latest.rule(), model)
+    }
+
+    /// Checks and replaces the IDs of stored objects in a JSON document.
+    pub fn resolve_ids(&self, json: &Bytes) -> Result<Bytes, Refusal> {
+        let State { gateway, plan, .. } = &*self.latest.0;
+        Scope::new(gateway.cipher(), &plan.caller.consumer, plan.rule.objects).resolve(json)
     }
 
     /// Authorizes an event that starts no response. `handshake` has the client's credentials.

@@ -85,8 +85,6 @@ impl Involvement {
         let has = |word: &Finder<'_>| word.find(body).is_some();
         if matches!(endpoint, Endpoint::Responses | Endpoint::Compact | Endpoint::CreateCache) {
             return Some(Self::Response(OwnIds::Stored));
-        } else if !endpoint.has_output() && !endpoint.only_counts() {
-            return None;
         }
         let has_ids = policy.ids == ObjectIds::GatewayOnly || has(marker);
         if endpoint != Endpoint::Messages {
@@ -136,7 +134,7 @@ impl Scope {
 
     /// Returns a JSON body with the provider's IDs.
     pub fn resolve(&mut self, body: &Bytes) -> Result<Bytes, Refusal> {
-        let found = fields::find(body);
+        let found = fields::find_in_request(body).map_err(Refusal::Malformed)?;
         let mut changes = Vec::new();
         for field in &found {
             changes.extend(self.resolve_field(field)?.map(|value| (field, value)));

@@ -55,7 +55,8 @@ pub(crate) async fn plan(
     let (config, rule) = (Arc::clone(ingress.config), Arc::clone(matched.rule()));
     let mut plan = Plan { terms: call.peek.terms, ..Plan::new(config, rule, caller) };
     if let Some(endpoint) = call.kind.endpoint() {
-        let has_ids = call.kind.passes(Step::ObjectIds);
+        // A form carries its files itself.
+        let has_ids = call.kind.passes(Step::ObjectIds) && call.peek.form.is_none();
         if has_ids && matches!(endpoint, Endpoint::Responses | Endpoint::Compact | Endpoint::InputTokens) {
             Box::pin(items::expand(ingress, endpoint, &plan, call)).await?;
         }

@@ -43,6 +43,10 @@ impl Object {
         self.0.insert(name.to_owned(), to_raw_value(value).expect("the value is JSON"));
     }
 
+    pub(super) fn extend(&mut self, other: Self) {
+        self.0.extend(other.0);
+    }
+
     pub(super) fn remove(&mut self, name: &str) {
         self.0.remove(name);
     }

@@ -135,6 +135,14 @@ impl Session<'_> {
             return Err(self.refuse(invalid(&format!("{name}.model"), message)));
         }
         settings.remove("model");
+        // A stored prompt's variables can name files.
+        if let Some(prompt) = settings.raw("prompt") {
+            let resolved = self.link.resolve_ids(&format!(r#"{{"prompt":{prompt}}}"#).into());
+            settings.extend(
+                serde_json::from_slice(&resolved.map_err(|refusal| self.refuse(refusal))?)
+                    .unwrap_or_default(),
+            );
+        }
         Ok(settings)
     }
 
