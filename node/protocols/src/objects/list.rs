@@ -23,8 +23,9 @@ use tollgate_pipeline::objects::scope::{OwnIds, Scope};
 use tollgate_pipeline::refusal::Refusal;
 use tollgate_pipeline::{AccountClient, ResponseBody, jobs};
 
-/// The max number of pages that are read from one account.
-const MAX_PAGES: usize = 100;
+/// The max number of pages that are read from one account. They have everybody's objects, so this only ends a list that
+/// never does.
+const MAX_PAGES: usize = 100_000;
 /// OpenAI's limit.
 const MAX_BATCHES_PER_PAGE: u32 = 100;
 const CONCURRENT_ACCOUNTS: usize = 8;
@@ -238,6 +239,9 @@ impl<'a> Pages<'a> {
         };
         let (objects, cursor) =
             self.format.read(&page).ok_or_else(|| self.account.invalid("it is not a list"))?;
+        if cursor.is_some() && cursor.as_ref() == pairs.last() {
+            return Err(self.account.invalid("its list repeats a page"));
+        }
         self.cursor = cursor;
         Ok(Some(objects))
     }
