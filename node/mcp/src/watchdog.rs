@@ -31,10 +31,11 @@ pub(crate) async fn until_invalid(mcp: &McpContext, watched: Watched) -> Invalid
         }
         match verdict {
             Verdict::Revoked => return Invalid::Closed,
+            Verdict::Unrouted if is_listener => return Invalid::Closed,
             Verdict::Renewed(renewed) if is_listener && !has_same_access(mcp, &renewed.0, &renewed.1) => {
                 return Invalid::Changed;
             }
-            Verdict::Renewed(_) | Verdict::Unchanged => {}
+            Verdict::Renewed(_) | Verdict::Unchanged | Verdict::Unrouted => {}
         }
     }
 }

@@ -12,7 +12,7 @@ use crate::call::caller::Caller;
 use crate::call::kind::Kind;
 use crate::call::plan::Matched;
 use crate::call::{Call, Ingress};
-use crate::inspect::HeaderChanges;
+use crate::inspect::{self, HeaderChanges};
 use crate::refusal::Refusal;
 use crate::route;
 
@@ -31,7 +31,7 @@ pub(super) async fn caller(
     context: &mut RequestContext,
 ) -> Result<Identified, Refusal> {
     let config = &**ingress.config;
-    let original = (call.kind == Kind::McpMessage).then(|| Arc::new(call.without_body()));
+    let original = matches!(call.kind, Kind::McpMessage | Kind::Http).then(|| Arc::new(call.without_body()));
     let (auth, mut matched) = authenticate_for_rule(ingress, call).await?;
     let consumer = auth.identity.as_ref().map(|record| &record.consumer);
     // From here on, a refusal is logged with its consumer.

@@ -5,18 +5,20 @@ use std::time::{Duration, Instant};
 
 use http::{HeaderMap, Request, Response, StatusCode};
 use http_body_util::Either;
+use hyper::body::Body as _;
 use tollgate_api::edit::Segments;
 use tollgate_crds::{Candidate, LoadBalancing, MatchedHttpRule};
 use tollgate_telemetry::context::RequestContext;
 use tollgate_upstream::body::UpstreamBody;
 use tollgate_upstream::selection::{EndpointSelection, InFlightGuard, SelectionError, UpstreamRequest};
 
+use super::watch::{Watch, Watched};
 use super::{Admitted, Authorized, State};
 use crate::call::response::PermitBody;
 use crate::headers::hop;
 use crate::refusal::Refusal;
 use crate::relay::tunnel::Tunnel;
-use crate::relay::unmetered::{ProxiedBody, Source, Unmetered};
+use crate::relay::unmetered::{ProxiedBody, Revoked, Source, Unmetered};
 use crate::send::transport;
 use crate::timeouts::Timeouts;
 
@@ -47,13 +49,24 @@ impl Admitted {
             (response.status(), HeaderMap::with_capacity(response.headers().len() + 2));
         headers
             .extend(hop::end_to_end(response.headers()).map(|(name, value)| (name.clone(), value.clone())));
+        // Only a response of unknown length can last for ever, and an anonymous client has no key to lose.
+        let State { gateway, plan, .. } = &*self.state;
+        let is_endless =
+            status == StatusCode::SWITCHING_PROTOCOLS || response.body().size_hint().exact().is_none();
+        let revoked = (is_endless && plan.caller.consumer.authenticated().is_some()).then(|| -> Revoked {
+            Box::pin(
+                Watch::new(&plan.caller, plan.config.revision, Watched::Call)
+                    .until_revoked(Arc::clone(gateway)),
+            )
+        });
         let body = if let Some(upgrade) = upgrade.filter(|_| status == StatusCode::SWITCHING_PROTOCOLS) {
             upgrade.write_headers(&mut headers);
-            Unmetered::Tunnel(Tunnel::new(upgrade, hyper::upgrade::on(&mut response), in_flight))
+            Unmetered::Tunnel(Tunnel::new(upgrade, hyper::upgrade::on(&mut response), in_flight, revoked))
         } else {
             let deadline = rule.request_timeout.map(|timeout| context.started + timeout);
             let timeouts = Timeouts::new(deadline, Some(IDLE_TIMEOUT), Instant::now());
-            let stream = ProxiedBody { upstream: response.into_body(), timeouts, _in_flight: in_flight };
+            let stream =
+                ProxiedBody { upstream: response.into_body(), timeouts, revoked, _in_flight: in_flight };
             Unmetered::Stream(Source::Http(Box::new(stream)))
         };
         let mut response = Response::new(body);

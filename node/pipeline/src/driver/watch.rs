@@ -14,6 +14,7 @@ use crate::call::plan::Matched;
 use crate::call::{Call, Ingress};
 use crate::gateway::Gateway;
 use crate::refusal::Refusal;
+use crate::relay::unmetered::Revoked;
 use crate::route;
 
 /// The time between two looks at the configuration revision.
@@ -46,6 +47,8 @@ pub enum Verdict {
     Unchanged,
     /// It is still known, but its rule and its rights may have changed.
     Renewed(Box<(Caller, Matched)>),
+    /// No rule matches its call any more, so nothing can tell whether it is still known.
+    Unrouted,
     Revoked,
 }
 
@@ -69,11 +72,23 @@ impl Watch {
             Err(Refusal::BadToken { reason }) if !is_listener && reason == TokenError::Expired.reason() => {
                 Verdict::Unchanged
             }
-            Err(Refusal::ExpiredKey { .. }) | Ok(None) if !is_listener => Verdict::Unchanged,
+            Err(Refusal::ExpiredKey { .. }) if !is_listener => Verdict::Unchanged,
+            Ok(None) => Verdict::Unrouted,
             Ok(Some(renewed)) if renewed.0.consumer.name() == self.consumer.name() => {
                 Verdict::Renewed(Box::new(renewed))
             }
             Ok(_) | Err(_) => Verdict::Revoked,
+        }
+    }
+
+    /// Completes when the client of an HTTPRoute could no longer open its stream or tunnel.
+    pub(super) async fn until_revoked(mut self, gateway: Arc<Gateway>) {
+        loop {
+            match self.next(&gateway).await {
+                Verdict::Renewed(renewed) if renewed.0.authorize(renewed.1.rule(), "").is_err() => return,
+                Verdict::Unchanged | Verdict::Renewed(_) => {}
+                Verdict::Unrouted | Verdict::Revoked => return,
+            }
         }
     }
 

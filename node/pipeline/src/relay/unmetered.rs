@@ -5,6 +5,7 @@ use std::task::{Context, Poll, ready};
 use std::time::{Duration, Instant};
 
 use bytes::Bytes;
+use futures_util::future::BoxFuture;
 use hyper::body::{Body, Frame, SizeHint};
 use tollgate_telemetry::context::{EndReason, RequestContext};
 use tollgate_upstream::selection::InFlightGuard;
@@ -17,6 +18,12 @@ use crate::timeouts::Timeouts;
 
 /// The next frame of a body, or the reason why it ends early.
 pub type NextFrame = Poll<Option<Result<Frame<Bytes>, EndReason>>>;
+
+/// Completes when the client's credential is revoked.
+pub(crate) type Revoked = BoxFuture<'static, ()>;
+
+/// The outcome of a response that ends for that reason.
+pub(crate) const REVOKED: EndReason = EndReason::Refused("revoked");
 
 /// A response body without token usage, before the settle step attaches the reservation.
 pub enum Unmetered {
@@ -50,6 +57,7 @@ impl Unmetered {
         Self::Stream(Source::Http(Box::new(ProxiedBody {
             upstream,
             timeouts,
+            revoked: None,
             _in_flight: InFlightGuard::default(),
         })))
     }
@@ -59,6 +67,7 @@ impl Unmetered {
 pub struct ProxiedBody {
     pub(crate) upstream: PermitBody,
     pub(crate) timeouts: Timeouts,
+    pub(crate) revoked: Option<Revoked>,
     pub(crate) _in_flight: InFlightGuard,
 }
 
@@ -135,6 +144,9 @@ impl Relay {
 
 impl ProxiedBody {
     fn poll(&mut self, cx: &mut Context<'_>) -> NextFrame {
+        if self.revoked.take_if(|revoked| revoked.as_mut().poll(cx).is_ready()).is_some() {
+            return Poll::Ready(Some(Err(REVOKED)));
+        }
         let Poll::Ready(frame) = Pin::new(&mut self.upstream).poll_frame(cx) else {
             return self.timeouts.poll_expired(cx).map(|()| Some(Err(EndReason::TimedOut)));
         };
