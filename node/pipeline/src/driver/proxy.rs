@@ -19,7 +19,7 @@ use crate::headers::hop;
 use crate::refusal::Refusal;
 use crate::relay::tunnel::Tunnel;
 use crate::relay::unmetered::{ProxiedBody, Revoked, Source, Unmetered};
-use crate::send::transport;
+use crate::send::transport::{self, Blame, Sending};
 use crate::timeouts::Timeouts;
 
 /// The max time without data from the upstream, before or during its response.
@@ -107,6 +107,8 @@ impl Admitted {
                 SelectionError::NoEndpoints => no_endpoint(),
             })?;
         let endpoint = selection.next().ok_or_else(|| unreachable("it has no address"))?;
+        let is_arriving = unread.as_ref().is_some_and(|unread| !unread.is_end_stream());
+        let blame = if is_arriving { Blame::ConnectFailure } else { Blame::AnyFailure };
         let mut request = Request::new(unread.map_or_else(|| buffered.into(), UpstreamBody::Streaming));
         *request.method_mut() = method.clone();
         *request.uri_mut() = endpoint.uri(path).map_err(|_| unreachable("its URI is invalid"))?;
@@ -115,7 +117,8 @@ impl Admitted {
         let timeouts = [rule.attempt_timeout, rule.request_timeout];
         let timeout = timeouts.into_iter().flatten().min().unwrap_or(IDLE_TIMEOUT);
         self.admission.start_attempt();
-        let response = transport::send(gateway, &endpoint, request, Some(timeout)).await;
+        let response =
+            transport::send(gateway, &endpoint, request, Sending { timeout: Some(timeout), blame }).await;
         let response = response.map_err(|error| error.into_refusal(backend.name.to_string()))?;
         endpoint.breaker.record_success(); // Any status shows that the endpoint is up.
         let in_flight = selection.record_response(&endpoint, &response);

@@ -31,7 +31,7 @@ use crate::retry::{Cause, Next};
 use crate::send::account::AccountClient;
 use crate::send::error::AttemptError;
 use crate::send::failover::Failover;
-use crate::send::websocket::ProviderSocket;
+use crate::send::websocket::{ProviderSocket, REALTIME};
 use crate::settle::SettlementGuard;
 use crate::{admit, objects};
 
@@ -132,8 +132,9 @@ impl Exchange for Handshake<'_> {
             let model = candidate.model(&call.peek.model);
             let path = objects::api(&candidate.backend).realtime_path(&model, self.protocol);
             let keys = plan.config.upstream(candidate).and_then(|upstream| upstream.auth.keys.as_ref());
-            let key =
-                keys.and_then(|keys| keys.choose(&model, gateway.elapsed_ms())).map_or(0, |key| key.number());
+            let key = keys
+                .and_then(|keys| keys.choose(REALTIME, gateway.elapsed_ms()))
+                .map_or(0, |key| key.number());
             let account = AccountClient::new(gateway, plan, call, index, key);
             account.open_websocket(&path.map_err(Refusal::Untranslatable)?).await
         };

@@ -128,6 +128,12 @@ pub(crate) fn response_headers(upstream: &HeaderMap, mode: Mode) -> HeaderMap {
     headers
 }
 
+/// Whether the client has sent a credential that the backend takes instead of its own.
+pub(crate) fn has_client_credentials(backend: &Backend, client: &HeaderMap) -> bool {
+    credentials::client_key(backend, client).is_some()
+        || matches!(credentials::client_aws_keys(backend, client), Ok(Some(_)))
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;

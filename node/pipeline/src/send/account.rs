@@ -12,18 +12,18 @@ use tollgate_api::edit::Segments;
 use tollgate_api::endpoint::Schema;
 use tollgate_config::ActiveConfig;
 use tollgate_crds::{Backend, Candidate, Endpoint, Rule};
+use tollgate_upstream::Upstream;
 use tollgate_upstream::body::UpstreamBody;
 use tollgate_upstream::keys::KeyAffinity;
-use tollgate_upstream::{Upstream, credentials};
 
-use super::auth::{self, Credential, CredentialError, CredentialRequest};
+use super::auth::{Credential, CredentialError, CredentialRequest};
 use super::transport::{self, SendError};
 use super::{MAX_COLLECTED_BYTES, with_timeout};
 use crate::call::Call;
 use crate::call::plan::Plan;
 use crate::call::response::PermitBody;
 use crate::gateway::Gateway;
-use crate::headers::{hop, untranslated_headers};
+use crate::headers::{self, hop, untranslated_headers};
 use crate::objects::api;
 use crate::pools::Permit;
 use crate::refusal::Refusal;
@@ -115,9 +115,7 @@ impl AccountClient {
 
     /// Whether the account is the client's own, so that no other node could call it.
     pub(crate) fn has_client_credentials(&self) -> bool {
-        let backend = &self.candidate().backend;
-        credentials::client_key(backend, &self.headers).is_some()
-            || matches!(credentials::client_aws_keys(backend, &self.headers), Ok(Some(_)))
+        headers::has_client_credentials(&self.candidate().backend, &self.headers)
     }
 
     /// Reads a JSON document.
@@ -195,7 +193,7 @@ impl AccountClient {
         } else if status.is_success() {
             Ok(response)
         } else if status == StatusCode::UNAUTHORIZED && credential.is_gateway_owned() {
-            credential.key().inspect(|key| auth::pause_rejected(key, self.gateway.elapsed_ms()));
+            // The key may only lack the permission for stored objects, so it is not paused.
             Err(Refusal::CredentialRejected { backend: self.candidate().backend.name.to_string() })
         } else if status.is_client_error() || status.is_server_error() {
             let headers = Box::new(hop::error_headers(response.headers()));

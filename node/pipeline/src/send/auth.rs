@@ -168,9 +168,9 @@ impl Credential {
     }
 }
 
-/// Skips a key that the provider has rejected, while other keys are available.
-pub(crate) fn pause_rejected(key: &KeyGuard, now_ms: u64) {
-    key.record_rejection(now_ms, milliseconds(REJECTED_KEY_PAUSE));
+/// Skips a key that an API other than a model's has rejected, for the calls to that API. It may work for the others.
+pub(crate) fn pause_for_api(key: &KeyGuard, api: &str, now_ms: u64) {
+    key.record_rate_limit(api, now_ms, milliseconds(REJECTED_KEY_PAUSE));
 }
 
 impl Attempt<'_> {
@@ -189,7 +189,7 @@ impl Attempt<'_> {
             uri,
             body: Some(&outgoing.body),
             affinity: self.plan.affinity.key(self.index),
-            model: &self.model,
+            model: self.health_name(),
             timeout: upstream.auth.tokens.as_ref().and_then(|_| self.read_timeout()),
         };
         request.apply(self.gateway, upstream, &mut outgoing.headers).await.map_err(|error| match error {
@@ -239,8 +239,12 @@ impl Attempt<'_> {
                 let (backend, number) = (self.backend_name(), key.number());
                 tracing::warn!(%backend, key = number, %status, "the backend rejected an API key");
                 let now_ms = self.gateway.elapsed_ms();
-                key.record_rejection(now_ms, milliseconds(retry_after.unwrap_or(REJECTED_KEY_PAUSE)));
-                Some(if keys.all_paused(&self.model, now_ms) { Cause::Backend } else { Cause::Key })
+                if self.endpoint.only_counts() {
+                    pause_for_api(key, self.health_name(), now_ms);
+                } else {
+                    key.record_rejection(now_ms, milliseconds(retry_after.unwrap_or(REJECTED_KEY_PAUSE)));
+                }
+                Some(if keys.all_paused(self.health_name(), now_ms) { Cause::Backend } else { Cause::Key })
             }
             Credential::Token(token) => is_unauthorized.then(|| {
                 call.upstream.auth.tokens.iter().for_each(|tokens| tokens.report_rejected(token));

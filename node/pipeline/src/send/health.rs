@@ -1,18 +1,19 @@
-//! Updates a backend's health from its response, and decides where the request may be retried.
+//! Updates a backend's health from its response, and finds the cause of a failure.
 //!
-//! Rate limits and overloads are recorded per model. All other failures are recorded per endpoint.
+//! Rate limits and overloads are recorded per model, and other failures per endpoint. Health moves everybody's calls, so
+//! nothing is recorded that one caller can bring about alone.
 
 use std::time::Duration;
 
 use http::StatusCode;
 use tollgate_api::error::{ApiError, ErrorKind};
 use tollgate_upstream::breaker::Breaker;
-use tollgate_upstream::credentials;
 use tollgate_upstream::keys::KeyGuard;
 
 use super::auth::UpstreamCall;
 use super::error::{AttemptError, AttemptProgress};
 use super::{Attempt, milliseconds};
+use crate::headers;
 use crate::retry::Cause;
 
 /// How long a model is avoided after a 429 without `Retry-After`.
@@ -20,10 +21,32 @@ const DEFAULT_PAUSE: Duration = Duration::from_secs(1);
 /// How long a model is avoided after an account limit at a backend that has no API key to pause.
 const KEYLESS_ACCOUNT_PAUSE: Duration = Duration::from_mins(1);
 
+/// Token counting has rate limits and permissions of its own, so its failures are recorded under this name instead of
+/// the model's. <https://docs.anthropic.com/en/docs/build-with-claude/token-counting#pricing-and-rate-limits>
+const COUNTING: &str = "token counting";
+
+/// Whether an error status concerns only this request. OpenAI returns 401 for an endpoint that a restricted key lacks,
+/// and 429 for one request that is larger than the whole rate limit.
+pub(crate) fn is_own_fault(status: StatusCode, body: &[u8]) -> bool {
+    let has = |text: &str| memchr::memmem::find(body, text.as_bytes()).is_some();
+    (status == StatusCode::UNAUTHORIZED && has("Missing scopes"))
+        || (status == StatusCode::TOO_MANY_REQUESTS && has("Request too large"))
+}
+
 impl Attempt<'_> {
+    /// The name under which pauses and overloads are recorded.
+    pub(crate) fn health_name(&self) -> &str {
+        if self.endpoint.only_counts() { COUNTING } else { &self.model }
+    }
+
+    /// Whether the call uses a provider account of the client's, whose limits say nothing about the gateway's.
+    fn has_own_account(&self) -> bool {
+        headers::has_client_credentials(&self.candidate().backend, &self.call.headers)
+    }
+
     pub(crate) fn record_success(&self, breaker: &Breaker) {
         breaker.record_success();
-        breaker.models.record_success(&self.model, self.gateway.elapsed_ms());
+        breaker.models.record_success(self.health_name(), self.gateway.elapsed_ms());
     }
 
     /// Records an error status in the circuit breaker and returns the cause.
@@ -98,8 +121,8 @@ impl Attempt<'_> {
     pub(crate) fn record_account_limit(&self, breaker: &Breaker, key: Option<&KeyGuard>) -> Cause {
         let (candidate, now_ms) = (self.candidate(), self.gateway.elapsed_ms());
         breaker.record_success();
-        if credentials::client_key(&candidate.backend, &self.call.headers).is_some() {
-            return Cause::Backend; // The account is the client's own.
+        if self.has_own_account() {
+            return Cause::Backend;
         }
         tracing::warn!(backend = %candidate.backend.name, "the provider account has no credit or has reached a spend limit");
         let keys = self.plan.config.upstream(candidate).and_then(|upstream| upstream.auth.keys.as_ref());
@@ -107,7 +130,7 @@ impl Attempt<'_> {
             return self.record_rate_limit(breaker, None, Some(KEYLESS_ACCOUNT_PAUSE));
         };
         key.record_account_limit(now_ms);
-        if keys.all_paused(&self.model, now_ms) { Cause::Backend } else { Cause::Key }
+        if keys.all_paused(self.health_name(), now_ms) { Cause::Backend } else { Cause::Key }
     }
 
     fn record_rate_limit(
@@ -119,23 +142,29 @@ impl Attempt<'_> {
         let (now_ms, pause_ms) =
             (self.gateway.elapsed_ms(), milliseconds(retry_after.unwrap_or(DEFAULT_PAUSE)));
         breaker.record_success();
+        if self.has_own_account() {
+            return Cause::Backend;
+        }
         let keys =
             self.plan.config.upstream(self.candidate()).and_then(|upstream| upstream.auth.keys.as_ref());
         let Some((key, keys)) = key.zip(keys.filter(|keys| keys.has_multiple())) else {
-            breaker.models.entry(&self.model, now_ms).pause(now_ms, pause_ms);
+            breaker.models.entry(self.health_name(), now_ms).pause(now_ms, pause_ms);
             return Cause::Backend;
         };
-        key.record_rate_limit(&self.model, now_ms, pause_ms);
-        if keys.all_paused(&self.model, now_ms) { Cause::Backend } else { Cause::Key }
+        key.record_rate_limit(self.health_name(), now_ms, pause_ms);
+        if keys.all_paused(self.health_name(), now_ms) { Cause::Backend } else { Cause::Key }
     }
 
     fn record_overload(&self, breaker: &Breaker) -> Cause {
         breaker.record_success();
-        self.record_failure(&breaker.models.entry(&self.model, self.gateway.elapsed_ms()))
+        self.record_failure(&breaker.models.entry(self.health_name(), self.gateway.elapsed_ms()))
     }
 
-    fn record_failure(&self, breaker: &Breaker) -> Cause {
-        breaker.record_failure(self.gateway.elapsed_ms());
+    pub(crate) fn record_failure(&self, breaker: &Breaker) -> Cause {
+        // A backend whose token counting fails may still serve model calls.
+        if !self.endpoint.only_counts() {
+            breaker.record_failure(self.gateway.elapsed_ms());
+        }
         Cause::Transient
     }
 }

@@ -41,7 +41,7 @@ use crate::retry::{Cause, Remedy};
 use auth::{Credential, UpstreamCall};
 use error::AttemptError;
 use failover::Failover;
-use transport::SendError;
+use transport::{Blame, SendError, Sending};
 
 /// The max size of a response that must be buffered completely for translation.
 pub(crate) const MAX_COLLECTED_BYTES: usize = 64 * 1024 * 1024;
@@ -171,7 +171,8 @@ impl<'a> Attempt<'a> {
         *request.headers_mut() = outgoing.headers;
 
         let timeout = self.headers_timeout().or_else(|| self.read_timeout());
-        match transport::send(self.gateway, endpoint, request, timeout).await {
+        let blame = if self.endpoint.only_counts() { Blame::ConnectFailure } else { Blame::AnyFailure };
+        match transport::send(self.gateway, endpoint, request, Sending { timeout, blame }).await {
             Ok(response) => Ok(SendOutcome { response, credential }),
             Err(SendError::Timeout(_)) => Err(self.timeout_error(timeout).started_if_sent(was_sent)),
             Err(error @ SendError::StaleConnection(_)) => {
@@ -230,7 +231,7 @@ impl<'a> Attempt<'a> {
     }
 
     fn timed_out_after(&self, breaker: &Breaker, timeout: Option<Duration>) -> AttemptError {
-        breaker.record_failure(self.gateway.elapsed_ms());
+        self.record_failure(breaker);
         self.timeout_error(timeout)
     }
 
@@ -243,10 +244,7 @@ impl<'a> Attempt<'a> {
     }
 
     fn invalid_response(&self, breaker: &Breaker, reason: &str) -> AttemptError {
-        // A backend with a nonstandard token counting API may still serve other requests correctly.
-        if !self.endpoint.only_counts() {
-            breaker.record_failure(self.gateway.elapsed_ms());
-        }
+        self.record_failure(breaker);
         let refusal = Refusal::InvalidResponse { backend: self.backend_name(), reason: reason.to_owned() };
         AttemptError::new(refusal, Cause::Transient)
     }

@@ -19,13 +19,13 @@ use tollgate_upstream::retry::parse_retry_after;
 
 use super::auth::UpstreamCall;
 use super::error::{AttemptError, AttemptProgress};
-use super::{Attempt, MAX_COLLECTED_BYTES, with_timeout};
+use super::{Attempt, MAX_COLLECTED_BYTES, health, with_timeout};
 use crate::billing::Admission;
 use crate::call::response::{Content, ModelResponse};
 use crate::call::upstream_request::PreparedRequest;
 use crate::headers::hop;
 use crate::refusal::SHOULD_RETRY;
-use crate::retry::Remedy;
+use crate::retry::{Cause, Remedy};
 
 /// JSON responses up to this size are buffered. Text completions are smaller than this.
 const MAX_SHORT_BYTES: usize = 256 * 1024;
@@ -217,6 +217,8 @@ impl Attempt<'_> {
             status.is_client_error() && ApiError::from_response(status, &body).is_account_limit();
         let cause = if is_account_limit {
             self.record_account_limit(&call.endpoint.breaker, call.credential.key())
+        } else if health::is_own_fault(status, &body) {
+            Cause::Backend
         } else {
             self.record_error_status(call, effective_status, retry_after)
         };

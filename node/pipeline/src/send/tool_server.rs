@@ -12,7 +12,7 @@ use tollgate_runtime::clock;
 use tollgate_upstream::aws::UnsignedRequest;
 use tollgate_upstream::body::UpstreamBody;
 
-use super::transport::{self, SendError};
+use super::transport::{self, Blame, SendError, Sending};
 use crate::call::response::PermitBody;
 use crate::gateway::Gateway;
 
@@ -87,7 +87,14 @@ impl ToolServer {
             let mut outgoing = Request::new(UpstreamBody::from(body));
             (*outgoing.method_mut(), *outgoing.uri_mut()) = (request.method.clone(), uri.clone());
             *outgoing.headers_mut() = headers;
-            match transport::send(gateway, endpoint, outgoing, Some(request.timeout)).await {
+            match transport::send(
+                gateway,
+                endpoint,
+                outgoing,
+                Sending { timeout: Some(request.timeout), blame: Blame::AnyFailure },
+            )
+            .await
+            {
                 Ok(response) => {
                     endpoint.breaker.record_success();
                     return Ok((response, endpoint.address().to_owned()));

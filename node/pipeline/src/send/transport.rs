@@ -27,13 +27,28 @@ pub(crate) enum SendError {
     Timeout(Duration),
 }
 
-/// Sends a request and waits for the response headers. Any failure but a stale connection counts against the endpoint's
-/// circuit breaker.
+/// How a request is sent.
+#[derive(Clone, Copy)]
+pub(crate) struct Sending {
+    /// For the response headers.
+    pub(crate) timeout: Option<Duration>,
+    pub(crate) blame: Blame,
+}
+
+/// The failures that count against the endpoint's circuit breaker. A stale connection never does.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Blame {
+    AnyFailure,
+    /// For a request that its client can make fail, for example by stalling its body.
+    ConnectFailure,
+}
+
+/// Sends a request and waits for the response headers.
 pub(crate) async fn send(
     gateway: &Gateway,
     endpoint: &Endpoint,
     request: Request<UpstreamBody>,
-    timeout: Option<Duration>,
+    Sending { timeout, blame }: Sending,
 ) -> Result<Response<PermitBody>, SendError> {
     let error = match with_timeout(timeout, start(endpoint, request)).await {
         Some(Ok(response)) => return Ok(response),
@@ -41,7 +56,9 @@ pub(crate) async fn send(
         Some(Err(error)) => SendError::Connection(error),
         None => SendError::Timeout(timeout.unwrap_or_default()),
     };
-    endpoint.breaker.record_failure(gateway.elapsed_ms());
+    if blame == Blame::AnyFailure || matches!(&error, SendError::Connection(error) if error.is_connect()) {
+        endpoint.breaker.record_failure(gateway.elapsed_ms());
+    }
     Err(error)
 }
 

@@ -20,6 +20,8 @@ use super::with_timeout;
 use crate::headers::hop;
 use crate::refusal::Refusal;
 
+/// The name under which keys are paused for the Realtime API.
+pub(crate) const REALTIME: &str = "realtime";
 const HANDSHAKE_TIMEOUT: Duration = Duration::from_secs(15);
 const MAX_MESSAGE_BYTES: usize = 16 * 1024 * 1024;
 const READ_BUFFER_BYTES: usize = 16 * 1024;
@@ -69,7 +71,7 @@ impl AccountClient {
     ) -> Refusal {
         let status = response.status();
         if status == StatusCode::UNAUTHORIZED && credential.is_gateway_owned() {
-            credential.key().inspect(|key| auth::pause_rejected(key, self.gateway.elapsed_ms()));
+            credential.key().inspect(|key| auth::pause_for_api(key, REALTIME, self.gateway.elapsed_ms()));
             Refusal::CredentialRejected { backend: self.candidate().backend.name.to_string() }
         } else if status.is_client_error() || status.is_server_error() {
             let headers = Box::new(hop::error_headers(response.headers()));
