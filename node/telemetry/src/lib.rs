@@ -13,6 +13,7 @@ pub mod kubernetes;
 mod log_line;
 pub mod mcp;
 pub mod metrics;
+mod model_names;
 mod seen_names;
 pub mod timing;
 mod traces;

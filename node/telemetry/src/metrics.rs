@@ -3,21 +3,22 @@
 //! `tollgate_cluster::cluster_metrics`.
 //!
 //! Looking up instruments by six labels would cost more than serving the request, so the handles for each label set are
-//! cached. Clients choose model names, so the number of label values must be limited. A model is labeled `_other` if
-//! the cache is full. It is also labeled `_other` if no route names it, it has never succeeded, and `MAX_FAILED_MODELS`
-//! such models already have labels.
+//! cached. Clients choose model names, so `model_names` limits which of them become labels.
 
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, Mutex, PoisonError};
 
 use arc_swap::ArcSwap;
-use hashbrown::{Equivalent, HashMap, HashSet};
+use hashbrown::{Equivalent, HashMap};
 use metrics::{Counter, Gauge, Histogram, Key, KeyName, Label, Level, Metadata, Recorder, SharedString};
 use metrics_exporter_prometheus::{Matcher, PrometheusBuilder, PrometheusHandle, PrometheusRecorder};
 use tollgate_cluster::cluster_metrics;
+use tollgate_crds::Rule;
+use tollgate_identity::consumer::Consumer;
 
 use super::context::{EndReason, RequestContext};
 use super::kubernetes::{KindMetrics, KubernetesMetrics};
 use super::mcp;
+use super::model_names::{Evidence, ModelNames};
 
 const TOKEN_USAGE: &str = "gen_ai.client.token.usage";
 const REQUEST_DURATION: &str = "gen_ai.server.request.duration";
@@ -100,10 +101,6 @@ const ADMISSION_BUCKETS_S: [f64; 17] = [
 const CLUSTER_BUCKETS_S: [f64; 14] =
     [0.0001, 0.0002, 0.0005, 0.001, 0.002, 0.005, 0.01, 0.02, 0.05, 0.1, 0.2, 0.5, 1.0, 5.0];
 
-/// The max number of cached label sets before new models are labeled `_other`.
-const MAX_LABEL_SETS: usize = 2_000;
-/// The max number of models that get their own label without ever having succeeded.
-const MAX_FAILED_MODELS: usize = 100;
 /// The label value for models beyond these limits.
 const OTHER_MODEL: &str = "_other";
 /// OpenTelemetry's fallback value for `error.type`.
@@ -114,8 +111,8 @@ pub struct Metrics {
     recorder: Arc<PrometheusRecorder>,
     admission: Histogram,
     instruments: ArcSwap<HashMap<OwnedLabels, Arc<Instruments>>>,
+    /// Also serializes the changes to `instruments`.
     model_names: Mutex<ModelNames>,
-    insert_lock: Mutex<()>,
 }
 
 /// Instruments that other modules update.
@@ -160,22 +157,6 @@ impl<Text> Labels<Text> {
             backend_name: text(&self.backend_name),
             failed: self.failed,
         }
-    }
-}
-
-/// The client-supplied model names that are used as label values.
-#[derive(Default)]
-struct ModelNames {
-    succeeded: HashSet<String>,
-    /// Models that have only failed so far.
-    failed: HashSet<String>,
-}
-
-impl ModelNames {
-    /// Whether a failed request may use this model name as a label. Remembers a new name if the limit allows it.
-    fn allow(&mut self, model: &str) -> bool {
-        let is_known = self.succeeded.contains(model) || self.failed.contains(model);
-        is_known || self.failed.len() < MAX_FAILED_MODELS && self.failed.insert(model.to_owned())
     }
 }
 
@@ -258,7 +239,6 @@ impl Metrics {
             recorder: Arc::new(recorder),
             instruments: ArcSwap::default(),
             model_names: Mutex::default(),
-            insert_lock: Mutex::new(()),
         })
     }
 
@@ -331,10 +311,7 @@ impl Metrics {
         };
         let candidate = &rule.candidates[context.candidate];
         let failed = context.end != EndReason::Complete;
-        let has_own_label = || {
-            rule.models.contains(&context.original_model) || self.model_names().allow(&context.original_model)
-        };
-        let is_other = failed && !has_own_label();
+
         let labels = Labels {
             operation: context.operation,
             provider: tollgate_api::providers::provider(candidate.backend.schema).name,
@@ -345,27 +322,37 @@ impl Metrics {
             backend_name: candidate.backend.name.name.as_str(),
             failed,
         };
-        let labels = if is_other { labels.with_other_model() } else { labels };
+
         match self.instruments.load().get(&labels) {
             Some(instruments) => instruments.record(context),
-            None => self.get_or_register(labels).record(context),
+            None => self.get_or_register(labels, rule, context).record(context),
         }
     }
 
-    fn model_names(&self) -> MutexGuard<'_, ModelNames> {
-        self.model_names.lock().unwrap_or_else(PoisonError::into_inner)
-    }
-
-    fn get_or_register(&self, labels: Labels<&str>) -> Arc<Instruments> {
-        let _guard = self.insert_lock.lock().unwrap_or_else(PoisonError::into_inner);
+    fn get_or_register(
+        &self,
+        labels: Labels<&str>,
+        rule: &Rule,
+        context: &RequestContext,
+    ) -> Arc<Instruments> {
+        let mut names = self.model_names.lock().unwrap_or_else(PoisonError::into_inner);
         let current = self.instruments.load_full();
-        let labels = if current.len() < MAX_LABEL_SETS { labels } else { labels.with_other_model() };
+        let evidence = if rule.models.contains(&context.original_model) {
+            Evidence::Route
+        } else if !labels.failed && labels.response_model.starts_with(labels.request_model) {
+            Evidence::Response
+        } else {
+            Evidence::None
+        };
+        let consumer =
+            context.consumer.as_ref().and_then(Consumer::authenticated).map(|known| &*known.full_name);
+        let has_label =
+            current.contains_key(&labels) || names.allow(labels.original_model, evidence, consumer);
+        let labels = if has_label { labels } else { labels.with_other_model() };
         if let Some(instruments) = current.get(&labels) {
             return Arc::clone(instruments);
         }
-        if !labels.failed {
-            self.model_names().succeeded.insert(labels.original_model.to_owned());
-        }
+
         let instruments = Arc::new(Instruments::register(&self.recorder, &labels));
         let mut updated = HashMap::clone(&current);
         updated.insert(labels.map(|text| (*text).to_owned()), Arc::clone(&instruments));

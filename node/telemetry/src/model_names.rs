@@ -1,0 +1,85 @@
+//! Decides which model names become metric labels. Clients choose the names, and each label set has over 100 series.
+
+use hashbrown::{HashMap, HashSet};
+use tollgate_identity::share::is_fair_share;
+
+/// The max number of label sets with a model's name.
+const MAX_LABEL_SETS: usize = 2_000;
+/// The max number of names that no route lists and no response has repeated.
+const MAX_UNKNOWN_MODELS: usize = 100;
+
+/// What shows that a model exists. Success does not, because some servers answer to any name.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Evidence {
+    /// A route lists the name.
+    Route,
+    /// The response names the model, perhaps with a date.
+    Response,
+    None,
+}
+
+/// The names that are labels, and who brought them in.
+#[derive(Default)]
+pub(crate) struct ModelNames {
+    known: HashSet<String>,
+    unknown: HashSet<String>,
+    label_sets: usize,
+    added_by: HashMap<String, Added>,
+}
+
+/// What one consumer's requests have added.
+#[derive(Clone, Copy, Default)]
+struct Added {
+    label_sets: usize,
+    unknown: usize,
+}
+
+impl ModelNames {
+    /// Whether a new label set may have the name `model`. If so, it is counted.
+    pub(crate) fn allow(&mut self, model: &str, evidence: Evidence, consumer: Option<&str>) -> bool {
+        let consumer = consumer.filter(|_| evidence != Evidence::Route);
+        let is_new =
+            evidence == Evidence::None && !self.known.contains(model) && !self.unknown.contains(model);
+        let added = consumer.and_then(|name| self.added_by.get(name).copied()).unwrap_or_default();
+        let has_room = |held: usize, used: usize, limit: usize| {
+            used < limit && (held == 0 || is_fair_share(held + 1, limit - used - 1))
+        };
+        if !has_room(added.label_sets, self.label_sets, MAX_LABEL_SETS)
+            || (is_new && !has_room(added.unknown, self.unknown.len(), MAX_UNKNOWN_MODELS))
+        {
+            return false;
+        }
+        self.label_sets += 1;
+        if is_new {
+            self.unknown.insert(model.to_owned());
+        } else if evidence != Evidence::None {
+            self.known.insert(model.to_owned());
+        }
+        let added = Added { label_sets: added.label_sets + 1, unknown: added.unknown + usize::from(is_new) };
+        self.added_by.extend(consumer.map(|name| (name.to_owned(), added)));
+        true
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn one_consumer_leaves_labels_for_the_others() {
+        let mut names = ModelNames::default();
+        #[rustfmt::skip]
+        let rows = [
+            // consumer evidence            labeled why
+            (Some("a"), Evidence::None,     87,     "7/8 of the unknown names"),
+            (Some("b"), Evidence::None,     11,     "7/8 of the rest"),
+            (None,      Evidence::None,     2,      "anonymous clients may use them up"),
+            (Some("a"), Evidence::Response, 1_651,  "a server that repeats any name"),
+            (Some("a"), Evidence::Route,    249,    "the operator chose these names"),
+        ];
+        for (row, (consumer, evidence, labeled, why)) in rows.into_iter().enumerate() {
+            let allowed = (0..3_000).filter(|at| names.allow(&format!("{row}-{at}"), evidence, consumer));
+            assert_eq!(allowed.count(), labeled, "{why}");
+        }
+    }
+}
