@@ -18,6 +18,7 @@ mod forecast;
 mod incidents;
 mod keys;
 mod kubernetes;
+mod limits;
 mod listing;
 mod missing_regions;
 mod nodes;
@@ -62,6 +63,7 @@ use tollgate_kubernetes::JoinSecret;
 use tollgate_pipeline::gateway::Gateway;
 use tollgate_telemetry::metrics::Gauges;
 
+pub use self::limits::ConcurrencyLimits;
 use self::reply::ApiError;
 
 /// The backoff after `accept` fails, for example when file descriptors run out.
@@ -70,31 +72,6 @@ const ACCEPT_BACKOFF: Duration = Duration::from_millis(100);
 /// Pings detect dead HTTP/2 clients. HTTP/1 has a header read timeout instead.
 const PING_INTERVAL: Duration = Duration::from_secs(30);
 const PING_TIMEOUT: Duration = Duration::from_secs(20);
-
-/// The maximum number of concurrent requests. Further requests wait.
-const MAX_CONCURRENT_REQUESTS: usize = 16;
-/// Ledger queries have a separate limit, because they can take minutes and use a lot of memory.
-const MAX_CONCURRENT_QUERIES: usize = 4;
-
-/// Sign-ins need no credentials, so further ones are refused instead of queued.
-const MAX_CONCURRENT_SIGN_INS: usize = 128;
-
-/// Concurrency limits of the admin API.
-pub struct ConcurrencyLimits {
-    requests: Arc<Semaphore>,
-    queries: Arc<Semaphore>,
-    sign_ins: Semaphore,
-}
-
-impl Default for ConcurrencyLimits {
-    fn default() -> Self {
-        Self {
-            requests: Semaphore::new(MAX_CONCURRENT_REQUESTS).into(),
-            queries: Semaphore::new(MAX_CONCURRENT_QUERIES).into(),
-            sign_ins: Semaphore::new(MAX_CONCURRENT_SIGN_INS),
-        }
-    }
-}
 
 /// State shared by the admin handlers.
 pub struct Admin {

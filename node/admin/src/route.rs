@@ -1,6 +1,7 @@
 //! One entry of the route table, and the request as its handler receives it.
 
 use std::sync::Arc;
+use std::time::Duration;
 
 use axum::body::Body;
 use axum::response::Response;
@@ -8,6 +9,7 @@ use bytes::Bytes;
 use futures_util::FutureExt as _;
 use futures_util::future::BoxFuture;
 use http::{HeaderMap, Method, StatusCode, Uri};
+use http_body_util::BodyExt as _;
 use serde::de::DeserializeOwned;
 use tollgate_crds::Role;
 
@@ -16,6 +18,8 @@ use super::principal::Principal;
 use super::reply::{ApiError, Content, Reply};
 
 const MAX_JSON_BYTES: usize = 64 << 10;
+/// A long body gets `--client-timeout` for each part of this size.
+const PART_BYTES: usize = 4 << 20;
 
 /// One operation: a method on a path.
 pub(super) struct Route {
@@ -99,7 +103,11 @@ pub struct Call {
 pub struct RequestBody {
     /// In lower case, without parameters.
     pub(super) media_type: String,
-    pub(super) stream: Body,
+    /// What has been read.
+    received: Vec<u8>,
+    rest: Body,
+    /// How long the client may take for each part of the body.
+    timeout: Duration,
 }
 
 impl Route {
@@ -160,9 +168,42 @@ impl Parameter {
 }
 
 impl RequestBody {
-    pub(super) async fn bytes(self, max_bytes: usize) -> Result<Bytes, String> {
-        let read = axum::body::to_bytes(self.stream, max_bytes).await;
-        read.map_err(|error| format!("expected at most {max_bytes} bytes: {error}"))
+    pub(super) const fn new(media_type: String, body: Body, timeout: Duration) -> Self {
+        Self { media_type, received: Vec::new(), rest: body, timeout }
+    }
+
+    /// Receives as much as any JSON request has. This runs before the request gets a worker, so that a stalled client
+    /// holds none.
+    pub(super) async fn receive_start(&mut self) -> Result<(), String> {
+        self.receive_beyond(MAX_JSON_BYTES).await
+    }
+
+    pub(super) async fn bytes(mut self, max_bytes: usize) -> Result<Bytes, String> {
+        while self.received.len() <= max_bytes {
+            let part_end = self.received.len().saturating_add(PART_BYTES).min(max_bytes);
+            self.receive_beyond(part_end).await?;
+            if self.received.len() <= part_end {
+                return Ok(self.received.into());
+            }
+        }
+        Err(format!("expected at most {max_bytes} bytes: length limit exceeded"))
+    }
+
+    /// Reads until the body ends or more than `length` bytes have arrived.
+    async fn receive_beyond(&mut self, length: usize) -> Result<(), String> {
+        let deadline = tokio::time::Instant::now() + self.timeout;
+        while self.received.len() <= length {
+            let frame = tokio::time::timeout_at(deadline, self.rest.frame()).await;
+            let Some(frame) =
+                frame.map_err(|_| format!("the request body did not arrive within {:?}", self.timeout))?
+            else {
+                self.rest = Body::empty();
+                break;
+            };
+            let frame = frame.map_err(|error| format!("cannot read the request body: {error}"))?;
+            self.received.extend_from_slice(frame.data_ref().map_or(&[], |data| data));
+        }
+        Ok(())
     }
 
     pub(super) async fn json<T: DeserializeOwned>(self) -> Result<T, ApiError> {

@@ -74,7 +74,7 @@ async fn dispatch(
     request: Request,
 ) -> Result<Response, ApiError> {
     let principal = authorize(&admin, route, &request)?;
-    let call = call((Arc::clone(&admin), principal), path, request)?;
+    let mut call = call(Arc::clone(&admin), principal, path, request)?;
     let limit = match route.kind {
         Kind::Probe => return Ok((route.handler)(call).await),
         Kind::SignIn => {
@@ -89,7 +89,8 @@ async fn dispatch(
         Kind::Standard => &admin.limits.requests,
         Kind::LedgerQuery => &admin.limits.queries,
     };
-    let (permit, runtime) = (Arc::clone(limit).acquire_owned().await, Handle::current());
+    call.body.receive_start().await.map_err(|reason| ApiError::new(StatusCode::REQUEST_TIMEOUT, reason))?;
+    let (permit, runtime) = (limit.acquire(&call.principal).await, Handle::current());
     // Handlers may block for seconds. This task keeps the permit and runs to its end even if the client disconnects.
     let task = tokio::task::spawn_blocking(move || {
         let _permit = permit;
@@ -121,7 +122,8 @@ fn authorize(admin: &Admin, route: &Route, request: &Request) -> Result<Principa
 }
 
 fn call(
-    (admin, principal): (Arc<Admin>, Principal),
+    admin: Arc<Admin>,
+    principal: Principal,
     path: PathParameters,
     request: Request,
 ) -> Result<Call, ApiError> {
@@ -131,6 +133,7 @@ fn call(
     let media_type =
         content_type.unwrap_or_default().split(';').next().unwrap_or_default().trim().to_ascii_lowercase();
     let peer = parts.extensions.get().expect("`respond` adds the client's address");
+    let body = RequestBody::new(media_type, stream, admin.gateway.limits.client_timeout);
     Ok(Call {
         admin,
         operator: audit::operator(&principal, &parts.headers, *peer),
@@ -138,7 +141,7 @@ fn call(
         headers: parts.headers,
         path: path.iter().map(|(_, value)| value.to_owned()).collect(),
         uri: parts.uri,
-        body: RequestBody { media_type, stream },
+        body,
     })
 }
 
