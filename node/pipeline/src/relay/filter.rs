@@ -6,14 +6,14 @@ use std::task::{Context, Poll, ready};
 use bytes::{Bytes, BytesMut};
 use http::{HeaderMap, Response, header};
 use hyper::body::{Body, Frame};
-use memchr::memchr_iter;
 use tollgate_api::exchange::{Adapter, ResponseAdapter};
+use tollgate_api::sse::Splitter;
 
 use super::{ResponseAborted, ResponseBody};
 use crate::objects::recorder::Recorder;
 use crate::objects::scope::Rewriter;
 
-/// The max size of an event, or of a body that is not a stream.
+/// The max size of a body that is not a stream.
 const MAX_PENDING_BYTES: usize = 64 * 1024 * 1024;
 
 /// A change to a body.
@@ -31,8 +31,9 @@ pub struct FilteredBody {
     /// `None` after its end.
     inner: Option<ResponseBody>,
     filter: Filter,
-    is_stream: bool,
-    /// The bytes after the last complete event.
+    /// `None` if the body is not a stream.
+    events: Option<Splitter>,
+    /// A body that is not a stream, so far.
     pending: BytesMut,
 }
 
@@ -96,7 +97,7 @@ impl FilteredBody {
             ResponseBody::Filtered(Box::new(Self {
                 inner: Some(inner),
                 filter,
-                is_stream,
+                events: is_stream.then(Splitter::new),
                 pending: BytesMut::new(),
             }))
         })
@@ -111,6 +112,7 @@ impl FilteredBody {
                 self.push(frame.data_ref().map_or(&[], |data| data))?
             } else {
                 self.inner = None;
+                self.pending.extend_from_slice(self.events.as_ref().map_or(&[], Splitter::pending));
                 self.filter.apply(self.pending.split().freeze())?
             };
             if !ready.is_empty() {
@@ -122,22 +124,14 @@ impl FilteredBody {
 
     /// Returns the events that `chunk` completes.
     fn push(&mut self, chunk: &[u8]) -> Result<Bytes, ResponseAborted> {
-        let searched = self.pending.len();
-        if searched > MAX_PENDING_BYTES {
-            return Err(ResponseAborted);
+        let Some(events) = &mut self.events else {
+            self.pending.extend_from_slice(chunk);
+            return (self.pending.len() <= MAX_PENDING_BYTES).then(Bytes::new).ok_or(ResponseAborted);
+        };
+        let (mut changed, mut at) = (Vec::new(), 0);
+        while let Some(block) = events.next_block(chunk, &mut at).map_err(|_| ResponseAborted)? {
+            changed.extend_from_slice(&self.filter.apply(Bytes::copy_from_slice(block.raw))?);
         }
-        self.pending.extend_from_slice(chunk);
-        let (mut events, mut start) = (Vec::new(), 0);
-        for end in memchr_iter(b'\n', chunk).take_while(|_| self.is_stream).map(|at| searched + at + 1) {
-            let event = &self.pending[start..end];
-            // A comment between events is a keep-alive, and no blank line need follow it.
-            if event.starts_with(b":") || event.ends_with(b"\n\n") || event.ends_with(b"\n\r\n") {
-                events.push(end - start);
-                start = end;
-            }
-        }
-        let events =
-            events.into_iter().map(|length| self.filter.apply(self.pending.split_to(length).freeze()));
-        Ok(events.collect::<Result<Vec<_>, _>>()?.concat().into())
+        Ok(changed.into())
     }
 }

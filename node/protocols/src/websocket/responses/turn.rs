@@ -7,6 +7,7 @@ use http_body_util::BodyExt as _;
 use serde_json::json;
 use tokio::sync::mpsc;
 use tollgate_api::error::ApiError;
+use tollgate_api::sse::Splitter;
 use tollgate_pipeline::ResponseBody;
 use tollgate_pipeline::pools::Permit;
 use tollgate_pipeline::refusal::Refusal;
@@ -108,20 +109,12 @@ impl<'a> Turn<'a> {
 
     /// Reads the body to its end, which settles the turn. The pipeline limits the size of an event.
     async fn relay(&mut self, mut body: ResponseBody) {
-        let (mut line, mut data) = (Vec::new(), Vec::new());
+        let mut events = Splitter::new();
         while let Some(Ok(frame)) = body.frame().await {
             let Ok(chunk) = frame.into_data() else { continue };
-            for part in chunk.split_inclusive(|byte| *byte == b'\n') {
-                line.extend_from_slice(part);
-                if !line.ends_with(b"\n") {
-                    continue;
-                }
-                if let Some(more) = line.strip_prefix(b"data:") {
-                    data.extend_from_slice(more);
-                } else if line.trim_ascii().is_empty() {
-                    self.on_event(&std::mem::take(&mut data)).await;
-                }
-                line.clear();
+            let mut at = 0;
+            while let Ok(Some(event)) = events.next(&chunk, &mut at) {
+                self.on_event(&event.data).await;
             }
         }
     }
