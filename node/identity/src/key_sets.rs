@@ -7,12 +7,8 @@ use std::time::{Duration, Instant};
 use bytes::Bytes;
 use hashbrown::HashMap;
 use http::{Request, Uri, header};
-use http_body_util::{BodyExt, Empty, Limited};
-use hyper_util::client::legacy::Client;
-use hyper_util::rt::TokioExecutor;
 use serde_json::Value;
 use tollgate_crds::{Egress, Jwks};
-use tollgate_upstream::connect::{Connector, TransportConfig};
 
 use super::key_set::KeySet;
 
@@ -177,17 +173,11 @@ async fn discover(urls: &[String]) -> Result<(Bytes, String), String> {
 
 async fn fetch(uri: &str) -> Result<Bytes, String> {
     let uri: Uri = uri.parse().map_err(|error| format!("invalid URL: {error}"))?;
-    let connector = Connector::new(&TransportConfig::for_uri(&uri, Egress::Environment))?;
-    // No connection pooling: fetches are minutes apart and may run on different workers.
-    let client: Client<_, Empty<Bytes>> =
-        Client::builder(TokioExecutor::new()).pool_max_idle_per_host(0).build(connector);
-    let request = Request::get(uri).header(header::ACCEPT, "application/json").body(Empty::new());
+    let request = Request::get(uri).header(header::ACCEPT, "application/json").body(Bytes::new());
     let request = request.map_err(|error| error.to_string())?;
-    let response = client.request(request).await.map_err(|error| error.to_string())?;
+    let response = tollgate_upstream::send_once(request, &Egress::Environment, MAX_RESPONSE_BYTES).await?;
     if !response.status().is_success() {
         return Err(format!("unexpected status {}", response.status()));
     }
-    let body = Limited::new(response.into_body(), MAX_RESPONSE_BYTES).collect().await;
-    let body = body.map_err(|error| format!("cannot read the response body: {error}"))?;
-    Ok(body.to_bytes())
+    Ok(response.into_body())
 }

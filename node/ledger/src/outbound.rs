@@ -1,17 +1,12 @@
 //! HTTP calls to operator-configured services: object stores, webhooks and collectors. They use the same TLS and proxy
 //! settings as calls to providers. Errors include only the host, because a webhook's path is often a secret.
 
-use std::error::Error;
 use std::time::Duration;
 
 use bytes::Bytes;
 use http::{HeaderMap, HeaderValue, Method, Request, Response, StatusCode, Uri, header};
-use http_body_util::{BodyExt as _, Full, Limited};
-use hyper_util::client::legacy::Client;
-use hyper_util::rt::TokioExecutor;
 use tokio::runtime::Runtime;
 use tollgate_crds::Egress;
-use tollgate_upstream::connect::{Connector, TransportConfig};
 
 const MAX_RESPONSE_BYTES: usize = 8 << 20;
 const POST_TIMEOUT: Duration = Duration::from_secs(10);
@@ -59,15 +54,9 @@ pub fn runtime() -> Result<Runtime, String> {
 /// Sends a request and reads the whole response. Does not follow redirects.
 pub async fn call(request: Request<Bytes>, timeout: Duration) -> Result<Response<Bytes>, String> {
     let host = request.uri().host().unwrap_or_default().to_owned();
-    let connector = Connector::new(&TransportConfig::for_uri(request.uri(), Egress::Environment))?;
-    let client = Client::builder(TokioExecutor::new()).pool_max_idle_per_host(0).build(connector);
-    let exchange = async {
-        let (parts, body) = client.request(request.map(Full::new)).await?.into_parts();
-        let body = Limited::new(body, MAX_RESPONSE_BYTES).collect().await?.to_bytes();
-        Ok::<_, Box<dyn Error + Send + Sync>>(Response::from_parts(parts, body))
-    };
+    let exchange = tollgate_upstream::send_once(request, &Egress::Environment, MAX_RESPONSE_BYTES);
     let result = tokio::time::timeout(timeout, exchange)
         .await
         .map_err(|_| format!("{host}: no response within {timeout:?}"))?;
-    result.map_err(|error| format!("{host}: {}", error.source().unwrap_or(&*error)))
+    result.map_err(|error| format!("{host}: {error}"))
 }

@@ -4,12 +4,9 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use http::{Method, Request, StatusCode, Uri, header};
-use http_body_util::{BodyExt, Full, Limited};
-use hyper_util::client::legacy::Client;
-use hyper_util::rt::TokioExecutor;
 use tollgate_admin::backup;
 use tollgate_crds::Egress;
-use tollgate_upstream::connect::{Connector, TransportConfig};
+use tollgate_upstream::SendOnceError;
 
 use super::sessions;
 use crate::settings::AdminArgs;
@@ -135,24 +132,19 @@ async fn exchange(
         request = request.header(header::CONTENT_TYPE, payload.content_type);
     }
     let body = payload.map(|payload| payload.body).unwrap_or_default();
-    let request = request.body(Full::new(body)).map_err(|error| error.to_string())?;
-    let builder = Client::builder(TokioExecutor::new());
-    let response = if request.uri().scheme_str() == Some("https") {
-        builder
-            .build(Connector::new(&TransportConfig::for_uri(request.uri(), Egress::Environment))?)
-            .request(request)
-    } else {
-        builder.build_http().request(request)
-    };
-    let response = response.await.map_err(|error| {
-        let cause = std::error::Error::source(&error).map_or(String::new(), |cause| format!(": {cause}"));
-        format!("cannot reach {admin}{cause}; is a node running there?")
-    })?;
-    let status = response.status();
+    let request = request.body(body).map_err(|error| error.to_string())?;
+    // The admin token must not pass a proxy in the clear.
+    let egress =
+        if request.uri().scheme_str() == Some("https") { Egress::Environment } else { Egress::Direct };
     let max_bytes = if path == backup::PATH { MAX_STATE_BYTES } else { MAX_BYTES };
-    let body = Limited::new(response.into_body(), max_bytes).collect().await;
-    let body = body.map_err(|error| format!("{admin}: cannot read the response: {error}"))?.to_bytes();
-    Ok(AdminResponse { status, body })
+    let response =
+        tollgate_upstream::send_once(request, &egress, max_bytes).await.map_err(|error| match error {
+            SendOnceError::NoResponse(cause) => {
+                format!("cannot reach {admin}: {cause}; is a node running there?")
+            }
+            SendOnceError::TooLarge(_) | SendOnceError::Incomplete(_) => format!("{admin}: {error}"),
+        })?;
+    Ok(AdminResponse { status: response.status(), body: response.into_body() })
 }
 
 /// The operator's name for the audit log.

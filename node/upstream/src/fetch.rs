@@ -6,7 +6,6 @@ use std::time::Duration;
 use bytes::Bytes;
 use http::{Method, Request, Response, Uri, header};
 use http_body_util::{BodyExt, Full, LengthLimitError, Limited};
-use hyper::body::Body;
 use hyper_util::client::legacy::Client;
 use hyper_util::rt::TokioExecutor;
 use serde_json::Value;
@@ -21,7 +20,7 @@ const MAX_ERROR_CHARS: usize = 300;
 const MAX_REDIRECTS: usize = 5;
 
 /// A request whose body is complete in memory.
-pub(super) type FetchRequest = Request<Full<Bytes>>;
+pub(super) type FetchRequest = Request<Bytes>;
 
 /// A failed request. The message names the server and its response, and never includes the request's contents.
 #[derive(Debug)]
@@ -29,6 +28,26 @@ pub(super) struct FetchError {
     /// The server returned a 4xx status.
     pub(super) is_client_error: bool,
     message: String,
+}
+
+/// Why [`send_once`] has no response.
+#[derive(Debug, thiserror::Error)]
+pub enum SendOnceError {
+    /// The connection failed, or closed before the response, for this reason.
+    #[error("{0}")]
+    NoResponse(String),
+    /// The body is longer than this limit.
+    #[error("the response is too large: the limit is {0} bytes")]
+    TooLarge(usize),
+    /// The body ended early, for this reason.
+    #[error("cannot read the response body: {0}")]
+    Incomplete(String),
+}
+
+impl From<SendOnceError> for String {
+    fn from(error: SendOnceError) -> Self {
+        error.to_string()
+    }
 }
 
 impl From<FetchError> for String {
@@ -42,7 +61,7 @@ pub async fn download(url: &str, max_bytes: usize) -> Result<Bytes, String> {
     let mut uri: Uri = url.parse().map_err(|error| format!("invalid URL: {error}"))?;
     for _ in 0..=MAX_REDIRECTS {
         let request = get_request(&uri.to_string(), &[("user-agent", "tollgate")])?;
-        let (head, body) = send(request, &Egress::Environment, max_bytes).await?.into_parts();
+        let (head, body) = send_once(request, &Egress::Environment, max_bytes).await?.into_parts();
         if head.status.is_success() {
             return Ok(body);
         }
@@ -72,8 +91,8 @@ pub(super) async fn fetch_text(
 ) -> Result<String, FetchError> {
     let server = request.uri().authority().map(ToString::to_string).unwrap_or_default();
     let failed = |message| FetchError { is_client_error: false, message };
-    let has_no_body = request.body().is_end_stream();
-    let result = tokio::time::timeout(timeout, send(request, egress, MAX_RESPONSE_BYTES)).await;
+    let has_no_body = request.body().is_empty();
+    let result = tokio::time::timeout(timeout, send_once(request, egress, MAX_RESPONSE_BYTES)).await;
     let response = result
         .map_err(|_| failed(format!("{server} did not respond within {} s", timeout.as_secs())))?
         .map_err(|error| failed(format!("{server}: {error}")))?;
@@ -109,23 +128,30 @@ pub(super) fn build_request(
     for (name, value) in headers {
         request = request.header(*name, *value);
     }
-    let request = request.body(Full::new(Bytes::from(body)));
+    let request = request.body(Bytes::from(body));
     request.map_err(|error| format!("cannot build a request for {uri}: {error}"))
 }
 
-async fn send(request: FetchRequest, egress: &Egress, max_bytes: usize) -> Result<Response<Bytes>, String> {
-    let connector = Connector::new(&TransportConfig::for_uri(request.uri(), egress.clone()))?;
+/// Sends one request on a connection of its own, and reads the whole response. It follows no redirect, and the caller sets
+/// the timeout.
+pub async fn send_once(
+    request: Request<Bytes>,
+    egress: &Egress,
+    max_bytes: usize,
+) -> Result<Response<Bytes>, SendOnceError> {
+    let connector = Connector::new(&TransportConfig::for_uri(request.uri(), egress.clone()))
+        .map_err(SendOnceError::NoResponse)?;
     // No connection pooling: requests are minutes apart and may run on different workers.
     let client: Client<_, Full<Bytes>> =
         Client::builder(TokioExecutor::new()).pool_max_idle_per_host(0).build(connector);
-    let response = client.request(request).await.map_err(|error| with_cause(&error))?;
+    let response = client.request(request.map(Full::new)).await.map_err(|error| {
+        SendOnceError::NoResponse(std::error::Error::source(&error).unwrap_or(&error).to_string())
+    })?;
     let (head, body) = response.into_parts();
     match Limited::new(body, max_bytes).collect().await {
         Ok(body) => Ok(Response::from_parts(head, body.to_bytes())),
-        Err(error) if error.is::<LengthLimitError>() => {
-            Err(format!("the response is too large: the limit is {max_bytes} bytes"))
-        }
-        Err(error) => Err(format!("cannot read the response body: {error}")),
+        Err(error) if error.is::<LengthLimitError>() => Err(SendOnceError::TooLarge(max_bytes)),
+        Err(error) => Err(SendOnceError::Incomplete(error.to_string())),
     }
 }
 

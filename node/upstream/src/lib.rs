@@ -50,7 +50,7 @@ pub use capabilities::StreamingSupport;
 use choice::Readiness;
 use connect::{Connector, TransportConfig};
 pub use exchange::exchange_token;
-pub use fetch::download;
+pub use fetch::{SendOnceError, download, send_once};
 use pool::{PoolHandle, Pools};
 use sharded_client::ShardedClient;
 pub use sharded_client::StreamPermit;
