@@ -10,11 +10,12 @@ use allocation_counter::AllocationInfo;
 use clap::Parser as _;
 use serde_json::json;
 use tokio::runtime::{Builder, Runtime};
-use tokio::sync::oneshot;
+use tokio::sync::{Semaphore, oneshot};
 use tollgate_harness::mock::{Mock, Script, Step};
 use tollgate_harness::{WAIT_TIMEOUT, manifest};
 
 use super::*;
+use crate::listen::connection::Client;
 use crate::settings::{Cli, Command};
 
 /// A plain request makes 52 allocations of 35 KiB in total. Raise these only for a feature that every request needs.
@@ -132,7 +133,8 @@ impl Running {
             1_024,
         );
         let address = Address { port: 1975, is_node_address: true };
-        self.runtime.spawn(listen::connection::serve(stream, peer, address, context));
+        let link = context.connection(Arc::new(Semaphore::new(1)).try_acquire_owned().unwrap());
+        self.runtime.spawn(listen::connection::serve(stream, Client { peer, address, link }, context));
         client
     }
 

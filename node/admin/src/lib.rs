@@ -57,7 +57,7 @@ use hyper_util::rt::{TokioExecutor, TokioIo, TokioTimer};
 use hyper_util::server::conn::auto::Builder;
 use metrics_exporter_prometheus::PrometheusHandle;
 use tokio::net::TcpListener;
-use tokio::sync::{Semaphore, watch};
+use tokio::sync::watch;
 use tollgate_config::Store;
 use tollgate_kubernetes::JoinSecret;
 use tollgate_pipeline::gateway::Gateway;

@@ -23,7 +23,6 @@ pub struct CompileContext<'a> {
     pub settings: &'a CompileSettings,
 }
 
-#[cfg(test)]
 impl CompileContext<'static> {
     /// No budget conflicts and no default resources.
     pub const EMPTY: Self =

@@ -43,7 +43,9 @@ pub(crate) fn prepare(
     let mut memory = is_decoded.then(|| call.memory_to_parse(&body)).transpose()?;
     let upstream =
         exchange::prepare(endpoint, &client, &body, &call.peek, &target).map_err(Refusal::Untranslatable)?;
-    memory.iter_mut().for_each(|memory| memory.shrink_to(upstream.body.len()));
+    if let Some(memory) = &mut memory {
+        memory.shrink_to(upstream.body.len());
+    }
     if rule.refuses_unknown_fields {
         upstream.response_context.dropped().refuse_unknown().map_err(Refusal::Untranslatable)?;
     }

@@ -17,7 +17,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use tokio::net::{TcpListener, TcpStream};
-use tokio::sync::{Semaphore, watch};
+use tokio::sync::{OwnedSemaphorePermit, Semaphore, watch};
 use tollgate_config::ActiveConfig;
 use tollgate_mcp::McpGateway;
 use tollgate_pipeline::call::connection::Connection;
@@ -78,6 +78,11 @@ impl ListenerContext {
         let connections = Pool::new(Resource::Connections, max_connections(open_files));
         Self { gateway, certificates, workers, spawner, draining, connection_permits, connections }
     }
+
+    /// Counts an accepted connection toward the node's limit.
+    pub(crate) fn connection(&self, accepted: OwnedSemaphorePermit) -> Arc<Connection> {
+        Connection::new(&self.connections, accepted)
+    }
 }
 
 /// Returns the connection limit for a file descriptor limit. Each connection may need a second descriptor for its
@@ -115,7 +120,7 @@ pub(crate) async fn serve(
             continue;
         };
         let Ok(stream) = stream.into_std() else { continue };
-        let link = Connection::new(&context.connections, permit);
+        let link = context.connection(permit);
         let task = connection::serve(stream, Client { peer, address, link }, context.clone());
         context.spawner.spawn_on(context.workers.next(), "connection", task);
     }
@@ -124,7 +129,7 @@ pub(crate) async fn serve(
 async fn accept(
     listener: &TcpListener,
     permits: &Arc<Semaphore>,
-) -> io::Result<(TcpStream, SocketAddr, tokio::sync::OwnedSemaphorePermit)> {
+) -> io::Result<(TcpStream, SocketAddr, OwnedSemaphorePermit)> {
     let permit = Arc::clone(permits).acquire_owned().await.map_err(io::Error::other)?;
     let (stream, peer) = listener.accept().await?;
     // Without this, the last chunk of a stream waits 40 ms for the client's delayed ACK.

@@ -85,8 +85,7 @@ async fn openai_token(account: &OpenAiFederation, egress: &Egress) -> Result<Tok
     });
     let request =
         http::Request::post(&account.token_url).header(http::header::CONTENT_TYPE, "application/json");
-    let request =
-        request.body(bytes::Bytes::from(body.to_string()).into()).map_err(|error| error.to_string())?;
+    let request = request.body(bytes::Bytes::from(body.to_string())).map_err(|error| error.to_string())?;
     TokenResponse::fetch(request, egress).await
 }
 

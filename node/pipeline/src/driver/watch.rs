@@ -14,7 +14,6 @@ use crate::call::plan::Matched;
 use crate::call::{Call, Ingress};
 use crate::gateway::Gateway;
 use crate::refusal::Refusal;
-use crate::relay::unmetered::Revoked;
 use crate::route;
 
 /// The time between two looks at the configuration revision.

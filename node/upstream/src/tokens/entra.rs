@@ -38,7 +38,7 @@ fn token_uri(app: &AzureApp, authority: Option<&str>) -> String {
 
 #[cfg(test)]
 mod tests {
-    use http_body_util::BodyExt;
+
     use tollgate_crds::Sensitive;
 
     use super::*;
@@ -61,14 +61,7 @@ mod tests {
         for (authority, expected) in rows {
             assert_eq!(token_uri(&app, authority), expected);
         }
-        let body = token_request(&app, &Egress::Direct)
-            .await
-            .unwrap()
-            .into_body()
-            .collect()
-            .await
-            .unwrap()
-            .to_bytes();
+        let body = token_request(&app, &Egress::Direct).await.unwrap().into_body();
         let expected = "grant_type=client_credentials&client_id=c-1&client_secret=a%26b%3Dc+d&scope=https%3A%2F%2Fcognitiveservices.azure.com%2F.default";
         assert_eq!(body, expected);
     }
