@@ -3,7 +3,6 @@
 //!
 //! [`routes`] lists every operation. [`router`] and [`openapi`] are built from that table.
 
-#![warn(warnings)]
 #![allow(missing_docs, reason = "the crate is internal, and a field whose name says enough has no comment")]
 #![allow(clippy::missing_panics_doc, reason = "each `expect` says why it cannot fail")]
 

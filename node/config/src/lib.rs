@@ -9,7 +9,6 @@
 //!
 //! A request keeps the `ActiveConfig` that it started with. Changes apply only to later requests.
 
-#![warn(warnings)]
 #![allow(missing_docs, reason = "the crate is internal, and a field whose name says enough has no comment")]
 #![allow(clippy::missing_panics_doc, reason = "each `expect` says why it cannot fail")]
 

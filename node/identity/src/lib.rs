@@ -1,7 +1,6 @@
 //! Extraction and verification of client credentials. Separate from the request pipeline, so that it can be tested
 //! alone.
 
-#![warn(warnings)]
 #![allow(missing_docs, reason = "the crate is internal, and a field whose name says enough has no comment")]
 #![allow(clippy::missing_panics_doc, reason = "each `expect` says why it cannot fail")]
 

@@ -11,7 +11,6 @@
 //!
 //! Sources are paths in the Python package `litellm` 1.115.1.
 
-#![warn(warnings)]
 #![allow(missing_docs, reason = "the crate is internal, and a field whose name says enough has no comment")]
 #![allow(clippy::missing_panics_doc, reason = "each `expect` says why it cannot fail")]
 

@@ -10,7 +10,6 @@
 //! This runs on a dedicated thread, because large lists must not delay consensus. While the API server is unreachable,
 //! the current configuration keeps serving.
 
-#![warn(warnings)]
 #![allow(missing_docs, reason = "the crate is internal, and a field whose name says enough has no comment")]
 #![allow(clippy::missing_panics_doc, reason = "each `expect` says why it cannot fail")]
 

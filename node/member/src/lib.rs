@@ -1,7 +1,6 @@
 //! This node's membership in the cluster: health checks, leaving and shutdown. Cluster tasks have their own runtime, so
 //! that client requests do not delay consensus.
 
-#![warn(warnings)]
 #![allow(missing_docs, reason = "the crate is internal, and a field whose name says enough has no comment")]
 #![allow(clippy::missing_panics_doc, reason = "each `expect` says why it cannot fail")]
 

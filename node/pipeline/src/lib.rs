@@ -8,7 +8,6 @@
 //! The steps are private. They import the shared types, such as `call` and `billing`, and not each other. Only `relay`
 //! imports `settle`, because the response body owns the reservation and every permit until its last byte.
 
-#![warn(warnings)]
 #![allow(missing_docs, reason = "the crate is internal, and a field whose name says enough has no comment")]
 #![allow(clippy::missing_panics_doc, reason = "each `expect` says why it cannot fail")]
 

@@ -1,7 +1,6 @@
 //! The protocols that clients speak. Each turns its wire format into calls for the driver, and the results back. This
 //! crate has no HTTP client, so it cannot reach a backend in any other way.
 
-#![warn(warnings)]
 #![allow(missing_docs, reason = "the crate is internal, and a field whose name says enough has no comment")]
 #![allow(clippy::missing_panics_doc, reason = "each `expect` says why it cannot fail")]
 

@@ -1,6 +1,5 @@
 //! Request telemetry: access log, metrics, incidents and traces, recorded when a request ends.
 
-#![warn(warnings)]
 #![allow(missing_docs, reason = "the crate is internal, and a field whose name says enough has no comment")]
 #![allow(clippy::missing_panics_doc, reason = "each `expect` says why it cannot fail")]
 
