@@ -8,6 +8,10 @@ use std::thread;
 
 use super::until;
 
+/// A variable that sets the hard limit on open files before `tollgate` starts. A node derives its limit of
+/// connections from it.
+pub const MAX_OPEN_FILES: &str = "TOLLGATE_TEST_MAX_OPEN_FILES";
+
 /// A running `tollgate`, which is killed when dropped.
 pub struct Process {
     child: Child,
@@ -25,7 +29,7 @@ impl Process {
 
     /// Like `start`, using another `tollgate` binary.
     pub fn start_binary(binary: &Path, arguments: &[&str], variables: &[(&str, &str)]) -> Self {
-        let mut command = Command::new(binary);
+        let mut command = command(binary, variables);
         for (name, _) in std::env::vars_os() {
             let text = name.to_string_lossy();
             let prefixes = [
@@ -151,6 +155,15 @@ impl Drop for Process {
         let _already_ended = self.child.kill();
         let _reaped = self.child.wait();
     }
+}
+
+fn command(binary: &Path, variables: &[(&str, &str)]) -> Command {
+    let Some((_, max)) = variables.iter().find(|(name, _)| *name == MAX_OPEN_FILES) else {
+        return Command::new(binary);
+    };
+    let mut limited = Command::new("prlimit");
+    limited.arg(format!("--nofile={max}")).arg(binary);
+    limited
 }
 
 fn capture_lines(stream: impl Read + Send + 'static, lines: &Arc<Mutex<Vec<String>>>) {
