@@ -1,0 +1,139 @@
+//! The columns of the matrix, and the configuration that turns each on.
+
+use tollgate_crds::Access;
+use tollgate_pipeline::call::kind::Step;
+
+use crate::every_route::upstream::BATCH_LINES;
+use crate::every_route::{backend, resource};
+
+/// A rule that the gateway promises to apply to every call.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Policy {
+    Revocation,
+    /// `limitedTo.models`
+    ModelLimit,
+    /// `limitedTo.routes`
+    RouteLimit,
+    /// `extAuth` with `bodyToExtAuth`
+    ExtAuth,
+    RequestBudget,
+    /// A request budget whose window is shorter than an hour.
+    RateLimit,
+    TokenBudget,
+    CostBudget,
+    EndUserBudget,
+    /// `limitedTo.requestsAtOnce`
+    Concurrency,
+    /// `--body-memory`
+    Memory,
+    Ledger,
+    AccessLog,
+}
+
+/// The header that carries a call's content to the authorization service if the call has no body.
+pub(super) const NOTE_HEADER: &str = "x-note";
+
+impl Policy {
+    pub(super) fn all() -> Vec<Self> {
+        let steps = [Step::ModelLimit, Step::ObjectIds, Step::Slot, Step::Budgets];
+        let access = Access { policy: String::new(), jwt: None, api_keys: None, external: None, cors: None };
+        let unconditional = [Self::RouteLimit, Self::Memory, Self::AccessLog];
+        steps
+            .into_iter()
+            .flat_map(Self::of_step)
+            .chain(Self::of_access(&access))
+            .chain(unconditional)
+            .collect()
+    }
+
+    fn of_step(step: Step) -> Vec<Self> {
+        match step {
+            Step::ModelLimit => vec![Self::ModelLimit],
+            // These have no column: `objects` and `isolation` test the owners of IDs, and `--max-running`.
+            Step::ObjectIds | Step::Slot => Vec::new(),
+            Step::Budgets => vec![
+                Self::RequestBudget,
+                Self::RateLimit,
+                Self::TokenBudget,
+                Self::CostBudget,
+                Self::EndUserBudget,
+                Self::Concurrency,
+                Self::Ledger,
+            ],
+        }
+    }
+
+    /// A new field of a SecurityPolicy needs a column, or a reason here.
+    const fn of_access(access: &Access) -> [Self; 2] {
+        let Access {
+            policy: _only_a_name,
+            jwt: _checked_where_a_revoked_key_is,
+            api_keys: _also_checked_where_a_revoked_key_is,
+            external: _has_a_column,
+            cors: _enforced_by_browsers,
+        } = access;
+        [Self::Revocation, Self::ExtAuth]
+    }
+
+    /// Its arguments of `tollgate run`.
+    pub(super) fn arguments(self) -> &'static [&'static str] {
+        if self == Self::Memory { &["--body-memory", "8388608", "--max-body", "4194304"] } else { &[] }
+    }
+
+    /// The fields that it adds to each Consumer.
+    pub(super) const fn consumer_fields(self) -> &'static str {
+        match self {
+            Self::ModelLimit => "limitedTo: {models: ['other-*']}",
+            Self::RouteLimit => "limitedTo: {routes: [other]}",
+            Self::Concurrency => "limitedTo: {requestsAtOnce: 1}",
+            Self::EndUserBudget => "trustedForEndUsers: true",
+            Self::Revocation
+            | Self::ExtAuth
+            | Self::RequestBudget
+            | Self::RateLimit
+            | Self::TokenBudget
+            | Self::CostBudget
+            | Self::Memory
+            | Self::Ledger
+            | Self::AccessLog => "",
+        }
+    }
+
+    /// Adds its resources to `routes`. `service` is the address of the authorization service.
+    pub(super) fn add_to(self, routes: &str, service: std::net::SocketAddr) -> String {
+        let budget = |spec: &str| routes.to_owned() + &resource("Budget", "each", spec);
+        let (requests, lifetime) =
+            (format!("unit: requests, limit: {BATCH_LINES}"), "window: {lifetime: true}");
+        match self {
+            Self::RequestBudget => budget(&format!("per: [consumer], {requests}, {lifetime}")),
+            Self::RateLimit => budget(&format!("per: [consumer], {requests}, window: {{rolling: 59m}}")),
+            Self::TokenBudget => {
+                budget(&format!("per: [consumer], unit: totalTokens, limit: 500000, {lifetime}"))
+            }
+            Self::CostBudget => budget(&format!("per: [consumer], limit: 0.5 USD, {lifetime}")),
+            Self::EndUserBudget => {
+                // Enough for the two batches of a cell.
+                budget(&format!("per: [endUser], unit: requests, limit: {}, {lifetime}", 2 * BATCH_LINES))
+            }
+            Self::ExtAuth => with_ext_auth(routes) + &backend("auth", service),
+            Self::Revocation
+            | Self::ModelLimit
+            | Self::RouteLimit
+            | Self::Concurrency
+            | Self::Memory
+            | Self::Ledger
+            | Self::AccessLog => routes.to_owned(),
+        }
+    }
+}
+
+/// An MCPRoute has a policy of its own.
+fn with_ext_auth(routes: &str) -> String {
+    let service = "http: {backendRefs: [{group: gateway.envoyproxy.io, kind: Backend, name: auth}]}";
+    let shown = format!("headersToExtAuth: [{NOTE_HEADER}], bodyToExtAuth: {{maxRequestBytes: 65536}}");
+    let ext_auth = format!("extAuth: {{{service}, {shown}, timeout: 55s}}");
+    let target = "targetRefs: [{group: gateway.networking.k8s.io, kind: Gateway, name: tollgate}]";
+    let tools = "{name: tools}\nspec: {";
+    routes.replace(tools, &format!("{tools}securityPolicy: {{{ext_auth}}}, "))
+        + &resource("SecurityPolicy", "external", &format!("{target}, {ext_auth}"))
+}
