@@ -39,6 +39,7 @@ mod gateway;
 mod google;
 mod http_routes;
 mod inline_backends;
+mod isolation;
 mod item_references;
 mod journal;
 mod keys;
