@@ -3,9 +3,6 @@
 use std::task::{Context, Poll};
 use std::time::Instant;
 
-use futures_util::future::FutureExt as _;
-use futures_util::stream::StreamExt as _;
-use http_body_util::BodyExt as _;
 use tollgate_api::exchange::ResponseStats;
 use tollgate_crds::CostInputs;
 use tollgate_ratelimit::Certainty;

@@ -16,7 +16,6 @@ mod turn;
 use std::time::Duration;
 
 use bytes::Bytes;
-use futures_util::{SinkExt as _, StreamExt as _};
 use http::StatusCode;
 use tokio::time::timeout;
 use tokio_tungstenite::tungstenite::Message;
