@@ -268,8 +268,8 @@ pub(crate) struct Run {
     #[arg(long, value_name = "BYTES", default_value_t = 32 * 1024 * 1024)]
     pub(crate) max_body: usize,
 
-    /// Maximum total size of buffered request bodies in bytes. Requests that do not fit are refused with 503. A body is
-    /// buffered until its response starts.
+    /// Maximum memory for request bodies, with their copies and buffers, in bytes. Requests that do not fit are refused
+    /// with 503. A body is buffered until its response starts.
     #[arg(long, value_name = "BYTES", default_value_t = 512 * 1024 * 1024)]
     pub(crate) body_memory: usize,
 
