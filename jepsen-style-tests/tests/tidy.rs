@@ -32,7 +32,20 @@ const IMPURE: [&str; 12] = [
 ];
 const CRATES: [&str; 5] = ["ratelimit", "api", "crds", "node", "jepsen-style-tests"];
 /// Source folders whose top-level modules must not import each other in a cycle.
-const ACYCLIC: &[&str] = &["node/cluster/src", "node/src"];
+const ACYCLIC: &[&str] = &["node/cluster/src", "node/pipeline/src", "node/protocols/src", "node/src"];
+/// The modules of `node/pipeline/src` that only the driver may call.
+const STEPS: [&str; 10] = [
+    "accept",
+    "authenticate",
+    "inspect",
+    "authorize",
+    "route",
+    "admit",
+    "translate",
+    "send",
+    "relay",
+    "settle",
+];
 
 fn root() -> PathBuf {
     Path::new(env!("CARGO_MANIFEST_DIR")).parent().expect("the crate lies in the workspace").to_owned()
@@ -179,6 +192,40 @@ fn top_level_modules_have_no_import_cycle() {
         assert!(!imports.is_empty(), "no imports were found in {folder}");
         check(&format!("import cycles in {folder}"), &cycles(&imports));
     }
+}
+
+#[test]
+fn steps_do_not_import_each_other() {
+    let imports = imports(&root().join("node/pipeline/src"));
+    let mut offenders = Vec::new();
+    for step in STEPS {
+        for (other, place) in &imports[step] {
+            // The response body owns the settlement.
+            let is_allowed = (step, other.as_str()) == ("relay", "settle");
+            if (STEPS.contains(&other.as_str()) || other == "driver") && !is_allowed {
+                offenders.push(format!("{step} imports {other} ({place})"));
+            }
+        }
+    }
+    check("only the driver composes the steps", &offenders);
+}
+
+/// Cargo unifies features, so a protocol could name the client of `hyper` or `hyper-util`. The compiler hides the rest.
+#[test]
+fn protocols_have_no_http_client() {
+    let clients =
+        ["tollgate-upstream", "reqwest", "hyper::client", "hyper_util::client", "TcpStream", "connect_async"];
+    let mut offenders = Vec::new();
+    for folder in ["node/protocols", "node/mcp"].map(|name| root().join(name)) {
+        let manifest = folder.join("Cargo.toml");
+        let mut files = vec![(manifest.clone(), fs::read_to_string(manifest).expect("a manifest"))];
+        files.extend(sources().into_iter().filter(|(path, _)| path.starts_with(&folder) && !is_test(path)));
+        for (path, text) in files {
+            let named = clients.iter().filter(|client| text.contains(**client));
+            offenders.extend(named.map(|client| format!("{}: {client}", path.display())));
+        }
+    }
+    check("a protocol reaches a backend only through the driver", &offenders);
 }
 
 #[test]
