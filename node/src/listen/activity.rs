@@ -5,6 +5,12 @@ use std::sync::{Arc, OnceLock};
 
 use tollgate_protocols::websocket::Session;
 
+/// A request with a longer body is probably a long prompt, whose response streams for a long time.
+const LONG_BODY_BYTES: u64 = 128 * 1024;
+/// hyper doubles its read buffer whenever a read fills it, and keeps it for the whole response. It is 16 KiB after the
+/// first read.
+const SHORT_READ_BYTES: u64 = 16 * 1024 - 1;
+
 /// Shared by all tasks of one connection. They run on one thread, so relaxed ordering is sufficient.
 #[derive(Default)]
 pub(crate) struct Activity {
@@ -13,6 +19,7 @@ pub(crate) struct Activity {
     /// A write is waiting for the client to read.
     blocked: AtomicBool,
     written: AtomicBool,
+    has_long_body: AtomicBool,
     /// Takes over the connection after a WebSocket handshake.
     pub(super) session: OnceLock<Session>,
 }
@@ -26,6 +33,16 @@ impl Activity {
         self.has_requests.store(true, Ordering::Relaxed);
         self.in_flight.fetch_add(1, Ordering::Relaxed);
         RequestGuard(Arc::clone(self))
+    }
+
+    /// Records the declared size of an HTTP/1 request's body.
+    pub(crate) fn expect_body(&self, bytes: u64) {
+        self.has_long_body.store(bytes > LONG_BODY_BYTES, Ordering::Relaxed);
+    }
+
+    /// A long body is read in short pieces, so that the connection's read buffer stays small.
+    pub(crate) fn max_read_bytes(&self) -> Option<u64> {
+        self.has_long_body.load(Ordering::Relaxed).then_some(SHORT_READ_BYTES)
     }
 
     /// Whether the connection has received any request.

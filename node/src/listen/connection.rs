@@ -13,9 +13,9 @@ use std::time::Duration;
 use futures_util::stream::FuturesUnordered;
 use futures_util::{FutureExt as _, StreamExt as _};
 use http_body_util::BodyExt;
-use hyper::Request;
-use hyper::body::Incoming as IncomingBody;
+use hyper::body::{Body as _, Incoming as IncomingBody};
 use hyper::service::service_fn;
+use hyper::{Request, Version};
 use hyper_util::rt::{TokioExecutor, TokioIo, TokioTimer};
 use hyper_util::server::conn::auto::Builder;
 use rustls::ServerConfig;
@@ -115,6 +115,9 @@ impl ClientConnection {
         let inbound_port = InboundPort { port, protocol, is_node_address };
         let (peer, activity, link) = (self.peer, Arc::clone(&self.activity), Arc::clone(&self.link));
         let service = service_fn(move |request: Request<IncomingBody>| {
+            if request.version() < Version::HTTP_2 {
+                activity.expect_body(request.body().size_hint().lower());
+            }
             let gateway = Arc::clone(&gateway);
             let (guard, server_name, connection) = (activity.begin(), server_name.clone(), Arc::clone(&link));
             async move {
@@ -132,8 +135,8 @@ impl ClientConnection {
             }
         });
         let builder = builder(self.client_timeout());
-        let mut connection =
-            pin!(builder.serve_connection_with_upgrades(TokioIo::new(Lingering::new(stream)), service));
+        let stream = TokioIo::new(Lingering::new(stream, Arc::clone(&self.activity)));
+        let mut connection = pin!(builder.serve_connection_with_upgrades(stream, service));
         // The task wakes several times per request. `FuturesUnordered` polls these futures only when they cause it.
         let mut stop = FuturesUnordered::from_iter([
             self.draining().left_future(),

@@ -7,26 +7,30 @@
 use std::future::Future;
 use std::io;
 use std::pin::Pin;
+use std::sync::Arc;
 use std::task::{Context, Poll, ready};
 use std::time::Duration;
 
-use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
+use tokio::io::{AsyncRead, AsyncReadExt as _, AsyncWrite, ReadBuf};
 use tokio::time::Sleep;
+
+use super::activity::Activity;
 
 /// Long enough to discard tens of megabytes. Also the max delay caused by a client that never closes its side.
 const LINGER: Duration = Duration::from_secs(1);
 const CHUNK_BYTES: usize = 16 * 1024;
 
-/// A client stream that lingers on shutdown.
+/// A client stream that lingers on shutdown, and reads at most [`Activity::max_read_bytes`] at a time.
 pub(super) struct Lingering<S> {
     stream: S,
+    activity: Arc<Activity>,
     /// Started when the write side is shut down.
     deadline: Option<Pin<Box<Sleep>>>,
 }
 
 impl<S> Lingering<S> {
-    pub(super) fn new(stream: S) -> Self {
-        Self { stream, deadline: None }
+    pub(super) fn new(stream: S, activity: Arc<Activity>) -> Self {
+        Self { stream, activity, deadline: None }
     }
 }
 
@@ -36,7 +40,10 @@ impl<S: AsyncRead + AsyncWrite + Unpin> AsyncRead for Lingering<S> {
         context: &mut Context<'_>,
         buffer: &mut ReadBuf<'_>,
     ) -> Poll<io::Result<()>> {
-        Pin::new(&mut self.stream).poll_read(context, buffer)
+        let Some(limit) = self.activity.max_read_bytes() else {
+            return Pin::new(&mut self.stream).poll_read(context, buffer);
+        };
+        Pin::new(&mut (&mut self.stream).take(limit)).poll_read(context, buffer)
     }
 }
 
@@ -54,7 +61,7 @@ impl<S: AsyncRead + AsyncWrite + Unpin> AsyncWrite for Lingering<S> {
     }
 
     fn poll_shutdown(self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<io::Result<()>> {
-        let Self { stream, deadline } = self.get_mut();
+        let Self { stream, deadline, .. } = self.get_mut();
         let deadline = if let Some(deadline) = deadline {
             deadline
         } else {
