@@ -79,6 +79,13 @@ struct BucketChange {
     amount: i64,
 }
 
+/// The ledger, and who changes it.
+#[derive(Clone, Copy)]
+struct Adjuster<'a> {
+    ledger: &'a Ledger,
+    operator: Operator<'a>,
+}
+
 /// Records the requested adjustment and returns the ledger entry.
 pub(super) async fn adjust(Call { admin, principal, uri, body, .. }: Call) -> JsonResult<AdjustmentRecord> {
     // Prevents CSRF: browsers cannot send this content type cross-origin without a preflight.
@@ -103,10 +110,9 @@ pub(super) async fn adjust(Call { admin, principal, uri, body, .. }: Call) -> Js
     wait_until_reconciled(&admin.gateway.config, member).await;
     let (selection, config) = (Selection::new(&admin, &principal, Vec::new()), admin.gateway.config.latest());
     let operator = Operator { principal: &principal, selection: &selection, snapshot: &config.snapshot };
-    let entries = member
-        .node
-        .replica()
-        .with_state(|state| entries((state.quota(), operator), &request, &id, clock::stamp()))?;
+    let entries = member.node.replica().with_state(|state| {
+        entries(Adjuster { ledger: state.quota(), operator }, &request, &id, clock::stamp())
+    })?;
     if !entries.is_empty() {
         let commands = entries.into_iter().map(|entry| Command::Adjust(Box::new(entry))).collect();
         let proposal = Proposal::Quota { at: clock::stamp(), commands };
@@ -143,7 +149,7 @@ struct BudgetContext<'l> {
 
 /// Builds the ledger entries for a request. Returns none if `id` is already recorded.
 fn entries(
-    (ledger, operator): (&Ledger, Operator<'_>),
+    Adjuster { ledger, operator }: Adjuster<'_>,
     request: &AdjustmentRequest,
     id: &str,
     now: Timestamp,
@@ -162,7 +168,7 @@ fn entries(
             )));
         }
     }
-    let (budget_id, budget) = find((ledger, operator), &request.budget)?;
+    let (budget_id, budget) = find(ledger, operator, &request.budget)?;
     let context = BudgetContext { ledger, operator, budget_id, budget, now: now.max(ledger.now()) };
     let changes = match &request.amount {
         Some(amount) => vec![top_up(context, request.whom.as_deref(), amount)?],
@@ -179,7 +185,8 @@ fn entries(
 }
 
 fn find<'l>(
-    (ledger, operator): (&'l Ledger, Operator<'_>),
+    ledger: &'l Ledger,
+    operator: Operator<'_>,
     name: &str,
 ) -> Result<(BudgetId, &'l Budget), ApiError> {
     let sees_all = operator.principal.scope().is_none();

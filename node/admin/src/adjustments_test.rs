@@ -8,6 +8,7 @@ use tollgate_ratelimit::unit::Unit;
 use tollgate_ratelimit::window::Window;
 
 use super::*;
+use crate::adjustments::Adjuster;
 
 const NOW: Timestamp = Timestamp(1_800_000_000_000);
 
@@ -64,7 +65,7 @@ fn admin_entries(
     let principal = Principal::admin(crate::principal::Credential::SharedToken);
     let operator =
         Operator { principal: &principal, selection: &Selection::default(), snapshot: &Snapshot::default() };
-    entries((ledger, operator), request, id, NOW)
+    entries(Adjuster { ledger, operator }, request, id, NOW)
 }
 
 /// Returns the bucket key and amount of each resulting change, or the error message.

@@ -93,6 +93,13 @@ struct BucketStatus {
     adjusted: i64,
 }
 
+/// A budget, and the capacity of its buckets.
+#[derive(Clone, Copy)]
+struct SizedBudget<'a> {
+    budget: &'a Budget,
+    capacity: u64,
+}
+
 /// Handles `/v1/budgets`.
 pub(super) async fn list(Call { admin, principal, .. }: Call) -> Json<BudgetList> {
     wait_until_reconciled(&admin.gateway.config, &admin.gateway.member).await;
@@ -129,7 +136,7 @@ pub(super) async fn list(Call { admin, principal, .. }: Call) -> Json<BudgetList
             }
         }
         let reserved = replica.with_state(|state| state.quota().reserved(*id).cloned().unwrap_or_default());
-        Some(budget_status((budget, capacity), &buckets, reserved, now))
+        Some(budget_status(SizedBudget { budget, capacity }, &buckets, reserved, now))
     });
     Json(BudgetList {
         budgets: all.collect(),
@@ -140,7 +147,7 @@ pub(super) async fn list(Call { admin, principal, .. }: Call) -> Json<BudgetList
 /// Summarizes a budget. `remaining` and `left_for` describe the bucket with the lowest balance. Without buckets,
 /// `capacity` remains.
 fn budget_status(
-    (budget, capacity): (&Budget, u64),
+    SizedBudget { budget, capacity }: SizedBudget<'_>,
     buckets: &[BucketView],
     reserved: BTreeMap<String, u64>,
     now: Timestamp,

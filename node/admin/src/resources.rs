@@ -247,12 +247,12 @@ pub(super) async fn change(
         };
         let edits = edits.map_err(|problems| rejected(&problems))?;
         if is_dry_run || edits.changes.is_empty() {
-            return Ok(change_result(current.revision, (&edits, notes), options));
+            return Ok(change_result(current.revision, &edits, notes, options));
         }
         match store.write(&edits.changes, by, CHANGE_TIMEOUT).await {
             Ok(revision) => {
                 wait_until_active(admin, revision).await;
-                return Ok(change_result(revision, (&edits, notes), options));
+                return Ok(change_result(revision, &edits, notes, options));
             }
             Err(StoreWriteError::Conflict(reason)) => conflict = reason,
             Err(StoreWriteError::Refused(reason)) => return Err(ApiError::unprocessable(reason)),
@@ -277,7 +277,8 @@ async fn wait_until_active(admin: &Admin, revision: u64) -> bool {
 
 fn change_result(
     revision: u64,
-    (edits, notes): (&Edits, Vec<String>),
+    edits: &Edits,
+    notes: Vec<String>,
     options: ChangeOptions,
 ) -> Json<ChangeResult> {
     let resources = edits
@@ -299,14 +300,14 @@ pub(super) async fn list(Call { admin, principal, uri, .. }: Call) -> JsonResult
     let active = admin.gateway.config.latest();
     let is_match = |key: &ResourceKey| kind.as_ref().is_none_or(|kind| is_kind(kind, &key.kind));
     let all = active.view.resources.iter().filter(|(key, _)| is_match(key));
-    let resources = all.map(|(key, stored)| resource_status((&active, &principal), key, stored)).collect();
+    let resources = all.map(|(key, stored)| resource_status(&active, &principal, key, stored)).collect();
     Ok(Json(ResourceList { revision: active.view.revision, resources }))
 }
 
 pub(super) async fn get(Call { admin, principal, path, .. }: Call) -> JsonResult<ResourceStatus> {
     let active = admin.gateway.config.latest();
     let (key, stored) = find(&active, &path)?;
-    Ok(Json(resource_status((&active, &principal), &key, &stored)))
+    Ok(Json(resource_status(&active, &principal, &key, &stored)))
 }
 
 /// Finds a resource by `kind/namespace/name`, or by `kind/name` if it has no namespace.
@@ -335,7 +336,8 @@ pub fn is_kind(requested: &str, kind: &str) -> bool {
 
 /// Returns a resource's status, without secrets.
 fn resource_status(
-    (active, principal): (&ActiveConfig, &Principal),
+    active: &ActiveConfig,
+    principal: &Principal,
     key: &ResourceKey,
     stored: &StoredResource,
 ) -> ResourceStatus {

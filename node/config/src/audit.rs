@@ -53,7 +53,7 @@ fn difference(
     }
     let mut fields = Vec::new();
     let old = before.map_or(Value::Null, |before| content(before.redacted()));
-    compare("", (&old, &content(after.redacted())), &mut fields);
+    compare("", &old, &content(after.redacted()), &mut fields);
     let loaded = |written: &ResourceSource| written.load().0.map(|loaded| content(loaded.json));
     match before {
         None => Some(("created", fields.join("; "))),
@@ -74,17 +74,17 @@ fn content(mut object: Value) -> Value {
     object
 }
 
-fn compare(path: &str, (old, new): (&Value, &Value), fields: &mut Vec<String>) {
+fn compare(path: &str, old: &Value, new: &Value, fields: &mut Vec<String>) {
     if old == new || path.ends_with(LAST_APPLIED) {
         return;
     }
     let names: BTreeSet<&String> =
         [old, new].into_iter().filter_map(Value::as_object).flat_map(|object| object.keys()).collect();
     for name in names {
-        compare(format!("{path}.{name}").trim_start_matches('.'), (&old[name], &new[name]), fields);
+        compare(format!("{path}.{name}").trim_start_matches('.'), &old[name], &new[name], fields);
     }
     for index in 0..[old, new].into_iter().filter_map(Value::as_array).map(Vec::len).max().unwrap_or(0) {
-        compare(&format!("{path}[{index}]"), (&old[index], &new[index]), fields);
+        compare(&format!("{path}[{index}]"), &old[index], &new[index], fields);
     }
     // The audit log is unencrypted and outlives the resource, so it must not contain key hashes or header values.
     let is_hidden = matches!(path.rsplit('.').next(), Some("hash" | "inline"))

@@ -103,7 +103,7 @@ pub fn apply(
             edits.changes.push(Change { key, expects, entry: Some(entry) });
         }
     }
-    edits.sync_provider_copies(resources, &mut after, (context.defaults, at_s));
+    edits.sync_provider_copies(resources, &mut after, context.defaults, at_s);
     // The requested resources must be valid, and must not make other resources invalid.
     let names: BTreeSet<&String> = edits.actions.keys().collect();
     let before = revise(resources, context).problems;
@@ -124,7 +124,8 @@ impl Edits {
         &mut self,
         resources: &ResourceMap,
         after: &mut ResourceMap,
-        (defaults, at_s): (&ResourceMap, u64),
+        defaults: &ResourceMap,
+        at_s: u64,
     ) {
         for (key, stored) in outdated_copies(after, defaults) {
             let existing = resources.get(&key);
@@ -178,7 +179,7 @@ pub fn delete(
     }
     let mut after = resources.clone();
     after.retain(|key, _| !keys.contains(key));
-    edits.sync_provider_copies(resources, &mut after, (&ResourceMap::new(), 0));
+    edits.sync_provider_copies(resources, &mut after, &ResourceMap::new(), 0);
     Ok(edits)
 }
 

@@ -117,14 +117,14 @@ impl StoredResource {
     }
 
     /// Wraps a newly parsed resource that has no previous version.
-    pub fn new(loaded: Loaded, problems: Vec<Problem>, (source, written_at_s): (Source, u64)) -> Self {
+    pub fn new(loaded: Loaded, problems: Vec<Problem>, source: Source, written_at_s: u64) -> Self {
         let entry = Entry { source, written_at_s, written: loaded.source().clone(), good: None };
         Self { revision: 0, entry, written: Some(Arc::new(loaded)), good: None, problems }
     }
 
     /// Returns a copy with a new source and timestamp.
     #[must_use]
-    pub fn with_source(&self, (source, written_at_s): (Source, u64)) -> Self {
+    pub fn with_source(&self, source: Source, written_at_s: u64) -> Self {
         Self {
             revision: self.revision,
             entry: Entry { source, written_at_s, ..self.entry.clone() },

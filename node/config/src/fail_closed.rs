@@ -38,7 +38,8 @@ pub(super) fn keyless_consumer(file: &str, name: &str) -> Loaded {
 
 /// Returns the changes that add a placeholder Consumer wherever `changes` would otherwise disable authentication.
 pub(super) fn placeholder_changes(
-    (before, settings): (&ResourceMap, &CompileSettings),
+    before: &ResourceMap,
+    settings: &CompileSettings,
     changes: &[Change],
 ) -> Vec<Change> {
     // The tenant that a Consumer belongs to, or `None` for the platform.
@@ -100,12 +101,12 @@ mod tests {
             CompileSettings { platform_namespaces: ["default".to_owned()].into(), ..CompileSettings::NONE };
         let consumer = |namespace: &str| {
             let loaded = keyless_consumer(API_SERVER, &format!("a, namespace: {namespace}"));
-            (key_of(&loaded), Arc::new(StoredResource::new(loaded, Vec::new(), (Source::Api, 0))))
+            (key_of(&loaded), Arc::new(StoredResource::new(loaded, Vec::new(), Source::Api, 0)))
         };
         let before: ResourceMap = ["default", "apps"].map(consumer).into();
         for (namespace, is_tenant) in [("default", false), ("apps", true)] {
             let deletion = Change { key: consumer(namespace).0, expects: Expected::Any, entry: None };
-            let [Change { key, entry, .. }] = &placeholder_changes((&before, &settings), &[deletion])[..]
+            let [Change { key, entry, .. }] = &placeholder_changes(&before, &settings, &[deletion])[..]
             else {
                 panic!("{namespace} needs one placeholder");
             };
@@ -133,7 +134,7 @@ mod tests {
             let changes: Vec<_> = gone
                 .map(|key| Change { key: key.clone(), expects: Expected::Revision(1), entry: None })
                 .collect();
-            let added = placeholder_changes((&before, &CompileSettings::NONE), &changes).pop();
+            let added = placeholder_changes(&before, &CompileSettings::NONE, &changes).pop();
             assert_eq!(
                 added.map(|added| added.key.name),
                 closed.then(|| PLACEHOLDER_NAME.to_owned()),

@@ -142,7 +142,7 @@ mod tests {
             key_of(&loaded[0]),
             Source::Kubernetes(Origin { uid: cluster.to_string(), resource_version: 1 }),
         );
-        (stored_key(&key, cluster), Arc::new(StoredResource::new(loaded.remove(0), problems, (source, 0))))
+        (stored_key(&key, cluster), Arc::new(StoredResource::new(loaded.remove(0), problems, source, 0)))
     }
 
     /// A Service and a pool with one endpoint each. All clusters use the same names.

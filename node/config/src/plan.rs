@@ -112,7 +112,7 @@ pub fn plan(resources: &ResourceMap, files: &PlanInput<'_>) -> Plan {
         after.insert(key.clone(), Arc::new(StoredResource::parse(0, entry)));
     }
     let next = revise(&after, files.context);
-    plan.changes.extend(changes(resources, &after, (&next.invalid, |source| *source == Source::Files)));
+    plan.changes.extend(changes(resources, &after, &next.invalid, |source| *source == Source::Files));
     plan.conflicts = desired.conflicts;
     desired.problems.retain(|problem| !next.problems.contains(problem));
     plan.problems = desired.problems;
@@ -123,7 +123,8 @@ pub fn plan(resources: &ResourceMap, files: &PlanInput<'_>) -> Plan {
 pub fn changes<'a>(
     before: &'a ResourceMap,
     after: &'a ResourceMap,
-    (invalid, ours): (&'a BTreeSet<String>, fn(&Source) -> bool),
+    invalid: &'a BTreeSet<String>,
+    ours: fn(&Source) -> bool,
 ) -> impl Iterator<Item = Change> + 'a {
     after.iter().filter_map(move |(key, stored)| {
         let stale = stored.entry.good.is_some() && !invalid.contains(&name_of(key));

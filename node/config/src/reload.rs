@@ -62,6 +62,12 @@ pub struct Reloader {
     _file_status: watch::Sender<FileStatus>,
 }
 
+/// The receivers for changes of the replicated state.
+struct Changed<'a> {
+    resources: &'a mut watch::Receiver<Changes>,
+    revocations: &'a mut watch::Receiver<Vec<Revocation>>,
+}
+
 impl Setup {
     /// Starts the threads. Blocks until the first revision is active or the initial load times out.
     pub fn start(self) -> Result<Reloader, String> {
@@ -87,7 +93,7 @@ impl Setup {
         let status_rx = status.subscribe();
         std::thread::Builder::new()
             .name("config".to_owned())
-            .spawn(move || run_publisher(publisher, source, (&ready_tx, status_rx)))
+            .spawn(move || run_publisher(publisher, source, &ready_tx, status_rx))
             .map_err(|error| format!("cannot start the configuration thread: {error}"))?;
         let source = ready_rx.recv().map_err(|_| "the configuration thread exited".to_owned())?;
         let watcher = (!source.paths.is_empty()).then(|| Watcher::start(source));
@@ -98,7 +104,8 @@ impl Setup {
 fn run_publisher(
     mut publisher: Publisher,
     mut source: FileSource,
-    (ready_tx, mut status_rx): (&SyncSender<FileSource>, watch::Receiver<FileStatus>),
+    ready_tx: &SyncSender<FileSource>,
+    mut status_rx: watch::Receiver<FileStatus>,
 ) {
     let store = Arc::clone(&publisher.store);
     let timeout = if store.is_partitioned() { PARTITIONED_STARTUP_TIMEOUT } else { STARTUP_TIMEOUT };
@@ -115,7 +122,12 @@ fn run_publisher(
     let mut is_complete = publisher.load(&status_rx.borrow_and_update().clone());
     let _receiver_may_be_gone = ready_tx.send(source);
     drop(store);
-    while wait_for_change(&publisher.store, (&mut changes, &mut revocations), (&mut status_rx, is_complete)) {
+    while wait_for_change(
+        &publisher.store,
+        Changed { resources: &mut changes, revocations: &mut revocations },
+        &mut status_rx,
+        is_complete,
+    ) {
         let started = Instant::now();
         is_complete = publisher.load(&status_rx.borrow_and_update().clone());
         // Leave CPU time for other work during a burst of writes. Changes made meanwhile are loaded together.
@@ -126,8 +138,9 @@ fn run_publisher(
 /// Waits for a change or a retry. Returns `false` on shutdown.
 fn wait_for_change(
     store: &Arc<Store>,
-    (resources, revocations): (&mut watch::Receiver<Changes>, &mut watch::Receiver<Vec<Revocation>>),
-    (status_rx, is_complete): (&mut watch::Receiver<FileStatus>, bool),
+    Changed { resources, revocations }: Changed<'_>,
+    status_rx: &mut watch::Receiver<FileStatus>,
+    is_complete: bool,
 ) -> bool {
     store.runtime().block_on(async {
         // A change interrupts the retry, which takes its full timeout during a partition.

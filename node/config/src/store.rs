@@ -202,7 +202,8 @@ impl Store {
     pub async fn write_as_watcher(
         &self,
         changes: &[Change],
-        (view, cluster): (&StoreView, ClusterNumber),
+        view: &StoreView,
+        cluster: ClusterNumber,
         timeout: Duration,
     ) -> Result<u64, StoreWriteError> {
         let author = match view.registry.clusters.get(&cluster).filter(|_| view.registry.clusters.len() > 1) {
@@ -210,7 +211,7 @@ impl Store {
             None => KUBERNETES_AUTHOR.to_owned(),
         };
         let before = self.view().scoped.of_cluster(cluster);
-        let mut edits = self.edits((&before, &view.settings), changes, cluster);
+        let mut edits = self.edits(&before, &view.settings, changes, cluster);
         edits.push(view.registry_edit(&view.registry));
         let proposal = self.audited(edits, || super::audit::entries(&before, changes, &author));
         self.finish_write(self.member.node.forward().write(proposal, timeout).await, timeout).await
@@ -239,17 +240,18 @@ impl Store {
 
     fn proposal(&self, changes: &[Change], author: &str) -> Proposal {
         let view = self.view();
-        let edits = self.edits((&view.resources, &view.settings), changes, 0);
+        let edits = self.edits(&view.resources, &view.settings, changes, 0);
         self.audited(edits, || super::audit::entries(&view.resources, changes, author))
     }
 
     fn edits(
         &self,
-        before: (&ResourceMap, &CompileSettings),
+        before: &ResourceMap,
+        settings: &CompileSettings,
         changes: &[Change],
         cluster: ClusterNumber,
     ) -> Vec<Edit> {
-        let placeholders = placeholder_changes(before, changes);
+        let placeholders = placeholder_changes(before, settings, changes);
         for Change { key, .. } in &placeholders {
             tracing::warn!(consumer = %key.name, namespace = %key.namespace, "the last Consumer was deleted, but clients still need an API key: delete this placeholder to disable authentication");
         }

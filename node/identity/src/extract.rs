@@ -67,7 +67,7 @@ impl<'a> CredentialFinder<'a> {
 }
 
 /// Removes the credential at `source` from the request.
-pub fn remove_credential(source: &KeySource, (headers, uri): (&mut HeaderMap, &mut Uri)) {
+pub fn remove_credential(source: &KeySource, headers: &mut HeaderMap, uri: &mut Uri) {
     match source {
         KeySource::Header { name, .. } => {
             headers.remove(name);

@@ -66,7 +66,8 @@ impl KeySet {
     /// matches, and with `InvalidSignature` if none of the matching keys verifies it.
     pub(crate) fn verify(
         &self,
-        (algorithm, id): (&str, Option<&str>),
+        algorithm: &str,
+        id: Option<&str>,
         text: &[u8],
         signature: &[u8],
     ) -> Result<(), TokenError> {

@@ -123,7 +123,7 @@ impl<'a> Token<'a> {
     /// Verifies the signature, issuer, audience and validity period.
     pub fn verify(&self, issuer: &Issuer, keys: &KeySet, now_s: u64) -> Result<(), TokenError> {
         let Header { alg, kid, crit: _ } = &self.header;
-        keys.verify((alg, kid.as_deref()), self.signed_part.as_bytes(), &self.signature)?;
+        keys.verify(alg, kid.as_deref(), self.signed_part.as_bytes(), &self.signature)?;
         if issuer.issuer.as_ref().is_some_and(|expected| expected != self.issuer()) {
             return Err(TokenError::WrongIssuer);
         }

@@ -174,7 +174,7 @@ fn read_one<'a>(
     } else if !connection.spec["apiKey"].as_str().is_none_or(|key| is_header_value(import.variables, key)) {
         return Err("Its api_key is not a valid HTTP header value");
     }
-    let [rpm, tpm] = read_rates(import, (&mut params, &mut entry), shared);
+    let [rpm, tpm] = read_rates(import, &mut params, &mut entry, shared);
     let rates = [("requests", rpm), ("totalTokens", tpm)]
         .map(|(unit, rate)| Some((unit, rate.filter(|rate| *rate > 0.0)?)));
     let rates: Vec<_> = rates.into_iter().flatten().filter(|_| shared.enforces_rates).collect();
@@ -215,7 +215,8 @@ fn read_one<'a>(
 /// Reads `rpm` and `tpm`, which may also be next to `litellm_params`.
 fn read_rates(
     import: &mut Import<'_>,
-    (params, entry): (&mut Fields<'_>, &mut Fields<'_>),
+    params: &mut Fields<'_>,
+    entry: &mut Fields<'_>,
     shared: &Shared<'_>,
 ) -> [Option<f64>; 2] {
     ["rpm", "tpm"].map(|name| {

@@ -11,19 +11,30 @@ use super::status::{Condition, GATEWAY_GROUP, StatusInputs, Validation, problem_
 
 const AI_GROUP: &str = "aigateway.envoyproxy.io";
 
+/// A listener of a Gateway, and its problems.
+#[derive(Clone, Copy)]
+struct ListenerState<'a> {
+    listener: &'a Value,
+    problems: &'a [&'a Problem],
+}
+
 /// Returns the `status` object of a Gateway.
 pub(super) fn status(
     view: &StatusInputs<'_>,
-    (ownership, object): (&Ownership, &Object),
+    ownership: &Ownership,
+    object: &Object,
     validation: &Validation<'_>,
 ) -> Value {
     let listeners =
         object.spec().and_then(|spec| spec["listeners"].as_array()).map_or(&[][..], Vec::as_slice);
-    let is_listener_problem =
-        |problem: &&&Problem| listeners.iter().enumerate().any(|item| concerns_listener(problem, item));
+    let is_listener_problem = |problem: &&&Problem| {
+        listeners.iter().enumerate().any(|(index, listener)| concerns_listener(problem, index, listener))
+    };
     let (listener_problems, gateway_problems): (Vec<&Problem>, Vec<&Problem>) =
         validation.rejected.iter().partition(|problem| is_listener_problem(problem));
-    let is_invalid = |item| listener_problems.iter().any(|problem| concerns_listener(problem, item));
+    let is_invalid = |(index, listener)| {
+        listener_problems.iter().any(|problem| concerns_listener(problem, index, listener))
+    };
     let all_invalid = listeners.iter().enumerate().all(is_invalid);
     let (is_true, reason) = match (gateway_problems.is_empty(), listener_problems.is_empty()) {
         (true, true) => (true, "Accepted"),
@@ -42,7 +53,7 @@ pub(super) fn status(
         let problems: Vec<&Problem> = listener_problems
             .iter()
             .copied()
-            .filter(|problem| concerns_listener(problem, (index, listener)))
+            .filter(|problem| concerns_listener(problem,index, listener))
             .collect();
         let mut conditions = listener_conditions(&problems, gateway_problems.is_empty());
         let programmed = conditions.iter_mut().find(|one| one.type_name == "Programmed" && one.is_true);
@@ -54,13 +65,13 @@ pub(super) fn status(
         let current = current.map_or(&Value::Null, |item| &item["conditions"]);
         json!({
             "name": listener["name"],
-            "attachedRoutes": attached_routes(view, (ownership, object), (listener, &problems)),
+            "attachedRoutes": attached_routes(view,ownership, object,ListenerState { listener, problems: &problems }),
             "supportedKinds": supported_kinds(listener),
-            "conditions": view.serialize_conditions(&conditions, (object.generation, current)),
+            "conditions": view.serialize_conditions(&conditions,object.generation, current),
         })
     });
     json!({
-        "conditions": view.serialize_conditions(&conditions, (object.generation, &object.status["conditions"])),
+        "conditions": view.serialize_conditions(&conditions,object.generation, &object.status["conditions"]),
         "listeners": listener_statuses.collect::<Vec<_>>(),
         "addresses": view.addresses.to_status(),
     })
@@ -125,7 +136,7 @@ fn listener_conditions(problems: &[&Problem], gateway_valid: bool) -> [Condition
 }
 
 /// Whether a problem concerns only this listener. Port conflicts identify the listener by name, not by field path.
-fn concerns_listener(problem: &Problem, (index, listener): (usize, &Value)) -> bool {
+fn concerns_listener(problem: &Problem, index: usize, listener: &Value) -> bool {
     let name = listener["name"].as_str().unwrap_or_default();
     let by_name = || {
         let listener = format!("listener {name}");
@@ -138,8 +149,9 @@ fn concerns_listener(problem: &Problem, (index, listener): (usize, &Value)) -> b
 /// Counts the routes attached to a listener: those whose `parentRefs` select it and were not rejected.
 fn attached_routes(
     view: &StatusInputs<'_>,
-    (ownership, gateway): (&Ownership, &Object),
-    (listener, problems): (&Value, &[&Problem]),
+    ownership: &Ownership,
+    gateway: &Object,
+    ListenerState { listener, problems }: ListenerState<'_>,
 ) -> usize {
     // A listener whose only problems are unresolved references still has attached routes.
     let only_unresolved =

@@ -254,7 +254,7 @@ impl Mirror {
         }
         for (key, object) in &desired {
             let is_bad = || bad.contains(&name_of(key));
-            if let Some(next) = plan.next_entry(object, (resources.get(key), is_bad)) {
+            if let Some(next) = plan.next_entry(object, resources.get(key), is_bad) {
                 after.insert(key.clone(), next);
             }
         }
@@ -268,7 +268,7 @@ impl Mirror {
         });
         plan.problems.retain(|problem| !compiled.problems.contains(problem));
         let removed = resources.iter().filter(|(key, _)| !after.contains_key(key));
-        plan.changes.extend(changes(resources, &after, (&compiled.invalid, is_from_kubernetes)));
+        plan.changes.extend(changes(resources, &after, &compiled.invalid, is_from_kubernetes));
         plan.changes.retain(|change| self.manages(&change.key.kind));
         plan.changes.sort_by_key(|change| layer_of(&change.key.kind));
         let mut deleted: Vec<Change> = removed
@@ -341,7 +341,8 @@ impl Plan {
     fn next_entry(
         &mut self,
         object: &Object,
-        (stored, is_bad): (Option<&Arc<StoredResource>>, impl FnOnce() -> bool),
+        stored: Option<&Arc<StoredResource>>,
+        is_bad: impl FnOnce() -> bool,
     ) -> Option<Arc<StoredResource>> {
         let Some(incoming) = &object.resource else {
             self.problems.extend(object.problems.iter().cloned());

@@ -73,8 +73,8 @@ impl ObjectParser<'_> {
         fields.insert("apiVersion".to_owned(), self.api_version.into());
         fields.insert("kind".to_owned(), self.kind.into());
         fields.insert("metadata".to_owned(), Value::Object(reduce_metadata(metadata)));
-        let written = (Source::Kubernetes(origin.clone()), self.at_s);
-        let (resource, problems) = parse_manifest(&value.to_string(), cached(&key), written);
+        let source = Source::Kubernetes(origin.clone());
+        let (resource, problems) = parse_manifest(&value.to_string(), cached(&key), source, self.at_s);
         let api_version = self.api_version.to_owned();
         Some(Object { key, origin, resource, problems, generation, api_version, status, addresses })
     }
@@ -85,14 +85,16 @@ impl ObjectParser<'_> {
 fn parse_manifest(
     text: &str,
     cached: Option<Arc<StoredResource>>,
-    written: (Source, u64),
+    source: Source,
+    written_at_s: u64,
 ) -> (Option<Arc<StoredResource>>, Vec<Problem>) {
     if let Some(cached) = cached.filter(|cached| cached.entry.written.has_text(text)) {
-        return (Some(Arc::new(cached.with_source(written))), cached.problems.clone());
+        return (Some(Arc::new(cached.with_source(source, written_at_s))), cached.problems.clone());
     }
     let (mut loaded, problems) = tollgate_crds::parse_as_is(tollgate_crds::API_SERVER, text);
-    let resource =
-        loaded.pop().map(|loaded| Arc::new(StoredResource::new(loaded, problems.clone(), written)));
+    let resource = loaded
+        .pop()
+        .map(|loaded| Arc::new(StoredResource::new(loaded, problems.clone(), source, written_at_s)));
     (resource, problems)
 }
 

@@ -18,7 +18,8 @@ const MAX_PARENTS: usize = 32;
 /// Returns the status of an HTTPRoute, preserving the entries of other controllers.
 pub(super) fn route_status(
     view: &StatusInputs<'_>,
-    (ownership, route): (&Ownership, &Object),
+    ownership: &Ownership,
+    route: &Object,
     validation: &Validation<'_>,
 ) -> Value {
     let current = current_parents(route);
@@ -41,7 +42,7 @@ pub(super) fn route_status(
             .iter()
             .find(|entry| entry["controllerName"] == controller && entry["parentRef"] == *parent);
         let previous = existing.map_or(&Value::Null, |entry| &entry["conditions"]);
-        let conditions = view.serialize_conditions(&conditions, (route.generation, previous));
+        let conditions = view.serialize_conditions(&conditions, route.generation, previous);
         entries.push(json!({"parentRef": parent, "controllerName": controller, "conditions": conditions}));
     }
     entries.truncate(MAX_PARENTS);
@@ -79,7 +80,8 @@ fn condition(type_name: &'static str, cause: Option<&Problem>, reason: &'static 
 /// Returns the status of an InferencePool, or `None` if it has no entries and needs none.
 pub(super) fn pool_status(
     view: &StatusInputs<'_>,
-    (ownership, pool): (&Ownership, &Object),
+    ownership: &Ownership,
+    pool: &Object,
     validation: &Validation<'_>,
 ) -> Option<Value> {
     let current = current_parents(pool);
@@ -100,7 +102,7 @@ pub(super) fn pool_status(
         let parent = reference(&gateway);
         let existing = current.iter().find(|entry| entry["parentRef"] == parent);
         let previous = existing.map_or(&Value::Null, |entry| &entry["conditions"]);
-        let conditions = view.serialize_conditions(&conditions, (pool.generation, previous));
+        let conditions = view.serialize_conditions(&conditions, pool.generation, previous);
         entries.push(json!({"parentRef": parent, "controllerName": view.mirror.controller(), "conditions": conditions}));
     }
     entries.truncate(MAX_PARENTS);

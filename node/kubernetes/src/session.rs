@@ -262,7 +262,7 @@ impl Session<'_> {
                 match appointment {
                     Appointment::Leader { term } => store.write_as_leader(&batch, term, STORE_TIMEOUT).await,
                     Appointment::Watcher { cluster, .. } => {
-                        store.write_as_watcher(&batch, (&view, cluster), STORE_TIMEOUT).await
+                        store.write_as_watcher(&batch, &view, cluster, STORE_TIMEOUT).await
                     }
                 }
             };

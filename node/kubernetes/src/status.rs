@@ -128,14 +128,14 @@ fn status_update(view: &StatusInputs<'_>, ownership: &Ownership, object: &Object
             }
             (status, None)
         }
-        "Gateway" => (gateway::status(view, (ownership, object), &validation), None),
-        "HTTPRoute" => (parents::route_status(view, (ownership, object), &validation), version),
-        "InferencePool" => (parents::pool_status(view, (ownership, object), &validation)?, version),
+        "Gateway" => (gateway::status(view, ownership, object, &validation), None),
+        "HTTPRoute" => (parents::route_status(view, ownership, object, &validation), version),
+        "InferencePool" => (parents::pool_status(view, ownership, object, &validation)?, version),
         "BackendTLSPolicy"
         | "BackendTrafficPolicy"
         | "ClientTrafficPolicy"
         | "EnvoyExtensionPolicy"
-        | "SecurityPolicy" => (policy_status(view, (ownership, object), &validation), version),
+        | "SecurityPolicy" => (policy_status(view, ownership, object, &validation), version),
         _ => (view.conditions_status(object, &[validation.accepted_or_not()]), None),
     };
     let is_exact =
@@ -211,14 +211,15 @@ impl<'a> StatusInputs<'a> {
 
     /// Builds a status that has only `conditions`.
     fn conditions_status(&self, object: &Object, conditions: &[Condition]) -> Value {
-        json!({"conditions": self.serialize_conditions(conditions, (object.generation, &object.status["conditions"]))})
+        json!({"conditions": self.serialize_conditions(conditions,object.generation, &object.status["conditions"])})
     }
 
     /// Serializes conditions. A condition whose status is unchanged keeps its `lastTransitionTime`.
     pub(super) fn serialize_conditions(
         &self,
         conditions: &[Condition],
-        (generation, current): (i64, &Value),
+        generation: i64,
+        current: &Value,
     ) -> Vec<Value> {
         let written = |Condition { type_name, is_true, reason, message }: &Condition| {
             let status = if *is_true { "True" } else { "False" };
@@ -293,7 +294,8 @@ pub(super) fn truncate_message(message: &str) -> String {
 /// Builds a policy's status: one entry per affected Gateway, preserving the entries of other controllers.
 fn policy_status(
     view: &StatusInputs<'_>,
-    (ownership, object): (&Ownership, &Object),
+    ownership: &Ownership,
+    object: &Object,
     validation: &Validation<'_>,
 ) -> Value {
     let current = object.status["ancestors"].as_array().map_or(&[][..], Vec::as_slice);
@@ -314,7 +316,7 @@ fn policy_status(
             .find(|item| item["controllerName"] == controller && item["ancestorRef"] == reference);
         let existing = existing.map_or(&Value::Null, |item| &item["conditions"]);
         let conditions =
-            view.serialize_conditions(&[accepted.clone(), resolved.clone()], (object.generation, existing));
+            view.serialize_conditions(&[accepted.clone(), resolved.clone()], object.generation, existing);
         entries
             .push(json!({"ancestorRef": reference, "controllerName": controller, "conditions": conditions}));
     }

@@ -75,7 +75,7 @@ impl Watchers {
                         if found == Discovery::Unknown {
                             discovery_timer.reset_after(DISCOVERY_RETRY_DELAY);
                         }
-                        self.update_watcher(kind.kind, found, (&mut tasks, &mut running)).await;
+                        self.update_watcher(kind.kind, found,&mut tasks, &mut running).await;
                     }
                 }
                 // A watcher ended and logged the reason. The next discovery restarts it.
@@ -88,7 +88,8 @@ impl Watchers {
         &self,
         kind: &'static str,
         found: Discovery,
-        (tasks, running): (&mut JoinSet<()>, &mut BTreeMap<&'static str, RunningWatcher>),
+        tasks: &mut JoinSet<()>,
+        running: &mut BTreeMap<&'static str, RunningWatcher>,
     ) {
         match found {
             Discovery::Unknown => {}

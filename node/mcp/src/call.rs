@@ -75,8 +75,7 @@ impl ServerCall {
         let session = if needs_connection { None } else { link.direct_session().await? };
         admitted.start_attempt();
         if let Some(session) = session {
-            match link.send((&session, &self.outgoing(&session, client_subject.as_ref())), CALL_TIMEOUT).await
-            {
+            match link.send(&session, &self.outgoing(&session, client_subject.as_ref()), CALL_TIMEOUT).await {
                 Err(Failure::SessionLost) => {}
                 response => return self.relay_response(response?, admitted).await,
             }

@@ -48,11 +48,19 @@ pub(crate) struct McpClient {
     pub(super) capabilities: String,
 }
 
+/// Who sent a message, and in which request.
+#[derive(Clone, Copy)]
+pub(crate) struct Client<'a> {
+    pub(crate) caller: &'a Caller,
+    pub(crate) head: &'a Call,
+}
+
 impl McpClient {
     /// Identifies the client's session and protocol. An `initialize` request gets a new session.
     pub(super) fn new(
-        (gateway, route): (&McpGateway, &McpRoute),
-        (caller, head): (&Caller, &Call),
+        gateway: &McpGateway,
+        route: &McpRoute,
+        Client { caller, head }: Client<'_>,
         message: Option<&Message>,
     ) -> Result<Self, Refusal> {
         let meta = message.map(Message::meta).unwrap_or_default();
@@ -71,7 +79,7 @@ impl McpClient {
             let (subject, node) = (subject.to_owned(), Some(gateway.member.node.id()));
             Some(ClientSession { subject, legs: Vec::new(), capabilities, id: random_id(), node })
         } else {
-            let session = session_id.map(|id| decrypt_session((gateway, route), subject, id)).transpose()?;
+            let session = session_id.map(|id| decrypt_session(gateway, route, subject, id)).transpose()?;
             let is_known = |version: &str| {
                 let mut legs = session.iter().flat_map(|session| &session.legs);
                 SESSION_VERSIONS.contains(&version)
@@ -90,7 +98,8 @@ impl McpClient {
 }
 
 fn decrypt_session(
-    (gateway, route): (&McpGateway, &McpRoute),
+    gateway: &McpGateway,
+    route: &McpRoute,
     subject: &str,
     id: &str,
 ) -> Result<ClientSession, Refusal> {
@@ -126,7 +135,7 @@ pub(crate) fn check_audience(route: &McpRoute, caller: &Caller, head: &Call) -> 
     if !route.audience_is_url {
         return Ok(());
     }
-    let url = public_url((&head.uri, &head.headers), head.inbound_port, &route.path);
+    let url = public_url(&head.uri, &head.headers, head.inbound_port, &route.path);
     let is_url = |audience: &Value| {
         audience.as_str().is_some_and(|audience| audience.trim_end_matches('/') == url.trim_end_matches('/'))
     };

@@ -32,7 +32,7 @@ impl MetadataDocument {
         let mut document: Value = serde_json::from_str(json).unwrap_or_default();
         if let Some(path) = document["resource"].as_str().filter(|resource| resource.starts_with('/')) {
             document["resource"] =
-                public_url((incoming.request.uri(), incoming.request.headers()), incoming.inbound_port, path)
+                public_url(incoming.request.uri(), incoming.request.headers(), incoming.inbound_port, path)
                     .into();
         }
         Self::Resource(document.to_string().into())
@@ -59,7 +59,7 @@ impl MetadataDocument {
 }
 
 /// The URL of `path` at the scheme and host that the client used.
-pub(crate) fn public_url((uri, headers): (&Uri, &HeaderMap), port: InboundPort, path: &str) -> String {
+pub(crate) fn public_url(uri: &Uri, headers: &HeaderMap, port: InboundPort, path: &str) -> String {
     let host = uri.authority().map(Authority::as_str);
     let host = host.or_else(|| header_str(headers, "host")).unwrap_or_default();
     let forwarded =

@@ -189,7 +189,7 @@ impl Link {
                     // Without a session, the client's own notification is not forwarded.
                     if session.id.is_none() && !session.is_stateless() {
                         let initialized = Outgoing::post(&negotiate::initialized(), &session);
-                        self.send((&session, &initialized), SHORT_TIMEOUT).await?;
+                        self.send(&session, &initialized, SHORT_TIMEOUT).await?;
                     }
                     let principal = session.id.as_ref().map(|_| self.principal.clone());
                     return Ok(Negotiated { session: BackendSession { server, principal, ..session }, info });

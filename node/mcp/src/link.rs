@@ -131,12 +131,14 @@ impl Link {
     /// Sends a direct request. After `SessionLost`, use a connection instead.
     pub(super) async fn send(
         &self,
-        request: (&BackendSession, &Outgoing),
+        session: &BackendSession,
+        outgoing: &Outgoing,
         timeout: Duration,
     ) -> Result<Response<PermitBody>, Failure> {
         let gateway = &*self.context.gateway;
-        let response =
-            self.with_target(|target| async move { target.send_in(gateway, request, timeout).await }).await;
+        let response = self
+            .with_target(|target| async move { target.send_in(gateway, session, outgoing, timeout).await })
+            .await;
         if let (Err(Failure::SessionLost), Some(key)) = (&response, self.lost_key()) {
             gateway.mcp.lost_sessions.insert(key, ());
         }
@@ -209,7 +211,7 @@ impl Link {
     pub(super) async fn request(&self, request: &Message) -> Result<Message, Failure> {
         if let Some(session) = self.direct_session().await? {
             let direct = async {
-                let response = self.send((&session, &self.post(request, &session)), SHORT_TIMEOUT).await?;
+                let response = self.send(&session, &self.post(request, &session), SHORT_TIMEOUT).await?;
                 read_response(response, request.id_or_null()).await
             };
             match within(SHORT_TIMEOUT, direct).await {

@@ -69,7 +69,7 @@ impl McpContext {
             links.iter().find(|link| cursor.is_response && cursor.last_ids.contains_key(&link.index));
         if let Some((link, session)) = resumed.and_then(|link| Some((link, link.own_session()?))) {
             let outgoing = Outgoing::get(session, cursor.last_ids.get(&link.index).map(String::as_str));
-            match link.send((session, &outgoing), CALL_TIMEOUT).await {
+            match link.send(session, &outgoing, CALL_TIMEOUT).await {
                 Ok(response) if is_event_stream(response.headers()) => {
                     context.streamed = true;
                     return Ok(Relayed::new(link, None)
@@ -86,7 +86,7 @@ impl McpContext {
                 JsonRpcError::invalid("the response cannot be resumed: its server has restarted").into()
             );
         }
-        self.merge(links, (None, if cursor.is_response { EventCursor::default() } else { cursor }), context)
+        self.merge(links, None, if cursor.is_response { EventCursor::default() } else { cursor }, context)
     }
 
     /// Handles `subscriptions/listen`, in which the client selects its notifications.
@@ -99,13 +99,14 @@ impl McpContext {
         if links.is_empty() {
             return self.first_failure::<()>(&links, Vec::new(), request);
         }
-        self.merge(links, (Some(request.clone()), EventCursor::default()), context)
+        self.merge(links, Some(request.clone()), EventCursor::default(), context)
     }
 
     fn merge(
         self: &Arc<Self>,
         links: Vec<Link>,
-        (request, cursor): (Option<Message>, EventCursor),
+        request: Option<Message>,
+        cursor: EventCursor,
         context: &mut RequestContext,
     ) -> Result<Response<Unmetered>, Refusal> {
         if links.is_empty() {
@@ -259,7 +260,7 @@ impl Link {
             let attempt = Attempt { out, started: Instant::now(), was_missing };
             let result = match self.direct_session().await {
                 Ok(Some(session)) => {
-                    self.follow_directly((&session, request), &mut last_event_id, &attempt).await
+                    self.follow_directly(&session, request, &mut last_event_id, &attempt).await
                 }
                 Ok(None) => self.follow_connection(request.map(filter_of), &attempt).await,
                 Err(failure) => Err(failure),
@@ -275,7 +276,8 @@ impl Link {
 
     async fn follow_directly(
         &self,
-        (session, request): (&BackendSession, Option<&Message>),
+        session: &BackendSession,
+        request: Option<&Message>,
         last_event_id: &mut Option<String>,
         attempt: &Attempt<'_>,
     ) -> Result<(), Failure> {
@@ -283,7 +285,7 @@ impl Link {
             || Outgoing::get(session, last_event_id.as_deref()),
             |request| self.post(request, session),
         );
-        let response = self.send((session, &outgoing), CALL_TIMEOUT).await?;
+        let response = self.send(session, &outgoing, CALL_TIMEOUT).await?;
         if !is_event_stream(response.headers()) {
             let status = if response.status().is_success() {
                 StatusCode::METHOD_NOT_ALLOWED

@@ -92,7 +92,7 @@ impl McpContext {
         let (link, session, id) =
             direct.ok_or_else(|| JsonRpcError::invalid("no server waits for a response with this id"))?;
         response.set_id(&id);
-        let sent = link.send((session, &link.post(&response, session)), SHORT_TIMEOUT).await;
+        let sent = link.send(session, &link.post(&response, session), SHORT_TIMEOUT).await;
         Ok(empty_response(sent.map_err(|failure| link.refusal(failure))?.status()))
     }
 
@@ -140,7 +140,7 @@ async fn deliver(links: Vec<Link>, message: &Message) {
 impl Link {
     async fn deliver(&self, message: Message) {
         if let Some(session) = self.own_session() {
-            if let Err(failure) = self.send((session, &self.post(&message, session)), SHORT_TIMEOUT).await {
+            if let Err(failure) = self.send(session, &self.post(&message, session), SHORT_TIMEOUT).await {
                 tracing::debug!(?failure, "cannot send a message to an MCP server");
             }
         } else if matches!(message.method(), "notifications/roots/list_changed" | "logging/setLevel") {
@@ -152,7 +152,7 @@ impl Link {
     pub(super) async fn delete(&self, session: &BackendSession) {
         let (gateway, outgoing) = (&*self.context.gateway, &Outgoing::delete(session));
         let delete = |target: Target| async move {
-            target.send(gateway, (&session.address, outgoing), SHORT_TIMEOUT).await.map(drop)
+            target.send(gateway, &session.address, outgoing, SHORT_TIMEOUT).await.map(drop)
         };
         if let Err(failure) = self.with_target(delete).await {
             tracing::debug!(?failure, "cannot end the session on an MCP server");

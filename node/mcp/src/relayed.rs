@@ -131,7 +131,7 @@ impl Relayed {
             EndReason::UpstreamClosed
         };
         let refusal = self.link.refusal(failure);
-        let response = self.request.as_ref().map(|(method, id)| failure_event((method, id), refusal));
+        let response = self.request.as_ref().map(|(method, id)| failure_event(method, id, refusal));
         Chunk { charge, end: Some(end), ..response.unwrap_or_default().into() }
     }
 

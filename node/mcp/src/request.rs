@@ -16,6 +16,7 @@ use super::context::{McpClient, McpContext, check_audience};
 use super::session::random_id;
 use super::state::McpGateway;
 use super::transport::{METHOD_HEADER, NAME_HEADER, VERSION_HEADER, decode_header_value, header_str};
+use crate::context::Client;
 use tollgate_pipeline::ResponseBody;
 use tollgate_pipeline::call::kind::Kind as CallKind;
 use tollgate_pipeline::call::{Call, Incoming, Ingress};
@@ -53,7 +54,7 @@ pub async fn serve(
     }
     let (caller, head) = (authorized.caller(), authorized.call());
     let mcp = Arc::new(McpContext {
-        client: McpClient::new((gateway, &route), (caller, head), message.as_ref())?,
+        client: McpClient::new(gateway, &route, Client { caller, head }, message.as_ref())?,
         gateway: Arc::clone(gateway),
         revision: ingress.config.revision,
         namings: route.namings().collect(),

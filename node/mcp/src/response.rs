@@ -26,9 +26,11 @@ pub struct ErrorFormat {
 
 impl ErrorFormat {
     pub fn new(route: &McpRoute, incoming: &Incoming) -> Self {
-        let request = (incoming.request.uri(), incoming.request.headers());
-        let metadata_url =
-            route.resource_metadata.as_ref().map(|path| public_url(request, incoming.inbound_port, path));
+        let (uri, headers) = (incoming.request.uri(), incoming.request.headers());
+        let metadata_url = route
+            .resource_metadata
+            .as_ref()
+            .map(|path| public_url(uri, headers, incoming.inbound_port, path));
         Self { metadata_url, scopes: route.scopes.clone() }
     }
 
@@ -92,7 +94,7 @@ impl ErrorFormat {
 }
 
 /// The event that ends the stream of a failed request. As in [`ErrorFormat::render`], a tool call gets a tool result.
-pub(crate) fn failure_event((method, id): (&str, &RawValue), refusal: Refusal) -> Vec<u8> {
+pub(crate) fn failure_event(method: &str, id: &RawValue, refusal: Refusal) -> Vec<u8> {
     let (ApiError { message, .. }, details) = describe(refusal);
     let response = if method == "tools/call" {
         tool_error(id, &message, &details)

@@ -41,7 +41,7 @@ mod translate;
 pub use billing::AttemptState;
 pub use relay::unmetered::{NextFrame, Source, ToolStream, Unmetered};
 pub use relay::{ResponseBody, disable_proxy_buffering, filter};
-pub use route::placement::in_rule;
+pub use route::placement::{RuleApi, in_rule};
 pub use route::{items, path};
 pub use send::account::{AccountClient, AccountRequest, Payload, TIMEOUT};
 pub use send::tool_server::{ToolError, ToolRequest, ToolServer, ToolServers};

@@ -57,7 +57,7 @@ pub(crate) fn prepare(
     {
         headers.insert(MODEL_HEADER, value);
     }
-    complete_headers(&mut headers, upstream.headers, (candidate, &call.headers))?;
+    complete_headers(&mut headers, upstream.headers, candidate, &call.headers)?;
     credentials::client_aws_keys(backend, &call.headers).map_err(|reason| no_credential(backend, reason))?;
     Ok(PreparedRequest {
         path: upstream.path,

@@ -58,6 +58,13 @@ struct BucketInfo {
     resets_at: Option<String>,
 }
 
+/// A request for key information, and what it may use.
+#[derive(Clone, Copy)]
+struct Lookup<'a> {
+    call: &'a Call,
+    grant: &'a Authorized,
+}
+
 /// Serves one request.
 pub async fn serve(
     ingress: Ingress<'_>,
@@ -72,7 +79,7 @@ pub async fn serve(
     let grants = ingress.grants(&mut call, Wanted::ALL, context).await?;
     let mut buckets = BTreeMap::new();
     for grant in &grants {
-        add_buckets(ingress, (&call, grant), &mut buckets);
+        add_buckets(ingress, &call, grant, &mut buckets);
     }
     let caller = grants.iter().map(Authorized::caller).find(|one| one.consumer.authenticated().is_some());
     let consumer = caller.and_then(|caller| caller.consumer.authenticated());
@@ -92,14 +99,15 @@ pub async fn serve(
 /// Adds the buckets that requests through the grant's rules are charged to, by budget name and key.
 fn add_buckets(
     ingress @ Ingress { gateway, config, .. }: Ingress<'_>,
-    (call, grant): (&Call, &Authorized),
+    call: &Call,
+    grant: &Authorized,
     buckets: &mut BTreeMap<(String, String), BucketInfo>,
 ) {
     let (table, mut buffer) = (&config.snapshot.quota.budgets, String::new());
     let named = named_model(call);
     let patterns: BTreeSet<&str> = table.all().iter().flat_map(model_patterns).map(String::as_str).collect();
     for rule in grant.granted() {
-        let is_served = |model: &&str| serves(ingress, (call, grant), rule, model);
+        let is_served = |model: &&str| serves(ingress, Lookup { call, grant }, rule, model);
         let models: Vec<&str> = if let Some(model) = named.as_deref() {
             [model].into_iter().filter(is_served).collect()
         } else {
@@ -133,7 +141,7 @@ fn add_buckets(
 }
 
 /// Whether the caller's requests for `model` go through `rule`.
-fn serves(ingress: Ingress<'_>, (call, grant): (&Call, &Authorized), rule: &Rule, model: &str) -> bool {
+fn serves(ingress: Ingress<'_>, Lookup { call, grant }: Lookup<'_>, rule: &Rule, model: &str) -> bool {
     let routes = &ingress.config.snapshot.routes;
     let found = ingress
         .listener

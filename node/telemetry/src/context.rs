@@ -136,7 +136,7 @@ impl RequestContext {
         peer: SocketAddr,
         dialect: Dialect,
     ) -> Self {
-        let mut context = Self::empty((new_request_id(), Instant::now()), dialect, peer);
+        let mut context = Self::empty(new_request_id(), Instant::now(), dialect, peer);
         context.telemetry = Some(Arc::clone(telemetry));
         context.method = request.method().clone();
         request.uri().path().clone_into(&mut context.path);
@@ -154,7 +154,7 @@ impl RequestContext {
     /// Creates the context of one message in a batch, which is recorded like a request of its own.
     #[must_use]
     pub fn for_part(&self) -> Self {
-        let mut part = Self::empty((new_request_id(), Instant::now()), self.dialect, self.peer);
+        let mut part = Self::empty(new_request_id(), Instant::now(), self.dialect, self.peer);
         part.telemetry.clone_from(&self.telemetry);
         (part.path, part.rule) = (self.path.clone(), self.rule.clone());
         (part.consumer, part.api_key) = (self.consumer.clone(), self.api_key.clone());
@@ -164,7 +164,7 @@ impl RequestContext {
     /// A context that records nothing, for steps whose outcome is logged with this request.
     #[must_use]
     pub fn unrecorded(&self) -> Self {
-        Self::empty((Arc::clone(&self.request_id), self.started), self.dialect, self.peer)
+        Self::empty(Arc::clone(&self.request_id), self.started, self.dialect, self.peer)
     }
 
     /// Drops the context without recording it.
@@ -250,7 +250,7 @@ impl RequestContext {
         response
     }
 
-    fn empty((request_id, started): (Arc<str>, Instant), dialect: Dialect, peer: SocketAddr) -> Self {
+    fn empty(request_id: Arc<str>, started: Instant, dialect: Dialect, peer: SocketAddr) -> Self {
         Self {
             telemetry: None,
             dialect,

@@ -30,11 +30,19 @@ struct Editor<'a> {
     target: Target,
 }
 
+/// The resources before the change, and their snapshot.
+#[derive(Clone, Copy)]
+pub(crate) struct Current<'a> {
+    pub(crate) resources: &'a ResourceMap,
+    pub(crate) snapshot: &'a Snapshot,
+}
+
 /// Returns the resources to apply, and the key that they add. A default name is none of `used_names`.
 pub(super) fn apply(
     request: &KeyChange,
-    (principal, used_names): (&Principal, &BTreeSet<String>),
-    (resources, snapshot): (&ResourceMap, &Snapshot),
+    principal: &Principal,
+    used_names: &BTreeSet<String>,
+    Current { resources, snapshot }: Current<'_>,
 ) -> Result<(Vec<ResourceSource>, Option<AddedKey>), ApiError> {
     let editor =
         Editor { principal, resources, snapshot, target: Target::find(request, principal, snapshot)? };

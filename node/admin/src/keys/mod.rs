@@ -27,6 +27,7 @@ use super::resources::{ChangeOptions, ChangeRequest, ChangeResult, change};
 use super::revocation::report::RevocationReport;
 use super::revocation::{self, LocalRevocation};
 use super::route::Call;
+use crate::keys::edit::Current;
 
 pub(super) use self::list::list;
 
@@ -97,7 +98,7 @@ pub(super) async fn edit(Call { admin, principal, operator, body, .. }: Call) ->
     let (generated, used_names, added) =
         (request.generate_key(), request.used_names(&admin, &principal)?, Mutex::new(None));
     let edit = |resources: &ResourceMap, snapshot: &Snapshot| {
-        let (sources, key) = edit::apply(&request, (&principal, &used_names), (resources, snapshot))?;
+        let (sources, key) = edit::apply(&request, &principal, &used_names, Current { resources, snapshot })?;
         *added.lock().unwrap_or_else(PoisonError::into_inner) = key;
         Ok(sources)
     };
@@ -121,7 +122,8 @@ pub(super) async fn edit(Call { admin, principal, operator, body, .. }: Call) ->
 /// Deletes a key, if the configuration still has this revision.
 pub(super) async fn delete(
     admin: &Admin,
-    (record, revision): (&KeyRecord, u64),
+    record: &KeyRecord,
+    revision: u64,
     by: &str,
 ) -> JsonResult<ChangeResult> {
     let (consumer, name) = (record.consumer.full_name.clone(), short_name(record).to_owned());
@@ -130,7 +132,7 @@ pub(super) async fn delete(
         Principal::admin(Credential::None),
     );
     let edit = |resources: &ResourceMap, snapshot: &Snapshot| {
-        edit::apply(&request, (&principal, &BTreeSet::new()), (resources, snapshot))
+        edit::apply(&request, &principal, &BTreeSet::new(), Current { resources, snapshot })
             .map(|(sources, _)| sources)
     };
     change(admin, &ChangeRequest::Edit(&edit), ChangeOptions::at_revision(revision), by).await

@@ -65,7 +65,7 @@ fn commit(admin: &Admin, runtime: &Handle, revocation: &Revocation) -> Outcome {
         return Outcome::Deleted; // Or this node lags and does not know the key yet.
     };
     // The deletion names the key. In any later revision, that name may belong to a new key.
-    match runtime.block_on(keys::delete(admin, (record, active.view.revision), &author(revocation))) {
+    match runtime.block_on(keys::delete(admin, record, active.view.revision, &author(revocation))) {
         Ok(_) => {
             tracing::info!(key = %record.key, "deleted a key that was revoked during a partition");
             Outcome::Deleted

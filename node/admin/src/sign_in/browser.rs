@@ -54,7 +54,8 @@ pub(crate) async fn login(Call { admin, uri, .. }: Call) -> Page {
             begin(&admin, challenge.as_str().to_owned(), bounded("team"), Client::Browser(next)).await?;
         Ok(Page::redirect(url).with_cookie(
             &sign_in,
-            (VERIFIER_COOKIE, verifier.secret()),
+            VERIFIER_COOKIE,
+            verifier.secret(),
             SIGN_IN_TIMEOUT_MS / 1_000,
         ))
     };
@@ -94,15 +95,15 @@ async fn respond_to_provider(Call { admin, uri, headers, .. }: Call) -> Result<P
         expiry_ms(&sign_in),
     );
     Ok(Page::redirect(next.trim_end_matches('?').to_owned())
-        .with_cookie(&sign_in, (SESSION_COOKIE, &session), sign_in.token_lifetime.as_secs())
-        .with_cookie(&sign_in, (VERIFIER_COOKIE, ""), 0))
+        .with_cookie(&sign_in, SESSION_COOKIE, &session, sign_in.token_lifetime.as_secs())
+        .with_cookie(&sign_in, VERIFIER_COOKIE, "", 0))
 }
 
 pub(crate) async fn logout(Call { admin, .. }: Call) -> Page {
     let page = Page { status: StatusCode::OK, text: "Signed out.\n".to_owned(), headers: Vec::new() };
     settings(&admin).map_or_else(
         |error| Page::failure(&error),
-        |sign_in| page.with_cookie(&sign_in, (SESSION_COOKIE, ""), 0),
+        |sign_in| page.with_cookie(&sign_in, SESSION_COOKIE, "", 0),
     )
 }
 
@@ -123,7 +124,7 @@ impl Page {
         }
     }
 
-    fn with_cookie(mut self, sign_in: &SignIn, (name, value): (&str, &str), max_age_s: u64) -> Self {
+    fn with_cookie(mut self, sign_in: &SignIn, name: &str, value: &str, max_age_s: u64) -> Self {
         let secure = if sign_in.url.starts_with("https:") { "; Secure" } else { "" };
         let cookie = format!("{name}={value}; Max-Age={max_age_s}; Path=/; HttpOnly; SameSite=Lax{secure}");
         self.headers.push((header::SET_COOKIE, cookie));

@@ -53,7 +53,8 @@ pub struct Program {
 
 /// Returns `None` for a disabled server.
 pub(super) fn read(
-    (name, entry): (&str, &Value),
+    name: &str,
+    entry: &Value,
     location: SourceLocation,
     variables: &Variables<'_>,
 ) -> Result<Option<Server>, EntryError> {

@@ -61,7 +61,8 @@ impl Converter {
 
 fn route(references: &[Value]) -> String {
     documents(&[object(
-        ("aigateway.envoyproxy.io/v1beta1", "MCPRoute"),
+        "aigateway.envoyproxy.io/v1beta1",
+        "MCPRoute",
         "tools",
         json!({"backendRefs": references}),
     )])
@@ -72,7 +73,7 @@ fn documents(objects: &[Value]) -> String {
     objects.iter().map(|object| object.to_string().replace('$', "$$") + "\n---\n").collect()
 }
 
-fn object((api_version, kind): (&str, &str), name: &str, spec: Value) -> Value {
+fn object(api_version: &str, kind: &str, name: &str, spec: Value) -> Value {
     let mut object = json!({"apiVersion": api_version, "kind": kind, "metadata": {"name": name}});
     object[if kind == "Secret" { "stringData" } else { "spec" }] = spec;
     object
@@ -94,19 +95,19 @@ fn convert(Server { name, transport, include_tools, exclude_tools, .. }: &Server
                     .into();
             let mut headers = headers.clone();
             if let Some((header, key)) = take_api_key(&mut headers) {
-                objects.push(object(("v1", "Secret"), &format!("{name}-key"), json!({"apiKey": key})));
+                objects.push(object("v1", "Secret", &format!("{name}-key"), json!({"apiKey": key})));
                 reference["securityPolicy"] =
                     json!({"apiKey": {"secretRef": {"name": format!("{name}-key")}, "header": header}});
             }
             if !headers.is_empty() {
-                objects.push(object(("v1", "Secret"), &format!("{name}.headers"), json!(headers)));
+                objects.push(object("v1", "Secret", &format!("{name}.headers"), json!(headers)));
                 annotations.insert(MCP_HEADERS_ANNOTATION, format!("{name}.headers"));
             }
             http_endpoint(name, url, &mut objects)
         }
     };
     let mut backend =
-        object(("gateway.envoyproxy.io/v1alpha1", "Backend"), name, json!({"endpoints": [endpoint]}));
+        object("gateway.envoyproxy.io/v1alpha1", "Backend", name, json!({"endpoints": [endpoint]}));
     if !annotations.is_empty() {
         backend["metadata"]["annotations"] = json!(annotations);
     }
@@ -146,7 +147,7 @@ fn http_endpoint(name: &str, url: &Uri, objects: &mut Vec<Value>) -> Value {
             "targetRefs": [{"group": "gateway.envoyproxy.io", "kind": "Backend", "name": name}],
             "validation": {"wellKnownCACertificates": "System", "hostname": host},
         });
-        objects.push(object(("gateway.networking.k8s.io/v1", "BackendTLSPolicy"), name, spec));
+        objects.push(object("gateway.networking.k8s.io/v1", "BackendTLSPolicy", name, spec));
     }
     if host.parse::<std::net::IpAddr>().is_ok() {
         json!({"ip": {"address": host, "port": port}})

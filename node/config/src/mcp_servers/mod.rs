@@ -70,7 +70,7 @@ fn parse_with(
     for (name, entry) in entries {
         let line = text.lines().position(|line| line.contains(&Value::from(name.as_str()).to_string()));
         let location = SourceLocation { file: path.display().to_string(), line: line.unwrap_or(0) + 1 };
-        match entry::read((name, entry), location.clone(), &variables) {
+        match entry::read(name, entry, location.clone(), &variables) {
             Ok(server) => parsed.servers.extend(server),
             Err(error) => parsed.problems.push(error.into_problem(name, location)),
         }

@@ -25,7 +25,7 @@ pub(super) async fn connect(
     target: &Target,
 ) -> Result<(MessageEndpoint, EventReader), Failure> {
     let outgoing = Outgoing::get(&BackendSession::default(), None);
-    let (response, address) = target.send(gateway, ("", &outgoing), SHORT_TIMEOUT).await?;
+    let (response, address) = target.send(gateway, "", &outgoing, SHORT_TIMEOUT).await?;
     if !response.status().is_success() {
         return Err(Failure::Status(response.status().as_u16()));
     }
@@ -82,8 +82,7 @@ pub(super) async fn post(
     let outgoing =
         Outgoing { path: Some(endpoint.path.clone()), ..Outgoing::post(message, &BackendSession::default()) };
     let target = connection.target();
-    let (response, _) =
-        target.send(&connection.gateway, (&endpoint.address, &outgoing), CALL_TIMEOUT).await?;
+    let (response, _) = target.send(&connection.gateway, &endpoint.address, &outgoing, CALL_TIMEOUT).await?;
     match response.status().as_u16() {
         200..300 => {
             EventReader::new(response.into_body()).drain();

@@ -74,7 +74,7 @@ async fn send(
     session: &BackendSession,
     outgoing: &Outgoing,
 ) -> Result<Response<PermitBody>, Failure> {
-    let response = connection.target().send_in(&connection.gateway, (session, outgoing), CALL_TIMEOUT).await;
+    let response = connection.target().send_in(&connection.gateway, session, outgoing, CALL_TIMEOUT).await;
     if matches!(response, Err(Failure::SessionLost)) {
         connection.close(Closed::Failed("the server has forgotten the session".to_owned()));
     }
@@ -149,8 +149,7 @@ pub(super) async fn end_when_closed(connection: Arc<Connection>, _running: Arc<(
     connection.closed().await;
     let Transport::Http(session) = &connection.transport else { return };
     let (target, outgoing) = (connection.target(), Outgoing::delete(session));
-    if let Err(failure) =
-        target.send(&connection.gateway, (&session.address, &outgoing), DELETE_TIMEOUT).await
+    if let Err(failure) = target.send(&connection.gateway, &session.address, &outgoing, DELETE_TIMEOUT).await
     {
         tracing::debug!(?failure, "cannot end the session on an MCP server");
     }

@@ -24,7 +24,7 @@ pub(crate) async fn initialize(
     let mut session = BackendSession::default();
     let attempt = async {
         let (response, address) =
-            target.send(gateway, ("", &Outgoing::post(request, &session)), SHORT_TIMEOUT).await?;
+            target.send(gateway, "", &Outgoing::post(request, &session), SHORT_TIMEOUT).await?;
         (session.id, session.address) =
             (header_str(response.headers(), SESSION_HEADER).map(str::to_owned), address);
         let response = read_response(response, request.id_or_null()).await?;
@@ -61,7 +61,7 @@ async fn send_discover(gateway: &McpGateway, target: &Target) -> Result<Option<M
     let request = discover_request();
     let outgoing = Outgoing::post(&request, &BackendSession::stateless());
     let attempt = async {
-        let (response, _) = target.send(gateway, ("", &outgoing), SHORT_TIMEOUT).await?;
+        let (response, _) = target.send(gateway, "", &outgoing, SHORT_TIMEOUT).await?;
         if let status @ (403 | 408 | 429 | 502..) = response.status().as_u16() {
             return Err(Failure::Status(status));
         }
@@ -88,7 +88,7 @@ pub(super) async fn is_lost(
         return false;
     }
     let ping = Outgoing::post(&Message::request(&request_id(), "ping", &json!({})), session);
-    let response = target.send(gateway, (&session.address, &ping), SHORT_TIMEOUT).await;
+    let response = target.send(gateway, &session.address, &ping, SHORT_TIMEOUT).await;
     response.is_ok_and(|(response, _)| is_suspect(response.status()))
 }
 

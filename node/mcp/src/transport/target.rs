@@ -41,10 +41,11 @@ impl Target {
     pub(crate) async fn send_in(
         &self,
         gateway: &McpGateway,
-        (session, outgoing): (&BackendSession, &Outgoing),
+        session: &BackendSession,
+        outgoing: &Outgoing,
         timeout: Duration,
     ) -> Result<Response<PermitBody>, Failure> {
-        match self.send(gateway, (&session.address, outgoing), timeout).await {
+        match self.send(gateway, &session.address, outgoing, timeout).await {
             Ok((response, _))
                 if Box::pin(negotiate::is_lost(gateway, self, session, response.status())).await =>
             {
@@ -62,7 +63,8 @@ impl Target {
     pub(crate) async fn send(
         &self,
         gateway: &McpGateway,
-        (address, outgoing): (&str, &Outgoing),
+        address: &str,
+        outgoing: &Outgoing,
         timeout: Duration,
     ) -> Result<(Response<PermitBody>, String), Failure> {
         let (mut headers, mut address) = (self.headers.clone(), address.to_owned());

@@ -21,6 +21,7 @@ use super::decision::{
 use super::prompt::Prompt;
 use crate::billing::account::account;
 use crate::billing::active::{ActiveReservation, Features};
+use crate::billing::bill::RuleCandidate;
 use crate::billing::bill::{self, AmountError, Bill};
 use crate::billing::grow::ReservationGrowth;
 use crate::billing::usage_bound::{ToolUses, UsageBound};
@@ -198,7 +199,12 @@ impl<'a> CostEstimate<'a> {
     fn bill(&self) -> Bill<'_> {
         let plan = self.routed.plan;
         let prices = &plan.config.snapshot.quota.prices;
-        let bill = Bill::new((&plan.rule, self.candidate), &self.account, prices, plan.terms);
+        let bill = Bill::new(
+            RuleCandidate { rule: &plan.rule, candidate: self.candidate },
+            &self.account,
+            prices,
+            plan.terms,
+        );
         if matches!(self.routed.call.kind, Kind::BatchLine(_)) { bill.for_batch(&self.model) } else { bill }
     }
 
@@ -439,8 +445,7 @@ impl<'a> CostEstimate<'a> {
         let member = &self.routed.gateway.member;
         let growing = match control {
             OutputControl::Growing => {
-                let mut growing =
-                    ReservationGrowth::new(member, (reserved, max_length), &account.usage_stats);
+                let mut growing = ReservationGrowth::new(member, reserved, max_length, &account.usage_stats);
                 growing.exhausted_budget = cap.and_then(|_| self.scarcest());
                 Some(growing)
             }

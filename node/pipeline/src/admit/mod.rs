@@ -86,7 +86,7 @@ pub(crate) async fn add_to_job(
     let requested = &routed.call.peek.model;
     let upstream = routed.plan.rule.candidates[candidate].model(requested);
     let parts = estimate.account.shares.iter().zip(estimate.amounts(length)?);
-    cost.add_request((requested, &upstream), parts, &estimate.intent(length));
+    cost.add_request(requested, &upstream, parts, &estimate.intent(length));
     Ok(cap)
 }
 

@@ -5,21 +5,20 @@ use std::sync::Arc;
 
 use http::HeaderValue;
 use tollgate_config::ActiveConfig;
-use tollgate_crds::{
-    Allowlist, ClaimHeader, Issuer, JwtAccess, KeyRecord, RequestScope, ResourceName, TenantTable,
-};
+use tollgate_crds::{Allowlist, ClaimHeader, Issuer, JwtAccess, KeyRecord, ResourceName, TenantTable};
 use tollgate_identity::extract::CredentialFinder;
 use tollgate_identity::key_sets::{Freshness, KeySetCache};
 use tollgate_identity::person;
 use tollgate_identity::token::{Token, TokenError};
 
 use super::{Authentication, is_own_credential, keyless_identity, now_s, token_refusal};
+use crate::authenticate::Realm;
 use crate::refusal::Refusal;
 
 /// Authenticates with a JWT from one of the policy's issuers.
 pub(super) async fn authenticate_jwt(
     key_sets: &KeySetCache,
-    (config, scope): (&ActiveConfig, RequestScope<'_>),
+    Realm { config, scope }: Realm<'_>,
     JwtAccess { issuers, optional }: &JwtAccess,
     finder: &CredentialFinder<'_>,
     auth: &mut Authentication,
@@ -41,7 +40,7 @@ pub(super) async fn authenticate_jwt(
                     auth.headers.extend(claims.map(|claim| (claim.header.clone(), value(claim))));
                     auth.sources.push(source.clone());
                     let of_key = auth.identity.take();
-                    auth.identity = Some(identity((config, scope), issuer, &token, of_key)?);
+                    auth.identity = Some(identity(Realm { config, scope }, issuer, &token, of_key)?);
                     auth.claims = token.into_claims();
                     auth.token = text.into_owned();
                     return Ok(());
@@ -82,7 +81,8 @@ pub(super) async fn verify_jwt<'t>(
 pub(super) fn consumer_of_token<'c>(
     config: &'c ActiveConfig,
     issuer: &Issuer,
-    (name, subject): (&str, &str),
+    name: &str,
+    subject: &str,
 ) -> Option<&'c Arc<tollgate_crds::Consumer>> {
     let consumer = config.snapshot.quota.consumers.by_subject(name, subject);
     consumer.filter(|consumer| config.snapshot.tenants.can_authenticate(issuer, consumer))
@@ -91,13 +91,13 @@ pub(super) fn consumer_of_token<'c>(
 /// The identity of a verified token: the Consumer that names its subject, else that of the client's API key, else the
 /// person. Only a subject to whom no SignIn applies gets an identity of its own, which has no restrictions.
 fn identity(
-    (config, scope): (&ActiveConfig, RequestScope<'_>),
+    Realm { config, scope }: Realm<'_>,
     issuer: &Issuer,
     token: &Token<'_>,
     of_key: Option<KeyRecord>,
 ) -> Result<KeyRecord, Refusal> {
     let subject = token.subject().map_err(token_refusal)?;
-    let consumer = consumer_of_token(config, issuer, (token.issuer(), subject));
+    let consumer = consumer_of_token(config, issuer, token.issuer(), subject);
     let consumer = consumer.filter(|consumer| TenantTable::may_replace_identity(consumer, scope));
     if let Some(known) = consumer.map(Arc::clone).map(keyless_identity).or(of_key) {
         return Ok(known);

@@ -38,10 +38,17 @@ pub(crate) struct Authentication {
     pub(crate) token: String,
 }
 
+/// The configuration, and the part of it in which a credential is looked up.
+#[derive(Clone, Copy)]
+struct Realm<'a> {
+    config: &'a ActiveConfig,
+    scope: RequestScope<'a>,
+}
+
 impl Authentication {
     /// Removes the client's credentials from the call.
     pub(crate) fn remove_credentials(&self, config: &ActiveConfig, Call { headers, uri, .. }: &mut Call) {
-        self.sources.iter().for_each(|source| remove_credential(source, (&mut *headers, &mut *uri)));
+        self.sources.iter().for_each(|source| remove_credential(source, &mut *headers, &mut *uri));
         remove_other_keys(&config.snapshot.quota.consumers, headers, uri);
     }
 
@@ -74,7 +81,7 @@ fn remove_other_keys(consumers: &ConsumerTable, headers: &mut HeaderMap, uri: &m
     for source in default_sources() {
         let finder = CredentialFinder { headers, query: uri.query().unwrap_or_default() };
         if finder.find(source).is_some_and(|key| is_own_credential(consumers, &key)) {
-            remove_credential(source, (headers, uri));
+            remove_credential(source, headers, uri);
         }
     }
 }
@@ -107,11 +114,17 @@ pub(crate) async fn verify(
     if let Some(access) = access {
         let Access { policy: _, jwt, api_keys, external: _, cors: _ } = &**access;
         if let Some(keys) = api_keys {
-            authenticate_policy_key((config, scope), keys, &finder, &mut auth)?;
+            authenticate_policy_key(Realm { config, scope }, keys, &finder, &mut auth)?;
         }
         if let Some(tokens) = jwt {
-            Box::pin(authenticate_jwt(&gateway.key_sets, (config, scope), tokens, &finder, &mut auth))
-                .await?;
+            Box::pin(authenticate_jwt(
+                &gateway.key_sets,
+                Realm { config, scope },
+                tokens,
+                &finder,
+                &mut auth,
+            ))
+            .await?;
         }
     }
     if auth.identity.is_none() && config.snapshot.requires_auth(scope) {
@@ -129,7 +142,7 @@ pub(crate) async fn verify(
 
 /// Authenticates with one of the policy's API keys. If a Consumer has the same key, the client is that Consumer.
 fn authenticate_policy_key(
-    (config, scope): (&ActiveConfig, RequestScope<'_>),
+    Realm { config, scope }: Realm<'_>,
     keys: &ApiKeyAccess,
     finder: &CredentialFinder<'_>,
     auth: &mut Authentication,
@@ -181,7 +194,7 @@ async fn authenticate_consumer(
         match Box::pin(verify_jwt(&gateway.key_sets, issuer, text)).await {
             Ok(token) => {
                 let subject = token.subject().map_err(token_refusal)?;
-                if let Some(consumer) = consumer_of_token(config, issuer, (token.issuer(), subject)) {
+                if let Some(consumer) = consumer_of_token(config, issuer, token.issuer(), subject) {
                     let source = KeySource::Header { name, prefix: prefix.into() };
                     return Ok((keyless_identity(Arc::clone(consumer)), source));
                 }

@@ -44,10 +44,17 @@ pub(crate) enum AmountError {
     ExpressionFailed(String),
 }
 
+/// One backend of a rule.
+#[derive(Clone, Copy)]
+pub(crate) struct RuleCandidate<'a> {
+    pub(crate) rule: &'a Rule,
+    pub(crate) candidate: usize,
+}
+
 impl<'a> Bill<'a> {
     /// Creates a bill for a candidate of `rule`.
     pub(crate) fn new(
-        (rule, candidate): (&'a Rule, usize),
+        RuleCandidate { rule, candidate }: RuleCandidate<'a>,
         account: &'a Account,
         prices: &'a PriceTable,
         terms: BillingTerms,

@@ -63,7 +63,8 @@ impl ReservationGrowth {
     /// Starts with `reserved` output tokens, for a response of at most `max_length`.
     pub(crate) fn new(
         member: &Arc<Member>,
-        (reserved, max_length): (u64, u64),
+        reserved: u64,
+        max_length: u64,
         usage_stats: &UsageStats,
     ) -> Self {
         Self::with_growth(member, Growth::new(reserved, max_length, usage_stats.model.rate()))

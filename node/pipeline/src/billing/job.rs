@@ -9,7 +9,7 @@ use tollgate_api::endpoint::Schema;
 use tollgate_api::exchange::ResponseStats;
 use tollgate_api::terms::{BillingTerms, TermValue};
 use tollgate_config::ActiveConfig;
-use tollgate_crds::{CompiledBudget, ReservationMode, Rule};
+use tollgate_crds::{CompiledBudget, ReservationMode};
 use tollgate_member::Member;
 use tollgate_ratelimit::budget::BucketName;
 use tollgate_ratelimit::journal::Intent;
@@ -20,6 +20,7 @@ use tollgate_ratelimit::{Row, RowKey, Usage};
 use super::bill::{self, Bill};
 use super::post_charge::Charges;
 use super::{Admission, AttemptState, meter};
+use crate::billing::bill::RuleCandidate;
 use crate::quota::{self, Account, Share};
 use crate::refusal::budget::{BudgetRefusal, Unavailable};
 use crate::refusal::budget_state::BudgetState;
@@ -72,7 +73,8 @@ impl JobCost {
     /// Adds one request, with the most that it can cost each budget.
     pub(crate) fn add_request<'a>(
         &mut self,
-        (requested, upstream): (&str, &str),
+        requested: &str,
+        upstream: &str,
         parts: impl Iterator<Item = (&'a Share, Amount)>,
         Intent { key, usage, cost_nano_usd, prices }: &Intent,
     ) {
@@ -183,7 +185,7 @@ impl Admission {
     pub(crate) fn job_cost(&self, requested: &str) -> Option<JobCost> {
         let active = self.active.as_ref()?;
         let bill = Bill::new(
-            (&self.rule, self.candidate),
+            RuleCandidate { rule: &self.rule, candidate: self.candidate },
             &active.account,
             &self.config.snapshot.quota.prices,
             self.terms,
@@ -201,7 +203,7 @@ impl Admission {
             .enumerate()
             .map(|(part, share)| (share, active.reservation.amount(part)));
         let mut cost = JobCost::default();
-        cost.add_request((requested, &bill.candidate.model(requested)), parts, &intent);
+        cost.add_request(requested, &bill.candidate.model(requested), parts, &intent);
         cost.models[0].max_hidden_output = active.max_hidden_output;
         cost.models[0].window = self.terms.tier.window_percent().map(|_| self.terms.tier.as_str().to_owned());
         Some(cost)
@@ -221,7 +223,7 @@ impl Admission {
 pub(crate) struct JobMeter<'a> {
     pub(crate) member: &'a Member,
     pub(crate) config: &'a ActiveConfig,
-    pub(crate) served_by: (&'a Rule, usize),
+    pub(crate) served_by: RuleCandidate<'a>,
     pub(crate) charges: &'a JobCharges,
     pub(crate) is_batch: bool,
 }
@@ -301,7 +303,8 @@ impl JobMeter<'_> {
 
     /// As for other requests, the response's model decides the price if the request's has none or is a deployment.
     fn account(&self, ModelCharge { upstream, key, .. }: &ModelCharge, named: &str) -> Account {
-        let (backend, day) = (&self.served_by.0.candidates[self.served_by.1].backend, key.hour / 24);
+        let (backend, day) =
+            (&self.served_by.rule.candidates[self.served_by.candidate].backend, key.hour / 24);
         let prices = &self.config.snapshot.quota.prices;
         let price = prices.find(backend, upstream, day);
         let is_uncertain =

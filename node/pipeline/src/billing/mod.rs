@@ -33,6 +33,8 @@ use tollgate_telemetry::billing;
 use tollgate_telemetry::context::ExhaustedBudget;
 use tollgate_telemetry::timing::OutputTiming;
 
+use crate::billing::bill::RuleCandidate;
+use crate::billing::post_charge::Payer;
 use crate::call::choice::Tried;
 use crate::call::kind::Kind;
 use crate::call::plan::Routed;
@@ -220,8 +222,12 @@ impl Admission {
             return Poll::Ready(Funds::Available);
         };
         let account = Arc::clone(&active.account);
-        let bill =
-            Bill::new((&self.rule, self.candidate), &account, &self.config.snapshot.quota.prices, self.terms);
+        let bill = Bill::new(
+            RuleCandidate { rule: &self.rule, candidate: self.candidate },
+            &account,
+            &self.config.snapshot.quota.prices,
+            self.terms,
+        );
         active.poll_funds(cx, &bill, stats)
     }
 
@@ -338,8 +344,12 @@ impl Admission {
         final_attempt: FinalAttempt,
     ) -> Option<Row> {
         let ActiveReservation { reservation, account, features, .. } = *self.active.take()?;
-        let bill =
-            Bill::new((&self.rule, self.candidate), &account, &self.config.snapshot.quota.prices, self.terms);
+        let bill = Bill::new(
+            RuleCandidate { rule: &self.rule, candidate: self.candidate },
+            &account,
+            &self.config.snapshot.quota.prices,
+            self.terms,
+        );
         bill.report_unknown(details);
         let mut row = bill.row(counted, details);
         let is_worst_case = features.is_full && counted.certainty == Certainty::Unknown;
@@ -363,7 +373,13 @@ impl Admission {
         if account.price.is_some() || row.cost_nano_usd > 0 {
             self.cost_nano_usd = Some(self.cost_nano_usd.unwrap_or(0).saturating_add(row.cost_nano_usd));
         }
-        post_charge::settle((&self.member, self.slot.as_ref()), reservation, actual, &account, row);
+        post_charge::settle(
+            Payer { member: &self.member, slot: self.slot.as_ref() },
+            reservation,
+            actual,
+            &account,
+            row,
+        );
         Some(row)
     }
 

@@ -22,9 +22,23 @@ pub(crate) type Charges = SmallVec<[Amount; 8]>;
 /// The max attempts to extend a reservation. The balance can change concurrently, so each attempt reads it again.
 const MAX_ATTEMPTS: u32 = 8;
 
+/// The node that pays, and the slot that a late charge keeps.
+#[derive(Clone, Copy)]
+pub(crate) struct Payer<'a> {
+    pub(crate) member: &'a Arc<Member>,
+    pub(crate) slot: Option<&'a Permit>,
+}
+
+/// One budget of an account.
+#[derive(Clone, Copy)]
+struct AccountBudget<'a> {
+    account: &'a Account,
+    index: usize,
+}
+
 /// Settles a request. If the reservation must be extended first, this happens in a background task.
 pub(crate) fn settle(
-    (member, slot): (&Arc<Member>, Option<&Permit>),
+    Payer { member, slot }: Payer<'_>,
     mut reservation: Reservation,
     mut actual: Charges,
     account: &Arc<Account>,
@@ -43,7 +57,8 @@ pub(crate) fn settle(
     let (member, account, slot) = (Arc::clone(member), Arc::clone(account), slot.map(Permit::duplicate));
     tokio::spawn(async move {
         for (index, extra) in shortfall {
-            reserve_available(&member, &mut reservation, (&account, index), extra).await;
+            reserve_available(&member, &mut reservation, AccountBudget { account: &account, index }, extra)
+                .await;
             actual[index] = actual[index].min(reservation.amount(index));
         }
         reservation.settle(&actual, key, row);
@@ -55,7 +70,7 @@ pub(crate) fn settle(
 async fn reserve_available(
     member: &Member,
     reservation: &mut Reservation,
-    (account, index): (&Account, usize),
+    AccountBudget { account, index }: AccountBudget<'_>,
     mut shortfall: Amount,
 ) {
     for _ in 0..MAX_ATTEMPTS {

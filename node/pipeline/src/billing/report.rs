@@ -11,6 +11,8 @@ use tollgate_ratelimit::window::Refill;
 use tollgate_runtime::clock;
 
 use crate::quota::{self, Shares};
+use crate::refusal::budget_state::Limit;
+use crate::refusal::budget_state::Reader;
 use crate::refusal::{budget_headers, budget_state};
 
 /// The budgets that a request is charged to.
@@ -40,7 +42,12 @@ impl BudgetReport {
             {
                 standing.spent += 1;
             }
-            budget_state::write_headers((unit, *limit), standing.remaining(), (dialect, now_ms), headers);
+            budget_state::write_headers(
+                Limit { unit, limit: *limit },
+                standing.remaining(),
+                Reader { dialect, now_ms },
+                headers,
+            );
             closest = Some((name, unit, standing));
         }
         if let Some((name, unit, standing)) = closest {

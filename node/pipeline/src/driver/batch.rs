@@ -9,6 +9,7 @@ use crate::billing::job::JobCost;
 use crate::call::kind::Kind;
 use crate::call::plan::Routed;
 use crate::call::upstream_request::RequestOptions;
+use crate::jobs::JobSpec;
 use crate::jobs::submission::Submission;
 use crate::jobs::{self, Job, JobKind};
 use crate::refusal::Refusal;
@@ -60,7 +61,11 @@ impl Admitted {
         BatchCost(cost): BatchCost,
         context: &RequestContext,
     ) -> Result<Bytes, Refusal> {
-        let what = (JobKind::Batch, submission.endpoint, Some(submission.origin.owner));
+        let what = JobSpec {
+            kind: JobKind::Batch,
+            endpoint: submission.endpoint,
+            owner: Some(submission.origin.owner),
+        };
         let job = Job::new(&self.state.gateway, what, &cost, context);
         // The submission must end even if the client disconnects. It keeps the slot, so a draining node waits for it.
         let submitted = tokio::spawn(async move { (submission.run(job, cost).await, self).0 });

@@ -105,7 +105,7 @@ impl Admitted {
         });
         let rewriter = match (involvement, output.key) {
             (Involvement::Response(own_ids), Some(key)) if gateway.member.issues_object_ids() => {
-                scope.for_model_response((&plan.rule.candidates[candidate], key), own_ids)
+                scope.for_model_response(&plan.rule.candidates[candidate], key, own_ids)
             }
             _ => None,
         };

@@ -22,12 +22,13 @@ const BETA_HEADER: &str = "anthropic-beta";
 /// The headers of a request that is not a model call. `required` are those of the backend's API.
 pub(crate) fn untranslated_headers(
     client: &HeaderMap,
-    (rule, candidate): (&Rule, &Candidate),
+    rule: &Rule,
+    candidate: &Candidate,
     required: Vec<(HeaderName, HeaderValue)>,
 ) -> Result<HeaderMap, Refusal> {
     let filtered = filter_betas(client, &candidate.backend.beta_filters);
     let mut headers = forwarded_headers(&filtered, rule, candidate, None);
-    complete_headers(&mut headers, required, (candidate, client))?;
+    complete_headers(&mut headers, required, candidate, client)?;
     Ok(headers)
 }
 
@@ -35,7 +36,8 @@ pub(crate) fn untranslated_headers(
 pub(crate) fn complete_headers(
     headers: &mut HeaderMap,
     required: Vec<(HeaderName, HeaderValue)>,
-    (candidate, client): (&Candidate, &HeaderMap),
+    candidate: &Candidate,
+    client: &HeaderMap,
 ) -> Result<(), Refusal> {
     // A compressed response would have to be decompressed for metering.
     headers.insert(header::ACCEPT_ENCODING, HeaderValue::from_static("identity"));

@@ -16,6 +16,7 @@ use super::{Job, JobKind, ReserveError, are_supported};
 use crate::billing::Admission;
 use crate::billing::job::JobCost;
 use crate::detach::detach;
+use crate::jobs::JobSpec;
 use crate::objects::ids::Origin;
 use crate::objects::scope::Scope;
 use crate::refusal::Refusal;
@@ -68,8 +69,12 @@ impl Poller {
             && !account.has_client_credentials()
             && gateway.member.partition_reason().is_none();
         let cost = admission.as_job(&request.original_model).filter(|_| is_possible)?;
-        let mut job =
-            Job::new(gateway, (JobKind::Response, Endpoint::Responses, Some(origin.owner)), &cost, request);
+        let mut job = Job::new(
+            gateway,
+            JobSpec { kind: JobKind::Response, endpoint: Endpoint::Responses, owner: Some(origin.owner) },
+            &cost,
+            request,
+        );
         job.task.id = Some(gateway.cipher().encrypt(*origin, stats.response_id.as_ref()?));
         Some((job, cost))
     }

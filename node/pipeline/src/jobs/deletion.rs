@@ -21,7 +21,7 @@ pub async fn prepare(account: &AccountClient, origin: Origin, path: &[&str]) -> 
             if state == State::Foreground {
                 return Ok(());
             }
-            let job = background_job(account, origin, (id, state)).await;
+            let job = background_job(account, origin, id, state).await;
             if state != State::Ended {
                 background::cancel(account, id).await;
             }
@@ -60,11 +60,11 @@ pub async fn prepare(account: &AccountClient, origin: Origin, path: &[&str]) -> 
 
 /// Prepares a request to cancel a background response. Returns the job to settle afterwards.
 pub async fn prepare_cancellation(account: &AccountClient, origin: Origin, id: &str) -> Option<Job> {
-    background_job(account, origin, (id, background::state(account, id).await.ok()?)).await
+    background_job(account, origin, id, background::state(account, id).await.ok()?).await
 }
 
 /// The job of a background response. A cancelled response does not tell whether it ever ran, so that is recorded now.
-async fn background_job(account: &AccountClient, origin: Origin, (id, state): (&str, State)) -> Option<Job> {
+async fn background_job(account: &AccountClient, origin: Origin, id: &str, state: State) -> Option<Job> {
     let mut job = open_jobs(account, origin, Some(id)).await.pop()?;
     if state == State::Queued {
         job.record_queued().await;

@@ -91,10 +91,18 @@ pub struct Job {
     pub(crate) task: Task,
 }
 
+/// What a job is, and who may see it.
+#[derive(Clone, Copy)]
+pub(crate) struct JobSpec {
+    pub(crate) kind: JobKind,
+    pub(crate) endpoint: Endpoint,
+    pub(crate) owner: Option<Owner>,
+}
+
 impl Job {
     pub(crate) fn new(
         gateway: &Arc<Gateway>,
-        (kind, endpoint, owner): (JobKind, Endpoint, Option<Owner>),
+        JobSpec { kind, endpoint, owner }: JobSpec,
         cost: &JobCost,
         request: &RequestContext,
     ) -> Self {

@@ -17,6 +17,7 @@ use tollgate_telemetry::timing::OutputTiming;
 
 use super::lines::Lines;
 use super::{Job, JobKind};
+use crate::billing::bill::RuleCandidate;
 use crate::billing::job::{JobMeter, JobUsage};
 use crate::detach::detach;
 use crate::objects;
@@ -106,7 +107,7 @@ impl Job {
     async fn read(&self, account: &AccountClient, id: &str) -> Result<Reading, Refusal> {
         let (charges, is_batch, endpoint) =
             (&self.task.charges, self.task.kind == JobKind::Batch, self.endpoint());
-        let served_by = (&*account.rule, account.candidate);
+        let served_by = RuleCandidate { rule: &account.rule, candidate: account.candidate };
         let meter =
             JobMeter { member: &self.gateway.member, config: &account.config, served_by, charges, is_batch };
         let (mut usage, dialect) = (charges.nothing(), endpoint.dialect());

@@ -11,9 +11,11 @@ use tollgate_telemetry::context::RequestContext;
 
 use super::{Job, JobKind, ReserveError, are_supported};
 use crate::billing::Admission;
+use crate::billing::bill::RuleCandidate;
 use crate::billing::job::{JobCost, JobMeter};
 use crate::detach::detach;
 use crate::gateway::Gateway;
+use crate::jobs::JobSpec;
 
 /// The budgets and the ledger row of an earlier request.
 #[derive(Clone)]
@@ -30,7 +32,12 @@ impl Payer {
         request: &RequestContext,
     ) -> Option<Self> {
         let cost = admission.job_cost(&request.original_model).filter(|_| are_supported(gateway))?.emptied();
-        let job = Job::new(gateway, (JobKind::Response, Endpoint::Responses, None), &cost, request);
+        let job = Job::new(
+            gateway,
+            JobSpec { kind: JobKind::Response, endpoint: Endpoint::Responses, owner: None },
+            &cost,
+            request,
+        );
         Some(Self { job, cost, served_by: (request.rule.clone()?, admission.candidate) })
     }
 
@@ -48,7 +55,7 @@ impl Payer {
             let meter = JobMeter {
                 member: &gateway.member,
                 config: &config,
-                served_by: (&rule, candidate),
+                served_by: RuleCandidate { rule: &rule, candidate },
                 charges,
                 is_batch: false,
             };

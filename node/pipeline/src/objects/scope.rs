@@ -230,10 +230,11 @@ impl Scope {
     /// The rewriter for a model response. `None` if the route passes the provider's IDs on.
     pub(crate) fn for_model_response(
         self,
-        served_by: (&Candidate, u32),
+        candidate: &Candidate,
+        key: u32,
         own_ids: OwnIds,
     ) -> Option<Rewriter> {
-        let origin = self.new_origin(served_by.0, served_by.1);
+        let origin = self.new_origin(candidate, key);
         (self.policy.ids != ObjectIds::Provider).then(|| self.into_rewriter(origin, own_ids))
     }
 

@@ -43,10 +43,17 @@ pub(crate) struct Account {
     pub(crate) usage_stats: UsageStats,
 }
 
+/// What a request's cost is estimated from.
+#[derive(Clone, Copy)]
+pub(crate) struct Pricing<'a> {
+    pub(crate) prices: &'a PriceTable,
+    pub(crate) usage_stats: &'a UsageStatsRegistry,
+}
+
 impl Account {
     pub(super) fn new(
         covering: Arc<Shares>,
-        (prices, usage_stats): (&PriceTable, &UsageStatsRegistry),
+        Pricing { prices, usage_stats }: Pricing<'_>,
         request: &BudgetRequest<'_>,
         row: RowContext<'_>,
     ) -> Self {

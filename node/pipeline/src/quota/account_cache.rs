@@ -5,10 +5,9 @@ use std::hash::BuildHasher;
 use std::sync::Arc;
 
 use hashbrown::{DefaultHashBuilder, HashTable};
-use tollgate_crds::{BudgetRequest, Consumer, PriceTable};
-use tollgate_member::usage_stats::UsageStatsRegistry;
+use tollgate_crds::{BudgetRequest, Consumer};
 
-use super::account::{Account, RowContext};
+use super::account::{Account, Pricing, RowContext};
 
 /// Max cached accounts. The cache is cleared when it is full.
 const MAX_ENTRIES: usize = 20_000;
@@ -35,7 +34,7 @@ impl AccountCache {
     /// Returns the cached account. It is rebuilt each hour, because the ledger row changes and the price may change.
     pub(super) fn find(
         &mut self,
-        tables: (&PriceTable, &UsageStatsRegistry),
+        pricing: Pricing<'_>,
         request: &BudgetRequest<'_>,
         row: RowContext<'_>,
     ) -> Option<Arc<Account>> {
@@ -43,7 +42,7 @@ impl AccountCache {
             (hash_of(&self.hasher, request.consumer, request.model), candidate_index(request)?);
         let account = &mut self.table.find_mut(hash, |entry| entry.matches(request, candidate))?.account;
         if account.key.hour != row.hour {
-            *account = Arc::new(Account::new(Arc::clone(&account.covering), tables, request, row));
+            *account = Arc::new(Account::new(Arc::clone(&account.covering), pricing, request, row));
         }
         Some(Arc::clone(account))
     }
@@ -99,6 +98,7 @@ fn end_user(consumer: Option<&Arc<Consumer>>) -> &str {
 #[cfg(test)]
 mod tests {
     use std::collections::BTreeMap;
+    use tollgate_member::usage_stats::UsageStatsRegistry;
 
     use http::{HeaderMap, Method};
     use tollgate_crds::{ResourceName, Rule};
@@ -178,7 +178,8 @@ spec:
         let (snapshot, problems) = tollgate_crds::compile(&loaded);
         assert_eq!(problems, []);
         let usage_stats = UsageStatsRegistry::default();
-        let (rules, prices) = (snapshot.routes.rules(), (&snapshot.quota.prices, &usage_stats));
+        let (rules, prices) =
+            (snapshot.routes.rules(), Pricing { prices: &snapshot.quota.prices, usage_stats: &usage_stats });
         let (alice, again, moved) = (consumer("red"), consumer("red"), consumer("blue"));
         let served = Arc::new(Consumer { end_user: Some("u-1".to_owned()), ..(*alice).clone() });
         let long = "m".repeat(MAX_NAME_BYTES + 1);

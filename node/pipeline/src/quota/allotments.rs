@@ -20,6 +20,7 @@ use super::account::{Account, RowContext};
 use super::account_cache::AccountCache;
 use super::bucket_balance::BucketBalance;
 use super::shares::{CachedBalance, Share, Shares};
+use crate::quota::account::Pricing;
 
 /// How long a bucket's balance is cached. The value is advisory: limits are not enforced with it. The longer TTLs apply
 /// when more than half, or more than seven eighths, of the limit remains.
@@ -35,6 +36,19 @@ pub(crate) struct Remaining {
     pub amount: Amount,
     /// Milliseconds until the bucket is fully replenished, or `None` if it never is.
     pub until_ms: Option<u64>,
+}
+
+/// Where allotments come from.
+#[derive(Clone, Copy)]
+struct Source<'a> {
+    member: &'a Member,
+    wallet: &'a NodeWallet,
+}
+
+/// The cached budgets, and how many buckets they have.
+struct Cached<'a> {
+    budgets: &'a mut HashMap<String, CachedBudget>,
+    count: &'a mut usize,
 }
 
 impl Remaining {
@@ -234,12 +248,21 @@ impl WorkerCache {
             && !request.rule.tags.uses_headers()
             && revision == self.revision;
         if is_cacheable
-            && let Some(account) = self.accounts.find((&quota.prices, &member.usage_stats), request, row)
+            && let Some(account) = self.accounts.find(
+                Pricing { prices: &quota.prices, usage_stats: &member.usage_stats },
+                request,
+                row,
+            )
         {
             return Ok(account);
         }
         let shares = Arc::new(self.shares(member, &quota.budgets, request)?);
-        let account = Arc::new(Account::new(shares, (&quota.prices, &member.usage_stats), request, row));
+        let account = Arc::new(Account::new(
+            shares,
+            Pricing { prices: &quota.prices, usage_stats: &member.usage_stats },
+            request,
+            row,
+        ));
         if is_cacheable {
             self.accounts.insert(request, &account);
         }
@@ -264,7 +287,9 @@ impl WorkerCache {
                 return;
             }
             let share = match key {
-                Ok(key) => share((member, wallet), (budgets, allotments), compiled, key),
+                Ok(key) => {
+                    share(Source { member, wallet }, Cached { budgets, count: allotments }, compiled, key)
+                }
                 Err(_too_long) => Err(AllotmentError::KeyTooLong { budget: compiled.resource.clone() }),
             };
             match share {
@@ -277,8 +302,8 @@ impl WorkerCache {
 }
 
 fn share(
-    (member, wallet): (&Member, &NodeWallet),
-    (budgets, count): (&mut HashMap<String, CachedBudget>, &mut usize),
+    Source { member, wallet }: Source<'_>,
+    Cached { budgets, count }: Cached<'_>,
     compiled: &CompiledBudget,
     key: &str,
 ) -> Result<Share, AllotmentError> {

@@ -50,6 +50,20 @@ static ANTHROPIC_TOKENS: HeaderNames = names([
     "anthropic-ratelimit-tokens-reset",
 ]);
 
+/// A budget's limit.
+#[derive(Clone, Copy)]
+pub(crate) struct Limit<'a> {
+    pub(crate) unit: &'a Unit,
+    pub(crate) limit: Amount,
+}
+
+/// The dialect of the client, and its time.
+#[derive(Clone, Copy)]
+pub(crate) struct Reader {
+    pub(crate) dialect: Dialect,
+    pub(crate) now_ms: u64,
+}
+
 const fn names([limit, remaining, reset]: [&'static str; 3]) -> HeaderNames {
     [HeaderName::from_static(limit), HeaderName::from_static(remaining), HeaderName::from_static(reset)]
 }
@@ -124,7 +138,12 @@ impl BudgetState {
 
     /// Writes the rate limit headers.
     pub(crate) fn write_headers(&self, dialect: Dialect, now_ms: u64, headers: &mut HeaderMap) {
-        write_headers((&self.unit, self.limit), self.remaining, (dialect, now_ms), headers);
+        write_headers(
+            Limit { unit: &self.unit, limit: self.limit },
+            self.remaining,
+            Reader { dialect, now_ms },
+            headers,
+        );
         if !self.is_concurrency_limit {
             budget_headers::write(&self.name, &self.unit, self.standing, headers);
         }
@@ -137,9 +156,9 @@ fn reset_after(remaining: Remaining) -> Option<Duration> {
 
 /// Writes a budget's limit, remaining and reset headers.
 pub(crate) fn write_headers(
-    (unit, limit): (&Unit, Amount),
+    Limit { unit, limit }: Limit<'_>,
     remaining: Remaining,
-    (dialect, now_ms): (Dialect, u64),
+    Reader { dialect, now_ms }: Reader,
     headers: &mut HeaderMap,
 ) {
     let Some([limit_name, remaining_name, reset_name]) = header_names(unit, dialect) else { return };

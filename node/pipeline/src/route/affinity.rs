@@ -13,6 +13,7 @@ use crate::gateway::Gateway;
 use crate::objects::scope::Pin;
 use crate::objects::scope::{Involvement, Need, Scope};
 use crate::refusal::Refusal;
+use crate::route::placement::RuleApi;
 
 /// Keeps the calls of one conversation at one backend and key.
 pub(super) fn keep_session(gateway: &Gateway, endpoint: Endpoint, plan: &mut Plan, call: &Call) {
@@ -48,7 +49,7 @@ pub(super) fn resolve_objects(
     if endpoint == Endpoint::CreateCache
         && rule.objects.ids != ObjectIds::Provider
         && let Some((_, index, key)) =
-            placement::in_rule((gateway, &plan.config), (rule, Dialect::Gemini), &scope)
+            placement::in_rule(gateway, &plan.config, RuleApi { rule, dialect: Dialect::Gemini }, &scope)
     {
         let origin = scope.new_origin(&rule.candidates[index], key);
         scope.pin = Some(Pin { account: origin.account, need: Need::Object });

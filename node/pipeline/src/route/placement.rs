@@ -21,10 +21,18 @@ pub enum Rank {
     Compatible,
 }
 
+/// A rule, and the API that its backend must have.
+#[derive(Clone, Copy)]
+pub struct RuleApi<'a> {
+    pub rule: &'a Rule,
+    pub dialect: Dialect,
+}
+
 /// Returns the candidate and the key at which a rule stores a new object. `scope` has resolved the request's body.
 pub fn in_rule(
-    (gateway, config): (&Gateway, &ActiveConfig),
-    (rule, dialect): (&Rule, Dialect),
+    gateway: &Gateway,
+    config: &ActiveConfig,
+    RuleApi { rule, dialect }: RuleApi<'_>,
     scope: &Scope,
 ) -> Option<(Rank, usize, u32)> {
     if let Some(pin) = scope.pin

@@ -245,7 +245,7 @@ impl AccountClient {
         let (mut request, required) = (Request::new(()), api(&candidate.backend).headers(&self.headers));
         *request.method_mut() = method;
         *request.uri_mut() = endpoint.uri(path).map_err(|_| self.unreachable("its URI is invalid"))?;
-        *request.headers_mut() = untranslated_headers(&self.headers, (&self.rule, candidate), required)?;
+        *request.headers_mut() = untranslated_headers(&self.headers, &self.rule, candidate, required)?;
         Ok((upstream, endpoint, request))
     }
 

@@ -69,6 +69,19 @@ pub(crate) enum CredentialError {
     Refused(Box<Refusal>),
 }
 
+/// The status that the backend sent, and the one that its error means.
+#[derive(Clone, Copy)]
+pub(crate) struct Statuses {
+    pub(crate) status: StatusCode,
+    pub(crate) effective_status: StatusCode,
+}
+
+/// The rest of an error response.
+pub(crate) struct ErrorContent {
+    pub(crate) headers: HeaderMap,
+    pub(crate) body: Bytes,
+}
+
 impl CredentialRequest<'_> {
     /// Signs the request, or adds a token or a key, unless the client has sent its own.
     pub(crate) async fn apply(
@@ -203,8 +216,8 @@ impl Attempt<'_> {
     pub(crate) fn client_refusal(
         &self,
         call: &UpstreamCall<'_>,
-        (status, effective_status): (StatusCode, StatusCode),
-        (headers, body): (HeaderMap, Bytes),
+        Statuses { status, effective_status }: Statuses,
+        ErrorContent { headers, body }: ErrorContent,
     ) -> Refusal {
         if effective_status == StatusCode::UNAUTHORIZED && call.credential.is_gateway_owned() {
             return Refusal::CredentialRejected { backend: self.backend_name() };

@@ -26,6 +26,8 @@ use crate::call::upstream_request::PreparedRequest;
 use crate::headers::hop;
 use crate::refusal::SHOULD_RETRY;
 use crate::retry::{Cause, Remedy};
+use crate::send::auth::ErrorContent;
+use crate::send::auth::Statuses;
 
 /// JSON responses up to this size are buffered. Text completions are smaller than this.
 const MAX_SHORT_BYTES: usize = 256 * 1024;
@@ -232,7 +234,8 @@ impl Attempt<'_> {
         let body = response_context.error(status, call.credential.redact(body), self.request_id);
         let mut headers = hop::error_headers(&head.headers);
         headers.extend(is_account_limit.then_some((SHOULD_RETRY, HeaderValue::from_static("false"))));
-        let refusal = self.client_refusal(call, (status, effective_status), (headers, body));
+        let refusal =
+            self.client_refusal(call, Statuses { status, effective_status }, ErrorContent { headers, body });
         let error = AttemptError {
             progress: AttemptProgress::Rejected,
             rejected_fields,

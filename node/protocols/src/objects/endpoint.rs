@@ -26,6 +26,7 @@ use super::placement::{self, Place};
 use super::upload::Upload;
 use super::{batch, resumable};
 use crate::json;
+use crate::objects::batch::Viewer;
 
 /// Query parameters that are not forwarded: the choice of a backend, and Azure's version, which the backend sets.
 const GATEWAY_PARAMETERS: [&str; 2] = ["model", "api-version"];
@@ -276,7 +277,7 @@ impl ObjectRequest<'_> {
         };
         Ok(json(batch::present(
             &batch,
-            (ingress.gateway.cipher(), scope.clone()),
+            Viewer { cipher: ingress.gateway.cipher(), scope: scope.clone() },
             *origin,
             &resumable::base_url(call),
         )))
@@ -293,7 +294,7 @@ impl ObjectRequest<'_> {
         let mut response = admitted.respond(response, context)?;
         let Self { route, call, account, target: Resolved { scope, origin, .. } } = self;
         rewrite_file_name(response.headers_mut(), &account.gateway().cipher().name_prefix(origin));
-        resumable::rewrite_url(response.headers_mut(), (account.gateway(), call), origin);
+        resumable::rewrite_url(response.headers_mut(), account.gateway(), call, origin);
         Ok(match route.action {
             Action::Download => response,
             Action::Items => filter::with_ids(response, scope.into_rewriter(origin, OwnIds::Unchanged)),

@@ -15,6 +15,7 @@ use tollgate_telemetry::context::RequestContext;
 
 use super::{batch, endpoint};
 use crate::json;
+use crate::objects::batch::Viewer;
 use tollgate_pipeline::call::Ingress;
 use tollgate_pipeline::driver::Authorized;
 use tollgate_pipeline::objects::ObjectCipher;
@@ -185,7 +186,7 @@ impl Reader<'_> {
     fn present(&self, object: &Value, origin: Origin) -> Option<Value> {
         let (text, scope) = (object.to_string().into(), self.scope.clone());
         let shown = if self.route.collection == "batches" {
-            batch::present(&text, (self.cipher(), scope), origin, self.base_url)
+            batch::present(&text, Viewer { cipher: self.cipher(), scope }, origin, self.base_url)
         } else {
             scope.into_rewriter(origin, OwnIds::Stored).rewrite(&text)
         };

@@ -8,6 +8,7 @@ use tollgate_api::endpoint::Dialect;
 use tollgate_crds::{ObjectIds, ObjectPolicy};
 use tollgate_identity::consumer::Consumer;
 
+use tollgate_pipeline::RuleApi;
 use tollgate_pipeline::call::{Call, Ingress, MAX_MODEL_BYTES};
 use tollgate_pipeline::driver::{Authorized, ExternalCheck, named_model};
 use tollgate_pipeline::objects::scope::Scope;
@@ -62,7 +63,7 @@ pub(super) fn of_new(
         .flat_map(|(at, scope)| grants[*at].granted().iter().enumerate().map(move |rule| (*at, scope, rule)));
     let places = rules.filter(|(.., (_, rule))| rule.objects.ids != ObjectIds::Provider).filter_map(
         |(grant, scope, (index, rule))| {
-            let (rank, candidate, key) = in_rule((gateway, config), (rule, dialect), scope)?;
+            let (rank, candidate, key) = in_rule(gateway, config, RuleApi { rule, dialect }, scope)?;
             Some((rank, Place { grant, rule: index, candidate, key }))
         },
     );

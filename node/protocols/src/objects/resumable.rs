@@ -20,7 +20,7 @@ use super::upload::Upload;
 const UPLOAD_URL: HeaderName = HeaderName::from_static("x-goog-upload-url");
 
 /// Points the upload URL in a provider's response at the gateway. Its ID is the encrypted query string.
-pub(super) fn rewrite_url(headers: &mut HeaderMap, (gateway, call): (&Gateway, &Call), origin: Origin) {
+pub(super) fn rewrite_url(headers: &mut HeaderMap, gateway: &Gateway, call: &Call, origin: Origin) {
     headers.remove("x-goog-upload-control-url");
     headers.remove("x-guploader-uploadid");
     let url = headers.remove(UPLOAD_URL).and_then(|url| {
@@ -63,7 +63,7 @@ pub(super) async fn proceed(
     response
         .headers_mut()
         .extend(hop::client_visible(&head.headers).map(|(name, value)| (name.clone(), value.clone())));
-    rewrite_url(response.headers_mut(), (gateway, &call), origin);
+    rewrite_url(response.headers_mut(), gateway, &call, origin);
     let scope = Scope::new(gateway.cipher(), &Consumer::Anonymous, ObjectPolicy::default());
     Ok(filter::with_ids(response, scope.into_rewriter(origin, OwnIds::Stored)))
 }

@@ -54,10 +54,10 @@ impl InputFile<'_> {
             return Ok(None);
         }
         let expiry: &[_] = if self.account.is_azure() { &AZURE_EXPIRY } else { &[] };
-        let file = match self.copy((sizes[1], expiry), checker, context).await {
+        let file = match self.copy(sizes[1], expiry, checker, context).await {
             // An older `api-version` may not know the fields.
             Err(Refusal::Upstream { status: StatusCode::BAD_REQUEST, .. }) if !expiry.is_empty() => {
-                self.copy((sizes[1], &[]), checker, context).await?
+                self.copy(sizes[1], &[], checker, context).await?
             }
             file => file?,
         };
@@ -130,7 +130,8 @@ impl InputFile<'_> {
     /// the form. Returns the provider's file object.
     async fn copy(
         &self,
-        (length, fields): (u64, &[(&str, &str)]),
+        length: u64,
+        fields: &[(&str, &str)],
         checker: &mut Checker<'_>,
         context: &mut RequestContext,
     ) -> Result<Value, Refusal> {

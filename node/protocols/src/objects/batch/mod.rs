@@ -34,6 +34,12 @@ pub(super) struct NewBatch<'a> {
     pub(super) body: Bytes,
 }
 
+/// What turns the provider's IDs into the caller's.
+pub(crate) struct Viewer<'a> {
+    pub(crate) cipher: &'a ObjectCipher,
+    pub(crate) scope: Scope,
+}
+
 /// The model that decides where a batch is created. That of an OpenAI batch is created where its file is.
 pub(super) fn model(route: &Route, body: &[u8]) -> Result<Option<String>, Refusal> {
     let (_, input) = batches::input(route.dialect, body).map_err(Refusal::Malformed)?;
@@ -119,7 +125,7 @@ fn splice(body: &[u8], changes: &[(Range<usize>, Bytes)]) -> Bytes {
 /// at `base_url`.
 pub(super) fn present(
     batch: &Bytes,
-    (cipher, scope): (&ObjectCipher, Scope),
+    Viewer { cipher, scope }: Viewer<'_>,
     origin: Origin,
     base_url: &str,
 ) -> Bytes {
