@@ -173,7 +173,11 @@ async fn a_node_whose_disk_is_full_admits_nothing_and_others_go_on() {
                 other.send(&TestRequest::chat("sim")).await.expect(200);
             }
         }
-        assert_eq!(node.send(&TestRequest::chat("sim")).await.status, 503, "it stays so");
+        let error = node.send(&TestRequest::chat("sim")).await.expect(503).json();
+        assert!(
+            error.to_string().contains("cannot write to its journal"),
+            "it stays so, and says why: {error}"
+        );
     }
     // After a restart with free disk space, the node recovers.
     cluster.kill(full);

@@ -401,6 +401,10 @@ impl PendingReservation<'_> {
                 deny(BudgetRefusal::Contended { state: state(None), wait: self.typical_duration() })
             }
             RefusalReason::TooLarge { .. } => deny(BudgetRefusal::OverBudget(state(None))),
+            // The wallet has no reason of its own for this.
+            RefusalReason::Unreachable if self.routed.gateway.member.wallet.failure().is_some() => {
+                Err(inconclusive(Unavailable::JournalFailed))
+            }
             RefusalReason::Unreachable => Ok(Err(inconclusive(Unavailable::NoResponse))),
             RefusalReason::NoBucket { .. } => Err(inconclusive(Unavailable::NoBucket)),
             RefusalReason::Draining => Err(inconclusive(Unavailable::Draining)),
