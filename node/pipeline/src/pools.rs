@@ -242,6 +242,9 @@ impl fmt::Display for Full {
         };
         match self.shortage {
             Shortage::Node => write!(f, "this node has reached its limit of {limit} {unit}; try again"),
+            Shortage::Share if self.resource == Resource::Connections => {
+                write!(f, "you have reached your share of this node's limit of {limit} {unit}; close some")
+            }
             Shortage::Share => write!(
                 f,
                 "you have reached your share of this node's limit of {limit} {unit}; try again when some of your requests have ended"

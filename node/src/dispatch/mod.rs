@@ -6,15 +6,19 @@ mod listener;
 
 use std::sync::Arc;
 
+use http::{HeaderValue, Request, Version};
 use http::{Response, header};
-use tollgate_telemetry::context::RequestContext;
-
-use classify::{Classified, Target};
+use hyper::body::{Body as _, Incoming as IncomingBody};
 use tollgate_mcp::McpGateway;
 use tollgate_pipeline::call::{Incoming, Ingress};
+use tollgate_pipeline::pools::{Full, Resource};
+use tollgate_pipeline::refusal::Refusal;
 use tollgate_pipeline::{ResponseBody, filter, path};
 use tollgate_protocols::objects::endpoint;
 use tollgate_protocols::{http_route, key_info, model, models, websocket};
+use tollgate_telemetry::context::RequestContext;
+
+use classify::{Classified, Target};
 
 /// Handles one request. It never fails: a refusal becomes an error response in the client's protocol.
 pub(crate) async fn handle(node: &Arc<McpGateway>, mut incoming: Incoming) -> Response<ResponseBody> {
@@ -25,6 +29,8 @@ pub(crate) async fn handle(node: &Arc<McpGateway>, mut incoming: Incoming) -> Re
     let mut context = RequestContext::new(&gateway.telemetry, &incoming.request, incoming.peer, dialect);
     context.span = gateway.telemetry.begin_span(incoming.request.headers_mut());
 
+    let (is_http1, has_long_body) =
+        (incoming.request.version() == Version::HTTP_11, has_long_body(&incoming.request));
     let ingress = Ingress { gateway, config: &config, listener };
     let adapter = if let Ok(Target::Model(model)) = &target { model.adapter.clone() } else { None };
     let result = match target {
@@ -44,11 +50,16 @@ pub(crate) async fn handle(node: &Arc<McpGateway>, mut incoming: Incoming) -> Re
         Err(refusal) => Err(refusal),
     };
     let is_mcp = mcp_errors.is_some();
+    let closes = matches!(result, Err(Refusal::Full(Full { resource: Resource::Connections, .. })))
+        || (has_long_body && result.is_err() && context.request_bytes == 0);
     let dialect = adapter.as_ref().and_then(|adapter| adapter.error_dialect()).unwrap_or(dialect);
     let mut response = result.unwrap_or_else(|refusal| match mcp_errors {
         Some(format) => format.render(refusal, &mut context).map(ResponseBody::from_bytes),
         None => refusal.into_response(dialect, &mut context).map(ResponseBody::from_bytes),
     });
+    if closes && is_http1 {
+        response.headers_mut().insert(header::CONNECTION, HeaderValue::from_static("close"));
+    }
     if let Some(adapter) = adapter {
         response = filter::adapted(response, &adapter);
     }
@@ -62,4 +73,11 @@ pub(crate) async fn handle(node: &Arc<McpGateway>, mut incoming: Incoming) -> Re
     }
     tollgate_pipeline::disable_proxy_buffering(&mut response, &context);
     context.finish(response)
+}
+
+/// Whether a refusal before the body is read ends the connection. hyper skips only a body that has arrived, and does not
+/// tell the client otherwise, whose pool would then reuse the connection.
+fn has_long_body(request: &Request<IncomingBody>) -> bool {
+    const FIRST_READ_BYTES: u64 = 4 * 1024;
+    request.body().size_hint().exact().is_none_or(|bytes| bytes > FIRST_READ_BYTES)
 }

@@ -1,6 +1,8 @@
 //! Ann takes memory, slots or connections until she is refused. Bob is then still served.
 
 use serde_json::json;
+use tokio::io::AsyncReadExt as _;
+use tokio::net::TcpStream;
 use tollgate_harness::gateway::Settings;
 use tollgate_harness::process::MAX_OPEN_FILES;
 use tollgate_harness::request::form;
@@ -86,4 +88,28 @@ async fn idle_websockets_leave_connections_for_others() {
     };
     assert!(refused.status == 503 && idle.len() > 10, "after {} connections: {refused:?}", idle.len());
     gateway.send(&signed("bob", prompt(10))).await.expect(200);
+}
+
+#[tokio::test]
+async fn connections_without_a_request_reduce_nobodys_share() {
+    let upstream = Upstream::start().await;
+    // The node then accepts 72 connections.
+    let (manifest, variables) = (&manifest(&upstream), &[(MAX_OPEN_FILES, "400")]);
+    let gateway = Gateway::with(Settings { manifest, variables, ..Settings::default() }).await;
+    let (mut silent, mut open) = (Vec::new(), Vec::new());
+    for _ in 0..50 {
+        silent.push(TcpStream::connect(gateway.client.address).await.unwrap());
+    }
+    for _ in 0..20 {
+        open.push(Socket::open(&gateway, &signed("bob", TestRequest::get(RESPONSES))).await.unwrap());
+    }
+}
+
+#[tokio::test]
+async fn a_refusal_says_when_it_closes_the_connection() {
+    let (_upstream, gateway) = start(&SMALL_MEMORY).await;
+    let mut connection = stall(gateway.client, &signed("ann", prompt(2 << 20)), 2 << 20).await;
+    let mut response = String::new();
+    connection.read_to_string(&mut response).await.unwrap();
+    assert!(response.starts_with("HTTP/1.1 413") && response.contains("connection: close\r\n"), "{response}");
 }

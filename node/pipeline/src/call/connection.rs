@@ -9,6 +9,7 @@ use crate::pools::{Full, Permit, Pool, Principal};
 
 /// An open connection, for as long as any task uses it.
 pub struct Connection {
+    /// Empty until the connection is claimed, so that connections without a request reduce nobody's share.
     permit: Mutex<Permit>,
     is_claimed: AtomicBool,
     refused: Notify,
@@ -18,10 +19,8 @@ pub struct Connection {
 
 impl Connection {
     pub fn new(pool: &Arc<Pool>, accepted: OwnedSemaphorePermit) -> Arc<Self> {
-        let mut permit = pool.empty_permit();
-        permit.grow_anyway(1);
         Arc::new(Self {
-            permit: Mutex::new(permit),
+            permit: Mutex::new(pool.empty_permit()),
             is_claimed: AtomicBool::new(false),
             refused: Notify::new(),
             _accepted: accepted,
@@ -35,8 +34,11 @@ impl Connection {
 
     pub(crate) fn claim(&self, principal: &Principal) -> Result<(), Full> {
         if !self.is_claimed.load(Ordering::Relaxed) {
-            let assigned = self.permit.lock().unwrap_or_else(PoisonError::into_inner).assign(principal);
-            assigned.inspect_err(|_| self.refused.notify_one())?;
+            let mut permit = self.permit.lock().unwrap_or_else(PoisonError::into_inner);
+            if permit.amount() == 0 {
+                let claimed = permit.assign(principal).and_then(|()| permit.grow(1));
+                claimed.inspect_err(|_| self.refused.notify_one())?;
+            }
             self.is_claimed.store(true, Ordering::Relaxed);
         }
         Ok(())
