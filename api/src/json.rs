@@ -9,7 +9,7 @@ use serde::de::{Deserializer, IgnoredAny, MapAccess, Visitor};
 use crate::borrowed::Text;
 use crate::error::Malformed;
 use crate::{scan, slice};
-pub use memory::parsed_bytes;
+pub use memory::{forwarded_message_bytes, parsed_bytes};
 
 /// The max number of arrays and objects around a value. `serde_json` fails at 128, and a translation or a batch adds a
 /// few levels. A tool's schema takes two to four levels for each nested object.

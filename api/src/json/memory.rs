@@ -26,6 +26,16 @@ const OTHER_COPIES: usize = 10;
 /// it as an MCP message or as a `serde_json::Value`. It is a little over three times the size of a long prompt, and
 /// hundreds of times the size of a list of empty objects. `body` need not be valid JSON.
 pub fn parsed_bytes(body: &[u8]) -> usize {
+    estimate(body, None)
+}
+
+/// Like [`parsed_bytes`], for an MCP message whose `arguments` are copied but not parsed.
+pub fn forwarded_message_bytes(body: &[u8]) -> usize {
+    estimate(body, Some(b"arguments"))
+}
+
+/// The value of a member of a top-level member that is named `opaque` counts as text.
+fn estimate(body: &[u8], opaque: Option<&[u8]>) -> usize {
     let (mut at, mut content_bytes, mut structure_bytes) = (0, 0, FIXED_BYTES);
     // Bit 0 says whether the innermost container is an array.
     let (mut arrays, mut depth) = (0_u128, 0_usize);
@@ -38,6 +48,10 @@ pub fn parsed_bytes(body: &[u8]) -> usize {
                 end = scan::string_end(body, at).unwrap_or(body.len());
                 if body.get(scan::skip_space(body, end)) != Some(&b':') {
                     content_bytes += if is_content { end - at } else { 0 };
+                } else if depth == 2 && opaque == Some(&body[at + 1..end - 1]) {
+                    let start = scan::skip_space(body, scan::skip_space(body, end) + 1);
+                    end = scan::value_end(body, start).unwrap_or(start).min(body.len());
+                    content_bytes += end - at;
                 } else if depth <= schema_depth {
                     let name = &body[at + 1..end - 1];
                     let is_in = |names: &[&str]| names.iter().any(|known| known.as_bytes() == name);

@@ -3,6 +3,8 @@
 
 use serde_json::Value;
 
+use crate::cursor::JsonCursor;
+
 /// The max number of headers for one tool.
 const MAX_HEADERS: usize = 64;
 
@@ -31,13 +33,17 @@ impl ParamHeaders {
     }
 
     /// The names and unencoded values of the headers for a call. A missing or null argument has no header.
-    pub fn values<'a>(&'a self, arguments: &'a Value) -> impl Iterator<Item = (&'a str, String)> {
+    pub fn values<'a>(&'a self, arguments: &'a str) -> impl Iterator<Item = (&'a str, String)> {
         self.0.iter().filter_map(move |(header, path)| {
-            let value = match path.iter().fold(arguments, |value, name| &value[name]) {
-                Value::String(text) => text.clone(),
-                value @ (Value::Bool(_) | Value::Number(_)) => value.to_string(),
-                Value::Null | Value::Array(_) | Value::Object(_) => return None,
-            };
+            // Only this value is parsed, because the arguments may be large.
+            let json =
+                path.iter().try_fold(JsonCursor::new(arguments), |json, name| json.member(name))?.take_raw();
+            let value =
+                match serde_json::from_str(Some(json).filter(|json| !json.starts_with(['[', '{']))?).ok()? {
+                    Value::String(text) => text,
+                    value @ (Value::Bool(_) | Value::Number(_)) => value.to_string(),
+                    Value::Null | Value::Array(_) | Value::Object(_) => return None,
+                };
             Some((header.as_str(), value))
         })
     }
@@ -58,6 +64,7 @@ mod tests {
             "list": {"items": {"x-mcp-header": "Item"}},
         }}));
         let arguments = json!({"region": "eu", "absent": null, "options": {"dry": true}, "list": [1]});
+        let arguments = arguments.to_string();
         let mut values: Vec<_> = headers.values(&arguments).collect();
         values.sort();
         assert_eq!(values, [("mcp-param-dry-run", "true".to_owned()), ("mcp-param-region", "eu".to_owned())]);

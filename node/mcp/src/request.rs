@@ -3,9 +3,15 @@
 use std::sync::Arc;
 
 use http::{Method, Response, StatusCode};
+use tollgate_api::json::{forwarded_message_bytes, parsed_bytes};
 use tollgate_api::mcp::{
     CAPABILITIES_META, JsonRpcError, Kind, Message, STATELESS, Subject, VERSION_META, is_stateless,
 };
+use tollgate_pipeline::ResponseBody;
+use tollgate_pipeline::call::kind::Kind as CallKind;
+use tollgate_pipeline::call::{Call, Incoming, Ingress};
+use tollgate_pipeline::driver::Authorized;
+use tollgate_pipeline::refusal::Refusal;
 use tollgate_telemetry::context::RequestContext;
 use tollgate_telemetry::mcp::McpMessageInfo;
 
@@ -17,11 +23,6 @@ use super::session::random_id;
 use super::state::McpGateway;
 use super::transport::{METHOD_HEADER, NAME_HEADER, VERSION_HEADER, decode_header_value, header_str};
 use crate::context::Client;
-use tollgate_pipeline::ResponseBody;
-use tollgate_pipeline::call::kind::Kind as CallKind;
-use tollgate_pipeline::call::{Call, Incoming, Ingress};
-use tollgate_pipeline::driver::Authorized;
-use tollgate_pipeline::refusal::Refusal;
 
 pub(crate) enum Content {
     /// A GET or DELETE request.
@@ -47,7 +48,9 @@ pub async fn serve(
     if authorized.call().method == Method::POST {
         let body = authorized.take_body().await?;
         context.request_bytes = body.len();
-        let _memory = authorized.call().memory_to_parse(&body)?;
+        // Only authorization rules parse a tool's arguments.
+        let estimate = if route.authorization.is_some() { parsed_bytes } else { forwarded_message_bytes };
+        let _memory = authorized.call().memory_for(&body, estimate)?;
         batch = Message::read_batch(&body).transpose()?;
         message = batch.is_none().then(|| Message::read(&body)).transpose()?;
         context.mcp = message.as_ref().map(describe).map(Box::new);

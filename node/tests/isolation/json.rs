@@ -74,3 +74,20 @@ async fn a_websocket_event_may_nest_100_levels() {
         assert!(refused.status == 400 && refused.message.contains("100"), "{path}: {refused:?}");
     }
 }
+
+#[cfg(target_os = "linux")]
+#[tokio::test]
+async fn a_tool_call_with_many_small_values_is_served_in_little_memory() {
+    let (_upstream, gateway) = start(&["--body-memory", "33554432", "--max-body", "4194304"]).await;
+    let call = |points: usize| {
+        let params = json!({"name": "upstream__echo", "arguments": {"points": vec![[1, 2]; points]}});
+        let call =
+            post("/mcp", &json!({"jsonrpc": "2.0", "id": 1, "method": "tools/call", "params": params}));
+        signed("ann", call.header("accept", "application/json, text/event-stream"))
+    };
+    gateway.send(&call(1)).await.expect(200);
+    let before = peak_memory_bytes(&gateway);
+    gateway.send(&call(MIB / 3)).await.expect(200);
+    let growth_mib = peak_memory_bytes(&gateway).saturating_sub(before) / MIB;
+    assert!(growth_mib < 25, "a body of 2 MiB took {growth_mib} MiB");
+}

@@ -32,6 +32,8 @@ use crate::transport::{CALL_TIMEOUT, Failure, within};
 
 /// The max number of input rounds in one call.
 const MAX_ROUNDS: usize = 32;
+/// Longer arguments are compared as text, because parsing can take many times their size.
+const MAX_NORMALIZED_BYTES: usize = 64 * 1024;
 /// How long a call stays open after its session-based client disconnects. That is no cancellation, but one may follow.
 const DISCONNECT_GRACE: Duration = Duration::from_secs(30);
 /// The key of the only entry in `inputRequests`.
@@ -248,9 +250,11 @@ impl Exchange {
 /// Identifies who may continue a suspended call: the same principal, with the same request.
 pub(super) fn call_owner(principal: &str, request: &Message) -> String {
     let subject = Subject::of(request);
-    let arguments =
-        request.params().get("arguments").and_then(|raw| serde_json::from_str::<Value>(raw.get()).ok());
-    let arguments = arguments.unwrap_or_default().to_string();
+    let params = request.params();
+    let raw = params.get("arguments").map_or("null", |raw| raw.get());
+    let parsed =
+        (raw.len() <= MAX_NORMALIZED_BYTES).then(|| serde_json::from_str::<Value>(raw).unwrap_or_default());
+    let arguments = parsed.map_or_else(|| raw.to_owned(), |value| value.to_string());
     hash([principal, request.method(), subject.as_ref().map_or("", Subject::text), &arguments])
 }
 

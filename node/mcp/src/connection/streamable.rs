@@ -162,8 +162,8 @@ fn add_param_headers(connection: &Connection, message: &Message, outgoing: &mut 
     }
     let params = message.params();
     let Some(headers) = params.text("name").and_then(|name| known.get(&name)) else { return };
-    let arguments = params.get("arguments").and_then(|arguments| serde_json::from_str(arguments.get()).ok());
-    for (name, value) in headers.values(&arguments.unwrap_or(Value::Null)) {
+    let arguments = params.get("arguments").map_or("null", |arguments| arguments.get());
+    for (name, value) in headers.values(arguments) {
         if let Ok(name) = HeaderName::try_from(name) {
             outgoing.set(name, Some(&encode_header_value(&value)));
         }

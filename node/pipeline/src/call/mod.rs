@@ -192,11 +192,12 @@ impl Call {
 
     /// Takes the memory for parsing or translating `body`, which may be far more than its size.
     pub fn memory_to_parse(&self, body: &[u8]) -> Result<Permit, Refusal> {
-        let bytes = if body.len() > MAX_UNCOUNTED_PARSE_BYTES {
-            tollgate_api::json::parsed_bytes(body)
-        } else {
-            body.len()
-        };
+        self.memory_for(body, tollgate_api::json::parsed_bytes)
+    }
+
+    /// Takes the memory that `estimate` finds `body` to need.
+    pub fn memory_for(&self, body: &[u8], estimate: fn(&[u8]) -> usize) -> Result<Permit, Refusal> {
+        let bytes = if body.len() > MAX_UNCOUNTED_PARSE_BYTES { estimate(body) } else { body.len() };
         Ok(self.memory.more(bytes)?)
     }
 }
