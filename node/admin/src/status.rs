@@ -13,6 +13,7 @@ use tollgate_cluster::run::Refusing;
 use tollgate_config::{ActiveConfig, expiry};
 use tollgate_crds::Severity;
 use tollgate_ratelimit::budget::Enforcement;
+use tollgate_upstream::breaker::CallerId;
 use tollgate_upstream::choice::Readiness;
 use tollgate_upstream::keys::KeyStats;
 
@@ -167,7 +168,8 @@ pub(super) async fn status(Call { admin, .. }: Call) -> Json<Status> {
     let now_ms = admin.gateway.elapsed_ms();
     let backends = config.snapshot.backends.iter().map(|backend| {
         let upstream = config.upstreams.get(&backend.name);
-        let readiness = upstream.map_or(Readiness::Unhealthy, |upstream| upstream.readiness("", now_ms));
+        let readiness =
+            upstream.map_or(Readiness::Unhealthy, |upstream| upstream.readiness(CallerId::ANY, "", now_ms));
         let health = match readiness {
             Readiness::Ready => "ready",
             Readiness::Suspect => "doubted",

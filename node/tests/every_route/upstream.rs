@@ -83,6 +83,10 @@ impl Upstream {
         self.state.received.lock().unwrap().iter().any(|one| finder.find(one.as_bytes()).is_some())
     }
 
+    pub(crate) fn received_count(&self) -> usize {
+        self.state.received.lock().unwrap().len()
+    }
+
     pub(crate) async fn wait_for(&self, text: &str) {
         until(&format!("{text} at the upstream"), async || self.has_received(text).then_some(())).await;
     }
@@ -99,10 +103,21 @@ impl Drop for Upstream {
     }
 }
 
+impl State {
+    fn replacement(&self, request: &Request<String>) -> Option<Reply> {
+        let (status, body) = (self.respond_first)(request)?;
+        let mut reply = whole(&body);
+        *reply.status_mut() = StatusCode::from_u16(status).unwrap();
+        reply.headers_mut().insert(header::RETRY_AFTER, 60.into());
+        Some(reply)
+    }
+}
+
 async fn serve(state: Arc<State>, request: Request<Incoming>) -> Result<Reply, hyper::Error> {
     state.received.lock().unwrap().push(request.uri().to_string());
     if request.headers().contains_key(header::SEC_WEBSOCKET_KEY) {
-        return Ok(upgrade(state, request));
+        let head = Request::get(request.uri()).body(String::new()).unwrap();
+        return Ok(state.replacement(&head).unwrap_or_else(|| upgrade(state, request)));
     }
     let (head, body) = request.into_parts();
     let body = String::from_utf8_lossy(&body.collect().await?.to_bytes()).into_owned();
@@ -111,10 +126,7 @@ async fn serve(state: Arc<State>, request: Request<Incoming>) -> Result<Reply, h
         std::future::pending::<()>().await;
     }
     let request = Request::from_parts(head, body);
-    if let Some((status, body)) = (state.respond_first)(&request) {
-        let mut reply = whole(&body);
-        *reply.status_mut() = StatusCode::from_u16(status).unwrap();
-        reply.headers_mut().insert(header::RETRY_AFTER, 60.into());
+    if let Some(reply) = state.replacement(&request) {
         return Ok(reply);
     }
     Ok(match request.uri().path() {

@@ -7,6 +7,7 @@ use tollgate_harness::manifest::{GATEWAY, KeyKind, key_with};
 use tollgate_harness::{Gateway, TestRequest, until};
 
 use super::{manifest, stall};
+use crate::every_route::socket::Socket;
 use crate::every_route::upstream::Upstream;
 use crate::every_route::{backend, consumer, resource, signed};
 
@@ -28,6 +29,10 @@ fn errors(request: &Request<String>) -> Option<(u16, Value)> {
             429,
             json!({"type": "error", "error": {"type": "rate_limit_error", "message": "Slow down"}}),
         ));
+    }
+    if request.body().contains("crash") || request.uri().path().ends_with("/realtime") {
+        let status = if request.body().is_empty() { 401 } else { 500 };
+        return Some((status, json!({"error": {"message": "No"}})));
     }
     let no_scope =
         json!({"error": {"message": "You have insufficient permissions. Missing scopes: api.files.read"}});
@@ -103,6 +108,37 @@ async fn a_missing_scope_for_files_moves_nobody() {
 async fn a_rate_limit_on_a_clients_own_key_moves_nobody() {
     let fixture = Fixture::start("OpenAI", KeyKind::OpenAi).await;
     fixture.fail(TestRequest::chat("shared").header("x-own-key", OWN_KEY), "/chat/completions").await;
+    fixture.assert_bob_stays().await;
+}
+
+#[tokio::test]
+async fn server_errors_move_others_only_if_they_get_one_too() {
+    let fixture = Fixture::start("OpenAI", KeyKind::OpenAi).await;
+    let chat =
+        |text| TestRequest::chat("shared").with("messages", json!([{"role": "user", "content": text}]));
+    fixture.fail(chat("crash"), "/chat/completions").await;
+    fixture.assert_bob_stays().await;
+
+    fixture.fail(chat("crash"), "/chat/completions").await;
+    fixture.gateway.send(&signed("bob", chat("crash"))).await.expect(200);
+    let is_avoided = async || {
+        fixture.gateway.send(&signed("bob", chat("crash"))).await.expect(200);
+        let before = fixture.preferred.received_count();
+        fixture.gateway.send(&signed("bob", chat("Hello"))).await.expect(200);
+        (fixture.preferred.received_count() == before).then_some(())
+    };
+    until("the breaker to open for Bob too", is_avoided).await;
+}
+
+#[tokio::test]
+async fn a_key_without_the_realtime_api_is_avoided_only_for_that() {
+    let fixture = Fixture::start("OpenAI", KeyKind::OpenAi).await;
+    let (handshake, mut counts) = (signed("ann", TestRequest::get("/v1/realtime?model=shared")), Vec::new());
+    for _ in 0..2 {
+        Socket::open(&fixture.gateway, &handshake).await.unwrap();
+        counts.push(fixture.preferred.received_count());
+    }
+    assert!(counts[0] > 0 && counts[1] == counts[0], "only the first handshake tries the key: {counts:?}");
     fixture.assert_bob_stays().await;
 }
 

@@ -13,6 +13,7 @@
 //! equivalent healthy addresses are preferred. Such reports never open the breaker, because those nodes use a different
 //! network path.
 
+use std::hash::{BuildHasher as _, BuildHasherDefault, DefaultHasher};
 use std::sync::atomic::{AtomicBool, AtomicU32, AtomicU64, Ordering};
 
 use crate::per_model::PerModel;
@@ -24,6 +25,23 @@ const INITIAL_COOLDOWN_MS: u64 = 2_000;
 const MAX_COOLDOWN_MS: u64 = 60_000;
 /// Max time for which an unfinished probe blocks the next one.
 const PROBE_WINDOW_MS: u64 = 10_000;
+
+const NOBODY: u64 = 0;
+const EVERYBODY: u64 = u64::MAX;
+
+/// Who sent a request. One caller's requests can make a server fail, so its failures alone move no other caller.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct CallerId(u64);
+
+impl CallerId {
+    /// Stands for all callers, or for an unknown one.
+    pub const ANY: Self = Self(EVERYBODY);
+
+    /// Identifies a caller by its name.
+    pub fn of(name: &str) -> Self {
+        Self(BuildHasherDefault::<DefaultHasher>::default().hash_one(name).max(NOBODY + 1))
+    }
+}
 
 /// The health of an address, ordered from best to worst.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -52,6 +70,8 @@ pub struct Breaker {
     probing: AtomicBool,
     paused_until_ms: AtomicU64,
     suspect_until_ms: AtomicU64,
+    /// The only caller that has had failures since the last success, or `NOBODY` or `EVERYBODY`.
+    affected: AtomicU64,
     /// Rate limits and overloads, which affect one model at this address.
     pub models: PerModel,
 }
@@ -77,6 +97,15 @@ impl Breaker {
     pub fn check_model(&self, model: &str, now_ms: u64) -> Health {
         let model_health = self.models.get(model).map_or(Health::Closed, |breaker| breaker.check(now_ms));
         self.check(now_ms).max(model_health)
+    }
+
+    /// Like `check_model`, but ignores an address's failures if they all were another caller's.
+    pub fn check_for(&self, caller: CallerId, model: &str, now_ms: u64) -> Health {
+        let affected = self.affected.load(Ordering::Relaxed);
+        if caller == CallerId::ANY || [NOBODY, EVERYBODY, caller.0].contains(&affected) {
+            return self.check_model(model, now_ms);
+        }
+        self.models.get(model).map_or(Health::Closed, |breaker| breaker.check(now_ms))
     }
 
     /// Claims the probe of the address's breaker and of the model's breaker, for whichever has opened. Returns whether
@@ -119,13 +148,23 @@ impl Breaker {
             self.suspect_until_ms.store(0, Ordering::Relaxed);
             self.failures.store(0, Ordering::Relaxed);
             self.trips.store(0, Ordering::Relaxed);
+            self.affected.store(NOBODY, Ordering::Relaxed);
             self.open_until_ms.store(0, Ordering::Relaxed);
             self.probing.store(false, Ordering::Relaxed);
         }
     }
 
-    /// Records a connection failure, timeout or server error.
+    /// Records a failure that no caller can bring about, such as a refused connection.
     pub fn record_failure(&self, now_ms: u64) {
+        self.record_failure_of(CallerId::ANY, now_ms);
+    }
+
+    /// Records a server error or a timeout, which may be due to the request.
+    pub fn record_failure_of(&self, caller: CallerId, now_ms: u64) {
+        let first = self.affected.compare_exchange(NOBODY, caller.0, Ordering::Relaxed, Ordering::Relaxed);
+        if first.is_err_and(|other| other != caller.0) {
+            self.affected.store(EVERYBODY, Ordering::Relaxed);
+        }
         let failures = self.failures.fetch_add(1, Ordering::Relaxed).saturating_add(1);
         let was_open = self.open_until_ms.load(Ordering::Relaxed) > 0;
         if was_open && !self.probing.swap(false, Ordering::Relaxed) {

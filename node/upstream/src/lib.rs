@@ -41,20 +41,22 @@ use hyper_util::rt::{TokioExecutor, TokioTimer};
 use tokio::runtime::Handle;
 use tollgate_api::exchange::ApiSupport;
 use tollgate_crds::{self as crds, Backend, Distance, LoadBalancing, Locality, ResourceName, Snapshot};
+use tollgate_runtime::workers;
 
+use crate::breaker::CallerId;
 use auth::{AuthCache, BackendAuth};
 use body::UpstreamBody;
 use breaker::{Breaker, Health};
 use capabilities::Capabilities;
-pub use capabilities::StreamingSupport;
 use choice::Readiness;
 use connect::{Connector, TransportConfig};
-pub use exchange::exchange_token;
-pub use fetch::{SendOnceError, download, send_once};
 use pool::{PoolHandle, Pools};
 use sharded_client::ShardedClient;
+
+pub use capabilities::StreamingSupport;
+pub use exchange::exchange_token;
+pub use fetch::{SendOnceError, download, send_once};
 pub use sharded_client::StreamPermit;
-use tollgate_runtime::workers;
 
 /// How long an idle connection is kept for the next request; below what common load balancers allow (60 s).
 const IDLE_TIMEOUT: Duration = Duration::from_secs(50);
@@ -326,12 +328,12 @@ impl Upstream {
 
     /// The best readiness of any endpoint for `model`. Does not claim a probe. An empty `model` checks the backend
     /// itself.
-    pub fn readiness(&self, model: &str, now_ms: u64) -> Readiness {
+    pub fn readiness(&self, caller: CallerId, model: &str, now_ms: u64) -> Readiness {
         if self.endpoints.is_empty() && self.picker_transport.is_some() {
             return Readiness::Ready; // The endpoint picker decides.
         }
         let per_endpoint =
-            self.endpoints.iter().map(|endpoint| match endpoint.breaker.check_model(model, now_ms) {
+            self.endpoints.iter().map(|endpoint| match endpoint.breaker.check_for(caller, model, now_ms) {
                 Health::Closed | Health::HalfOpen => Readiness::Ready,
                 Health::Suspect => Readiness::Suspect,
                 Health::Paused => Readiness::Paused,

@@ -98,7 +98,7 @@ async fn reserve_any(
 ) -> Result<(usize, Box<ActiveReservation>), Refusal> {
     let Routed { gateway, plan, call } = routed;
     let mut first_denial: Option<(usize, Denial)> = None;
-    while let Some(candidate) = choice::choose(gateway, plan, &call.peek.model, skipped) {
+    while let Some(candidate) = choice::choose(gateway, plan, call, skipped) {
         skipped[candidate] = true;
         let others = if skipped.iter().all(|is_skipped| *is_skipped) {
             OtherCandidates::None

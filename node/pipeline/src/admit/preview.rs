@@ -56,7 +56,7 @@ pub(crate) fn deciding_candidate(routed: Routed<'_>, verdicts: &[Result<(), Unpa
     let mut skipped: Tried =
         plan.rule.candidates.iter().map(|candidate| candidate.is_context_fallback).collect();
     let mut first = None;
-    while let Some(candidate) = choice::choose(gateway, plan, &call.peek.model, &skipped) {
+    while let Some(candidate) = choice::choose(gateway, plan, call, &skipped) {
         if !matches!(verdicts[candidate], Err((_, OnExhausted::NextPriority))) {
             return Some(candidate);
         }

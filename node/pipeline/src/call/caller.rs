@@ -5,6 +5,7 @@ use std::sync::Arc;
 use serde_json::Value;
 use tollgate_crds::{Allowlist, Forbidden, KeyRecord, Rule};
 use tollgate_identity::consumer::Consumer;
+use tollgate_upstream::breaker::CallerId;
 
 use super::Call;
 use crate::refusal::Refusal;
@@ -27,6 +28,11 @@ pub struct Caller {
 }
 
 impl Caller {
+    /// The consumer, for circuit breakers.
+    pub(crate) fn id(&self) -> CallerId {
+        self.consumer.authenticated().map_or(CallerId::ANY, |consumer| CallerId::of(&consumer.full_name))
+    }
+
     /// Whether an MCP request had an `Authorization` header before authentication.
     pub fn sent_authorization(&self) -> bool {
         self.original

@@ -1,10 +1,13 @@
 //! Chooses among a rule's candidate backends.
 
+use std::borrow::Cow;
+
 use smallvec::SmallVec;
 use tollgate_crds::Candidate;
 use tollgate_upstream::Upstream;
 use tollgate_upstream::choice::{self, CandidateState, Readiness};
 
+use super::Call;
 use super::plan::Plan;
 use crate::gateway::Gateway;
 
@@ -15,7 +18,7 @@ const INLINE_CANDIDATES: usize = 8;
 pub(crate) type Tried = SmallVec<[bool; INLINE_CANDIDATES]>;
 
 /// Picks an untried candidate by priority, health, distance and weight. Returns `None` if none is left.
-pub(crate) fn choose(gateway: &Gateway, plan: &Plan, model: &str, tried: &[bool]) -> Option<usize> {
+pub(crate) fn choose(gateway: &Gateway, plan: &Plan, call: &Call, tried: &[bool]) -> Option<usize> {
     if let ([only], [false]) = (&plan.rule.candidates[..], tried) {
         return (only.weight > 0).then_some(0); // The only candidate is used even if it is unhealthy.
     }
@@ -28,7 +31,7 @@ pub(crate) fn choose(gateway: &Gateway, plan: &Plan, model: &str, tried: &[bool]
                 priority: candidate.priority,
                 distance: plan.config.upstream(candidate).map(Upstream::distance).unwrap_or_default(),
                 weight: candidate.weight,
-                readiness: readiness(plan, candidate, model, now_ms),
+                readiness: readiness(plan, candidate, call, now_ms),
                 tried: *tried,
                 session_draw: None,
             },
@@ -39,7 +42,8 @@ pub(crate) fn choose(gateway: &Gateway, plan: &Plan, model: &str, tried: &[bool]
     choice::next(states.iter().copied(), rand::random())
 }
 
-fn readiness(plan: &Plan, candidate: &Candidate, model: &str, now_ms: u64) -> Readiness {
+fn readiness(plan: &Plan, candidate: &Candidate, call: &Call, now_ms: u64) -> Readiness {
+    let name = call.kind.health_name().map_or_else(|| candidate.model(&call.peek.model), Cow::Borrowed);
     let upstream = plan.config.upstream(candidate);
-    upstream.map_or(Readiness::Unhealthy, |upstream| upstream.readiness(&candidate.model(model), now_ms))
+    upstream.map_or(Readiness::Unhealthy, |upstream| upstream.readiness(plan.caller.id(), &name, now_ms))
 }

@@ -5,6 +5,12 @@ use tollgate_crds::Candidate;
 
 use crate::objects;
 
+/// Token counting has rate limits and permissions of its own.
+/// <https://docs.anthropic.com/en/docs/build-with-claude/token-counting#pricing-and-rate-limits>
+const COUNTING: &str = "token counting";
+/// A key may lack the Realtime API and still work for model calls.
+pub(crate) const REALTIME: &str = "realtime";
+
 /// What a call is.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Kind {
@@ -66,6 +72,12 @@ impl Kind {
     /// Whether the candidate has the API. Model calls are translated, so only the Realtime API can be missing.
     pub(crate) fn is_served_by(self, candidate: &Candidate) -> bool {
         self != Self::Realtime || objects::api(&candidate.backend).serves(Dialect::OpenAi)
+    }
+
+    /// The name under which a backend's pauses are recorded, if it is not the model's.
+    pub(crate) fn health_name(self) -> Option<&'static str> {
+        let only_counts = self.endpoint().is_some_and(Endpoint::only_counts);
+        (self == Self::Realtime).then_some(REALTIME).or(only_counts.then_some(COUNTING))
     }
 
     pub(crate) const fn passes(self, step: Step) -> bool {

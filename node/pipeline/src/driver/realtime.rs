@@ -20,18 +20,19 @@ use tollgate_telemetry::timing::OutputTiming;
 use super::attempts::{self, Exchange};
 use super::{Admitted, Authorized, State, token_count};
 use crate::billing::{Admission, AttemptState};
-use crate::call::kind::Kind;
+use crate::call::kind::{Kind, REALTIME};
 use crate::call::response::ClientLink;
 use crate::call::{Call, CallContent, Ingress};
 use crate::gateway::Gateway;
 use crate::jobs::unreserved::Payer;
 use crate::objects::scope::Scope;
+use crate::pools::Permit;
 use crate::refusal::Refusal;
 use crate::retry::{Cause, Next};
 use crate::send::account::AccountClient;
 use crate::send::error::AttemptError;
 use crate::send::failover::Failover;
-use crate::send::websocket::{ProviderSocket, REALTIME};
+use crate::send::websocket::ProviderSocket;
 use crate::settle::SettlementGuard;
 use crate::{admit, objects};
 
@@ -58,6 +59,9 @@ pub struct RealtimeLink {
     backend_model: String,
     backend: ResourceName,
     socket: ProviderSocket,
+    /// The socket's buffers. Each stays as large as the longest message that it has held.
+    read_buffer: Permit,
+    write_buffer: Permit,
 }
 
 /// Shows that a client's event has passed the driver. Sending one needs it.
@@ -114,6 +118,8 @@ impl Authorized {
             backend: candidate.backend.name.clone(),
             backend_model,
             socket,
+            read_buffer: state.call.memory.sibling(),
+            write_buffer: state.call.memory.sibling(),
             latest: Self(state),
         })
     }
@@ -124,21 +130,29 @@ impl Exchange for Handshake<'_> {
 
     async fn send(&mut self, failover: &Failover<'_>) -> Result<ProviderSocket, AttemptError> {
         let (State { gateway, call, plan, .. }, index) = (self.state, failover.index);
+        let (rule, candidate) = (&plan.rule, &plan.rule.candidates[index]);
+        let keys = plan.config.upstream(candidate).and_then(|upstream| upstream.auth.keys.as_ref());
         let open = async {
             admit::switch_candidate(self.admission, self.state.routed(), index, token_count::count_input)
                 .await?;
             self.context.begin_attempt(&plan.rule, index, &call.peek.model);
-            let candidate = &plan.rule.candidates[index];
             let model = candidate.model(&call.peek.model);
             let path = objects::api(&candidate.backend).realtime_path(&model, self.protocol);
-            let keys = plan.config.upstream(candidate).and_then(|upstream| upstream.auth.keys.as_ref());
             let key = keys
                 .and_then(|keys| keys.choose(REALTIME, gateway.elapsed_ms()))
                 .map_or(0, |key| key.number());
             let account = AccountClient::new(gateway, plan, call, index, key);
-            account.open_websocket(&path.map_err(Refusal::Untranslatable)?).await
+            let remaining =
+                rule.request_timeout.map(|timeout| timeout.saturating_sub(self.context.started.elapsed()));
+            let timeout = remaining.into_iter().chain(rule.attempt_timeout).min();
+            account.open_websocket(&path.map_err(Refusal::Untranslatable)?, timeout).await
         };
-        open.await.map_err(|refusal| AttemptError::new(refusal, Cause::Backend))
+        open.await.map_err(|refusal| {
+let is_about_key = matches!(refusal, Refusal::CredentialRejected { .. })
+|| matches!(&refusal, Refusal::Upstream { status, .. } if matches!(status.as_u16(), 402 | 429));
+let has_other_key = keys.is_some_and(|keys| keys.has_multiple() && !keys.all_paused(REALTIME, gateway.elapsed_ms()));
+AttemptError::new(refusal, if is_about_key && has_other_key { Cause::Key } else { Cause::Backend })
+})
     }
 
     /// A handshake has no body that could be changed.
@@ -239,7 +253,9 @@ impl RealtimeLink {
 
     /// The provider's next message. Cancel safe.
     pub async fn next(&mut self) -> Result<Message, LinkLost> {
-        self.socket.stream.next().await.and_then(Result::ok).ok_or(LinkLost)
+        let message = self.socket.stream.next().await.and_then(Result::ok).ok_or(LinkLost)?;
+        self.read_buffer.grow_anyway(message.len().saturating_sub(self.read_buffer.amount()));
+        Ok(message)
     }
 
     pub async fn close(&mut self) {
@@ -247,6 +263,7 @@ impl RealtimeLink {
     }
 
     async fn write(&mut self, event: String) -> Result<(), LinkLost> {
+        self.write_buffer.grow_anyway(event.len().saturating_sub(self.write_buffer.amount()));
         let sent = timeout(WRITE_TIMEOUT, self.socket.stream.send(Message::text(event))).await;
         if matches!(sent, Ok(Ok(()))) { Ok(()) } else { Err(LinkLost) }
     }

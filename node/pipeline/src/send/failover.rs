@@ -72,7 +72,7 @@ impl<'a> Failover<'a> {
     }
 
     fn choose(&self, tried: &[bool]) -> Option<usize> {
-        choice::choose(self.routed.gateway, self.routed.plan, &self.routed.call.peek.model, tried)
+        choice::choose(self.routed.gateway, self.routed.plan, self.routed.call, tried)
     }
 
     fn max_retries(&self) -> Option<u32> {

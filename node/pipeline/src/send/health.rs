@@ -13,17 +13,14 @@ use tollgate_upstream::keys::KeyGuard;
 use super::auth::UpstreamCall;
 use super::error::{AttemptError, AttemptProgress};
 use super::{Attempt, milliseconds};
+use crate::call::kind::Kind;
 use crate::headers;
 use crate::retry::Cause;
 
 /// How long a model is avoided after a 429 without `Retry-After`.
-const DEFAULT_PAUSE: Duration = Duration::from_secs(1);
+pub(super) const DEFAULT_PAUSE: Duration = Duration::from_secs(1);
 /// How long a model is avoided after an account limit at a backend that has no API key to pause.
 const KEYLESS_ACCOUNT_PAUSE: Duration = Duration::from_mins(1);
-
-/// Token counting has rate limits and permissions of its own, so its failures are recorded under this name instead of
-/// the model's. <https://docs.anthropic.com/en/docs/build-with-claude/token-counting#pricing-and-rate-limits>
-const COUNTING: &str = "token counting";
 
 /// Whether an error status concerns only this request. OpenAI returns 401 for an endpoint that a restricted key lacks,
 /// and 429 for one request that is larger than the whole rate limit.
@@ -36,7 +33,7 @@ pub(crate) fn is_own_fault(status: StatusCode, body: &[u8]) -> bool {
 impl Attempt<'_> {
     /// The name under which pauses and overloads are recorded.
     pub(crate) fn health_name(&self) -> &str {
-        if self.endpoint.only_counts() { COUNTING } else { &self.model }
+        Kind::Model(self.endpoint).health_name().unwrap_or(&self.model)
     }
 
     /// Whether the call uses a provider account of the client's, whose limits say nothing about the gateway's.
@@ -163,7 +160,7 @@ impl Attempt<'_> {
     pub(crate) fn record_failure(&self, breaker: &Breaker) -> Cause {
         // A backend whose token counting fails may still serve model calls.
         if !self.endpoint.only_counts() {
-            breaker.record_failure(self.gateway.elapsed_ms());
+            breaker.record_failure_of(self.plan.caller.id(), self.gateway.elapsed_ms());
         }
         Cause::Transient
     }

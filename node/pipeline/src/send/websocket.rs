@@ -9,19 +9,21 @@ use tokio_tungstenite::tungstenite::Error;
 use tokio_tungstenite::tungstenite::client::IntoClientRequest as _;
 use tokio_tungstenite::tungstenite::protocol::WebSocketConfig;
 use tokio_tungstenite::{WebSocketStream, client_async_with_config};
+use tollgate_api::error::ApiError;
 use tollgate_crds::Backend;
 use tollgate_upstream::connect::{Connector, Stream, TransportConfig};
 use tollgate_upstream::keys::KeyGuard;
+use tollgate_upstream::retry::parse_retry_after;
 use tower_service::Service as _;
 
 use super::account::AccountClient;
 use super::auth::{self, Credential};
-use super::with_timeout;
+use super::health::DEFAULT_PAUSE;
+use super::{milliseconds, with_timeout};
+use crate::call::kind::REALTIME;
 use crate::headers::hop;
 use crate::refusal::Refusal;
 
-/// The name under which keys are paused for the Realtime API.
-pub(crate) const REALTIME: &str = "realtime";
 const HANDSHAKE_TIMEOUT: Duration = Duration::from_secs(15);
 const MAX_MESSAGE_BYTES: usize = 16 * 1024 * 1024;
 const READ_BUFFER_BYTES: usize = 16 * 1024;
@@ -34,9 +36,14 @@ pub(crate) struct ProviderSocket {
 }
 
 impl AccountClient {
-    /// Connects to `path`, which includes the query.
-    pub(crate) async fn open_websocket(&self, path: &str) -> Result<ProviderSocket, Refusal> {
+    /// Connects to `path`, which includes the query. `timeout` is the rule's.
+    pub(crate) async fn open_websocket(
+        &self,
+        path: &str,
+        timeout: Option<Duration>,
+    ) -> Result<ProviderSocket, Refusal> {
         let backend = &self.candidate().backend;
+        let timeout = timeout.map_or(HANDSHAKE_TIMEOUT, |timeout| timeout.min(HANDSHAKE_TIMEOUT));
         let (upstream, _, mut head) = self.begin(Method::GET, path)?;
         head.headers_mut().remove(header::CONTENT_TYPE);
         let credential = self.authenticate(upstream, &mut head, Some(&Bytes::new().into())).await?;
@@ -50,16 +57,14 @@ impl AccountClient {
         let handshake =
             async { client_async_with_config(request, connect(backend, uri).await?, Some(config)).await };
         // A backend may serve HTTP but no WebSocket, so a failure does not count against the circuit breaker.
-        let refusal = match with_timeout(Some(HANDSHAKE_TIMEOUT), handshake).await {
+        let refusal = match with_timeout(Some(timeout), handshake).await {
             Some(Ok((stream, _))) => return Ok(ProviderSocket { stream, _key: credential.into_key() }),
             Some(Err(Error::Http(response))) => self.refused_handshake(*response, &credential),
             Some(Err(error)) => {
                 tracing::debug!(backend = %backend.name, %error, "WebSocket handshake failed");
                 self.unreachable("the connection failed")
             }
-            None => {
-                Refusal::UpstreamTimeout { backend: backend.name.to_string(), timeout: HANDSHAKE_TIMEOUT }
-            }
+            None => Refusal::UpstreamTimeout { backend: backend.name.to_string(), timeout },
         };
         Err(refusal)
     }
@@ -70,8 +75,8 @@ impl AccountClient {
         credential: &Credential,
     ) -> Refusal {
         let status = response.status();
+        credential.key().inspect(|key| pause(key, &response, self.gateway.elapsed_ms()));
         if status == StatusCode::UNAUTHORIZED && credential.is_gateway_owned() {
-            credential.key().inspect(|key| auth::pause_for_api(key, REALTIME, self.gateway.elapsed_ms()));
             Refusal::CredentialRejected { backend: self.candidate().backend.name.to_string() }
         } else if status.is_client_error() || status.is_server_error() {
             let headers = Box::new(hop::error_headers(response.headers()));
@@ -84,6 +89,19 @@ impl AccountClient {
         } else {
             self.invalid(&format!("status {status} instead of a WebSocket handshake"))
         }
+    }
+}
+
+/// Avoids a key that the backend has refused, for the Realtime API. A lack of credit concerns all APIs.
+fn pause(key: &KeyGuard, response: &http::Response<Option<Vec<u8>>>, now_ms: u64) {
+    let (status, body) = (response.status(), response.body().as_deref().unwrap_or_default());
+    if status.is_client_error() && ApiError::from_response(status, body).is_account_limit() {
+        key.record_account_limit(now_ms);
+    } else if matches!(status, StatusCode::UNAUTHORIZED | StatusCode::PAYMENT_REQUIRED) {
+        auth::pause_for_api(key, REALTIME, now_ms);
+    } else if status == StatusCode::TOO_MANY_REQUESTS {
+        let pause = parse_retry_after(response.headers()).unwrap_or(DEFAULT_PAUSE);
+        key.record_rate_limit(REALTIME, now_ms, milliseconds(pause));
     }
 }
 
