@@ -18,7 +18,7 @@ pub(crate) struct ExtAuthSpec {
     #[serde(default)]
     #[schemars(length(max = 64))]
     pub(crate) headers_to_ext_auth: Vec<HeaderName>,
-    /// Also sends the request body. Supported for model requests.
+    /// Also sends the request body.
     pub(crate) body_to_ext_auth: Option<ExtAuthBody>,
     /// The timeout of a check. Defaults to 10s.
     pub(crate) timeout: Option<GatewayDuration>,

@@ -4075,7 +4075,7 @@ spec:
                     description: "External authorization, in Envoy Gateway's format."
                     properties:
                       bodyToExtAuth:
-                        description: Also sends the request body. Supported for model requests.
+                        description: Also sends the request body.
                         properties:
                           maxRequestBytes:
                             description: A request with a larger body is refused with status 413.
@@ -6169,7 +6169,7 @@ spec:
                     description: "External authorization, in Envoy Gateway's format."
                     properties:
                       bodyToExtAuth:
-                        description: Also sends the request body. Supported for model requests.
+                        description: Also sends the request body.
                         properties:
                           maxRequestBytes:
                             description: A request with a larger body is refused with status 413.
