@@ -291,7 +291,7 @@ async fn a_gemini_batch_that_is_too_large_to_read_is_charged_its_reservation() {
         &key("google", KeyKind::OpenAi, "g"),
         &route("more", "", &rule("gemini", "{name: google}", "")),
     ];
-    let arguments = &["--max-body", "65536", "--body-memory", "65536"];
+    let arguments = &["--max-body", "86016", "--body-memory", "86016"];
     let gateway = Gateway::with(Settings {
         manifest: &manifest.map(String::as_str).concat(),
         arguments,
