@@ -59,7 +59,6 @@ pub mod price;
 pub mod response;
 pub mod searches;
 pub mod selector;
-pub mod slots;
 pub mod spend_history;
 #[cfg(test)]
 mod test_rng;
@@ -72,5 +71,4 @@ pub mod wire;
 
 pub use ledger::rows::{Row, RowKey, Rows};
 pub use ledger::{Ledger, command::Command, outcome::Outcome};
-pub use slots::{Refused, Slot, Slots};
 pub use usage::{Certainty, Usage};
