@@ -339,10 +339,12 @@ impl Metrics {
         let current = self.instruments.load_full();
         let evidence = if rule.models.contains(&context.original_model) {
             Evidence::Route
-        } else if !labels.failed && labels.response_model.starts_with(labels.request_model) {
+        } else if labels.failed {
+            Evidence::None
+        } else if labels.response_model.starts_with(labels.request_model) {
             Evidence::Response
         } else {
-            Evidence::None
+            Evidence::Success
         };
         let consumer =
             context.consumer.as_ref().and_then(Consumer::authenticated).map(|known| &*known.full_name);

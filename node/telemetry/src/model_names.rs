@@ -5,16 +5,19 @@ use tollgate_identity::share::is_fair_share;
 
 /// The max number of label sets with a model's name.
 const MAX_LABEL_SETS: usize = 2_000;
-/// The max number of names that no route lists and no response has repeated.
+/// The max number of names that no route lists and no response has repeated. Names that were served have this limit, and
+/// so do names that failed, so that typos leave room for real models.
 const MAX_UNKNOWN_MODELS: usize = 100;
 
-/// What shows that a model exists. Success does not, because some servers answer to any name.
+/// What shows that a model exists.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Evidence {
     /// A route lists the name.
     Route,
     /// The response names the model, perhaps with a date.
     Response,
+    /// The request was served. Some servers answer to any name.
+    Success,
     None,
 }
 
@@ -22,7 +25,8 @@ pub(crate) enum Evidence {
 #[derive(Default)]
 pub(crate) struct ModelNames {
     known: HashSet<String>,
-    unknown: HashSet<String>,
+    /// The names that failed, and those that were served.
+    unknown: [HashSet<String>; 2],
     label_sets: usize,
     added_by: HashMap<String, Added>,
 }
@@ -31,31 +35,37 @@ pub(crate) struct ModelNames {
 #[derive(Clone, Copy, Default)]
 struct Added {
     label_sets: usize,
-    unknown: usize,
+    unknown: [usize; 2],
 }
 
 impl ModelNames {
     /// Whether a new label set may have the name `model`. If so, it is counted.
     pub(crate) fn allow(&mut self, model: &str, evidence: Evidence, consumer: Option<&str>) -> bool {
         let consumer = consumer.filter(|_| evidence != Evidence::Route);
-        let is_new =
-            evidence == Evidence::None && !self.known.contains(model) && !self.unknown.contains(model);
-        let added = consumer.and_then(|name| self.added_by.get(name).copied()).unwrap_or_default();
+        let (is_known, class) = (
+            matches!(evidence, Evidence::Route | Evidence::Response),
+            usize::from(evidence == Evidence::Success),
+        );
+        let is_new = !is_known
+            && !self.known.contains(model)
+            && !self.unknown.iter().any(|names| names.contains(model));
+        let mut added = consumer.and_then(|name| self.added_by.get(name).copied()).unwrap_or_default();
         let has_room = |held: usize, used: usize, limit: usize| {
             used < limit && (held == 0 || is_fair_share(held + 1, limit - used - 1))
         };
         if !has_room(added.label_sets, self.label_sets, MAX_LABEL_SETS)
-            || (is_new && !has_room(added.unknown, self.unknown.len(), MAX_UNKNOWN_MODELS))
+            || (is_new && !has_room(added.unknown[class], self.unknown[class].len(), MAX_UNKNOWN_MODELS))
         {
             return false;
         }
         self.label_sets += 1;
         if is_new {
-            self.unknown.insert(model.to_owned());
-        } else if evidence != Evidence::None {
+            self.unknown[class].insert(model.to_owned());
+            added.unknown[class] += 1;
+        } else if is_known {
             self.known.insert(model.to_owned());
         }
-        let added = Added { label_sets: added.label_sets + 1, unknown: added.unknown + usize::from(is_new) };
+        added.label_sets += 1;
         self.added_by.extend(consumer.map(|name| (name.to_owned(), added)));
         true
     }
@@ -74,7 +84,8 @@ mod tests {
             (Some("a"), Evidence::None,     87,     "7/8 of the unknown names"),
             (Some("b"), Evidence::None,     11,     "7/8 of the rest"),
             (None,      Evidence::None,     2,      "anonymous clients may use them up"),
-            (Some("a"), Evidence::Response, 1_651,  "a server that repeats any name"),
+            (Some("a"), Evidence::Success,  87,     "names that failed leave room for those that are served"),
+            (Some("a"), Evidence::Response, 1_564,  "a server that repeats any name"),
             (Some("a"), Evidence::Route,    249,    "the operator chose these names"),
         ];
         for (row, (consumer, evidence, labeled, why)) in rows.into_iter().enumerate() {
