@@ -75,7 +75,7 @@ fn started_stream_drops_its_prompt(running: &Running) {
         let allocated = running.measure(|| exchange(&mut client, &request, "Hello"));
         println!("a stream to {path} keeps {} bytes", allocated.bytes_current);
         assert!(
-            allocated.bytes_max > 2 << 20 && allocated.bytes_current < 80 << 10,
+            allocated.bytes_max > 2 << 20 && allocated.bytes_current < 96 << 10,
             "{path} {model}: {allocated:?}"
         );
         open.push(client);

@@ -56,7 +56,7 @@ impl Rest {
             while let Some(chunk) = next {
                 self.check_size(buffer.len() + chunk.len())?;
                 buffer.extend_from_slice(&chunk);
-                drop(chunk); // The connection can then reuse its read buffer.
+                // `chunk` lives on, so that hyper replaces its read buffer instead of keeping one that is resident.
                 next = self.next_chunk(call).await?;
             }
             call.memory.grow_anyway(buffer.len().min(READ_BUFFER_BYTES));
