@@ -20,6 +20,8 @@ pub struct History {
     pub requests: Vec<Request>,
     /// The number of batches that nodes accepted.
     pub batches: u64,
+    /// The number of attempts to upload the input file of a batch.
+    pub uploads: u64,
     /// Each attempt to change the scarce budget's limit. The first element is the initial limit.
     pub changes: Vec<LimitChange>,
     /// Each attempt to disable or enable the guest key (an API key that is periodically revoked) or the swing budget.

@@ -69,13 +69,15 @@ pub(super) async fn run(testbed: &Testbed, plan: &Plan) -> Result<History, Strin
         leaders.join_all(),
         reads.join_all(),
     );
+    let batches = batches.await.map_err(|error| error.to_string())?;
     let mut history = History {
         nodes: testbed.nodes,
         began_ms: u64::try_from(began_ms).unwrap_or(0),
         lasted_ms: run.end_ms,
         faults: faults?,
         requests: requests.into_iter().flatten().collect(),
-        batches: batches.await.map_err(|error| error.to_string())?,
+        batches: batches.accepted,
+        uploads: batches.uploads,
         changes,
         switches: keys.into_iter().chain(limits).collect(),
         probes: probes.into_iter().flatten().collect(),

@@ -22,14 +22,24 @@ pub(in crate::real) const fn limit(run_ms: u64) -> u64 {
     500 + run_ms / 30
 }
 
-/// Returns the number of batches that nodes accepted.
-pub(in crate::real) async fn create_all(run: Run) -> u64 {
-    let mut accepted = 0;
+/// What the client has done.
+#[derive(Default)]
+pub(in crate::real) struct Counts {
+    /// The input files that it tried to upload.
+    pub(in crate::real) uploads: u64,
+    /// The batches that nodes accepted.
+    pub(in crate::real) accepted: u64,
+}
+
+/// Creates batches until the run ends.
+pub(in crate::real) async fn create_all(run: Run) -> Counts {
+    let mut counts = Counts::default();
     for node in (0..run.nodes).cycle().take_while(|_| run.is_active()) {
-        accepted += u64::from(create(node).await.is_some());
+        counts.uploads += 1;
+        counts.accepted += u64::from(create(node).await.is_some());
         sleep(INTERVAL).await;
     }
-    accepted
+    counts
 }
 
 async fn create(node: usize) -> Option<()> {

@@ -5,6 +5,7 @@
 //! - A node that is killed after admitting a request cannot know whether it sent it. The ledger may have such a request
 //!   as `unknown`, although the provider never saw it.
 //! - If some responses were incomplete, the ledger has at least the complete responses, and no request twice.
+//! - An upload has no model and no tokens, and is in the ledger at most once.
 //! - Requests that a node served in the seconds before it lost data may be missing.
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -31,7 +32,12 @@ pub fn check(history: &History) -> Vec<String> {
     let mut violations = Vec::new();
     let unseen = history.ledger.iter().filter(|(model, _)| !history.truth.contains_key(*model));
     for (model, recorded) in unseen.filter(|(model, _)| *model != batches::MODEL) {
-        if recorded.requests > max_unsent(model, recorded) {
+        let is_too_much = if model.is_empty() {
+            recorded.requests > history.uploads || recorded.tokens > 0
+        } else {
+            recorded.requests > max_unsent(model, recorded)
+        };
+        if is_too_much {
             violations.push(format!("{model}: in the ledger but unknown to the provider: {recorded:?}"));
         }
     }
@@ -113,6 +119,15 @@ mod tests {
                 ..History::default()
             };
             assert_eq!(check(&history).is_empty(), is_true, "stops: {stops}, {ledger:?}");
+        }
+    }
+
+    #[test]
+    fn an_upload_is_recorded_at_most_once_and_without_tokens() {
+        for (requests, tokens, is_true) in [(2, 0, true), (3, 0, false), (2, 1, false)] {
+            let ledger = [(String::new(), LedgerUsage { requests, tokens, ..LedgerUsage::default() })].into();
+            let history = History { uploads: 2, ledger, ..History::default() };
+            assert_eq!(check(&history).is_empty(), is_true, "{requests} requests, {tokens} tokens");
         }
     }
 
