@@ -113,7 +113,8 @@ pub struct RequestBody {
 impl Route {
     /// The response schemas come from the handler's return type.
     pub(super) fn new<R: Reply + 'static, F: Future<Output = R> + Send + 'static>(
-        (method, path): (Method, &'static str),
+        method: Method,
+        path: &'static str,
         access: Access,
         handler: fn(Call) -> F,
         summary: &'static str,

@@ -20,66 +20,66 @@ pub(super) static ROUTES: LazyLock<Vec<Route>> = LazyLock::new(|| {
 #[rustfmt::skip]
 fn node() -> Vec<Route> {
     vec![
-        Route::new((Method::GET, "/"), AllRoles, openapi::index, "List the operations. Browsers get the dashboard, which needs no token."),
-        Route::new((Method::GET, "/openapi.json"), AllRoles, openapi::document, "Get the OpenAPI document of this API."),
-        Route::new((Method::GET, "/healthz"), Public, status::healthy, "Liveness probe. Returns 503 if the node needs a restart.")
+        Route::new(Method::GET, "/", AllRoles, openapi::index, "List the operations. Browsers get the dashboard, which needs no token."),
+        Route::new(Method::GET, "/openapi.json", AllRoles, openapi::document, "Get the OpenAPI document of this API."),
+        Route::new(Method::GET, "/healthz", Public, status::healthy, "Liveness probe. Returns 503 if the node needs a restart.")
             .kind(Kind::Probe),
-        Route::new((Method::GET, "/readyz"), Public, status::ready, "Readiness probe. Returns 503 if the node cannot admit requests.")
+        Route::new(Method::GET, "/readyz", Public, status::ready, "Readiness probe. Returns 503 if the node cannot admit requests.")
             .kind(Kind::Probe),
-        Route::new((Method::GET, "/metrics"), Readers, status::metrics, "Get the Prometheus metrics."),
-        Route::new((Method::GET, "/v1/status"), Readers, status::status, "Get the version, configuration problems, backend health and cluster state."),
+        Route::new(Method::GET, "/metrics", Readers, status::metrics, "Get the Prometheus metrics."),
+        Route::new(Method::GET, "/v1/status", Readers, status::status, "Get the version, configuration problems, backend health and cluster state."),
     ]
 }
 
 #[rustfmt::skip]
 fn authentication() -> Vec<Route> {
     vec![
-        Route::new((Method::GET, "/auth/config"), Public, sign_in::browser::config, "Get the URL at which browsers sign in.")
+        Route::new(Method::GET, "/auth/config", Public, sign_in::browser::config, "Get the URL at which browsers sign in.")
             .kind(Kind::Probe),
-        Route::new((Method::GET, sign_in::browser::LOGIN_PATH), Public, sign_in::browser::login, "Redirect a browser to the OpenID provider.")
+        Route::new(Method::GET, sign_in::browser::LOGIN_PATH, Public, sign_in::browser::login, "Redirect a browser to the OpenID provider.")
             .kind(Kind::SignIn).query(sign_in::browser::LOGIN_PARAMETERS),
-        Route::new((Method::GET, sign_in::CALLBACK_PATH), Public, sign_in::browser::callback, "Receive the OpenID provider's response.")
+        Route::new(Method::GET, sign_in::CALLBACK_PATH, Public, sign_in::browser::callback, "Receive the OpenID provider's response.")
             .kind(Kind::SignIn),
-        Route::new((Method::POST, "/auth/logout"), Public, sign_in::browser::logout, "Remove the session cookie.")
+        Route::new(Method::POST, "/auth/logout", Public, sign_in::browser::logout, "Remove the session cookie.")
             .kind(Kind::Probe),
-        Route::new((Method::POST, "/auth/start"), Public, sign_in::cli::start, "Begin a sign-in of the CLI.")
+        Route::new(Method::POST, "/auth/start", Public, sign_in::cli::start, "Begin a sign-in of the CLI.")
             .kind(Kind::SignIn).body([Content::of::<sign_in::cli::StartRequest>(JSON)]),
-        Route::new((Method::POST, "/auth/token"), Public, sign_in::cli::token, "Finish a sign-in of the CLI, or refresh its tokens.")
+        Route::new(Method::POST, "/auth/token", Public, sign_in::cli::token, "Finish a sign-in of the CLI, or refresh its tokens.")
             .kind(Kind::SignIn).body([Content::of::<sign_in::cli::TokenRequest>(JSON)]),
-        Route::new((Method::GET, "/v1/me"), AllRoles, principal::me, "Get the caller's role and scope."),
-        Route::new((Method::GET, "/v1/tokens"), AllRoles, tokens::list, "List the tokens that have a role."),
-        Route::new((Method::POST, "/v1/tokens"), Writers, tokens::create, "Create a token that has a role.")
+        Route::new(Method::GET, "/v1/me", AllRoles, principal::me, "Get the caller's role and scope."),
+        Route::new(Method::GET, "/v1/tokens", AllRoles, tokens::list, "List the tokens that have a role."),
+        Route::new(Method::POST, "/v1/tokens", Writers, tokens::create, "Create a token that has a role.")
             .body([Content::of::<tokens::TokenSpec>(JSON)]),
-        Route::new((Method::DELETE, "/v1/tokens/{name}"), Writers, tokens::delete, "Delete a token."),
+        Route::new(Method::DELETE, "/v1/tokens/{name}", Writers, tokens::delete, "Delete a token."),
     ]
 }
 
 #[rustfmt::skip]
 fn usage() -> Vec<Route> {
     vec![
-        Route::new((Method::GET, "/v1/ledger"), AllRoles, spending::ledger, "Query usage and cost.")
+        Route::new(Method::GET, "/v1/ledger", AllRoles, spending::ledger, "Query usage and cost.")
             .kind(Kind::LedgerQuery).query(spending::parameters()),
-        Route::new((Method::POST, pseudonymize::PATH), Admins, pseudonymize::pseudonymize, "Replace a person's names in the ledger and in incidents.")
+        Route::new(Method::POST, pseudonymize::PATH, Admins, pseudonymize::pseudonymize, "Replace a person's names in the ledger and in incidents.")
             .kind(Kind::LedgerQuery).body([Content::of::<pseudonymize::PseudonymizeRequest>(JSON)]),
-        Route::new((Method::GET, "/v1/volumes"), Readers, volumes::list, "List the files that hold older ledger rows."),
-        Route::new((Method::POST, "/v1/volumes/close"), Admins, volumes::close, "Write all current ledger rows to a volume.")
+        Route::new(Method::GET, "/v1/volumes", Readers, volumes::list, "List the files that hold older ledger rows."),
+        Route::new(Method::POST, "/v1/volumes/close", Admins, volumes::close, "Write all current ledger rows to a volume.")
             .audited(),
-        Route::new((Method::POST, "/v1/volumes/retention"), Admins, retention::set, "Set how long the cluster keeps volumes.")
+        Route::new(Method::POST, "/v1/volumes/retention", Admins, retention::set, "Set how long the cluster keeps volumes.")
             .body([Content::of::<retention::RetentionChange>(JSON)]),
-        Route::new((Method::GET, "/v1/incidents"), AllRoles, incidents::list, "Search all nodes for refused, interrupted and failed-over requests.")
+        Route::new(Method::GET, "/v1/incidents", AllRoles, incidents::list, "Search all nodes for refused, interrupted and failed-over requests.")
             .query(incidents::parameters()),
-        Route::new((Method::GET, "/v1/refusals"), AllRoles, refusals::list, "List the latest refused and budget-truncated requests of all nodes.")
+        Route::new(Method::GET, "/v1/refusals", AllRoles, refusals::list, "List the latest refused and budget-truncated requests of all nodes.")
             .query(refusals::PARAMETERS),
-        Route::new((Method::POST, "/v1/explain"), Readers, explain::explain, "Show the route and budgets of a model request without sending it.")
+        Route::new(Method::POST, "/v1/explain", Readers, explain::explain, "Show the route and budgets of a model request without sending it.")
             .body([Content::of::<explain::ExplainRequest>(JSON)]),
-        Route::new((Method::GET, "/v1/budgets"), AllRoles, budgets::list, "List the budgets and their balances."),
-        Route::new((Method::GET, "/v1/budgets/forecast"), AllRoles, forecast::list, "Forecast when buckets run out, most used first.")
+        Route::new(Method::GET, "/v1/budgets", AllRoles, budgets::list, "List the budgets and their balances."),
+        Route::new(Method::GET, "/v1/budgets/forecast", AllRoles, forecast::list, "Forecast when buckets run out, most used first.")
             .query(forecast::parameters()),
-        Route::new((Method::POST, adjustments::GIVE_PATH), Managers, adjustments::adjust, "Add an amount to a budget for the current window.")
+        Route::new(Method::POST, adjustments::GIVE_PATH, Managers, adjustments::adjust, "Add an amount to a budget for the current window.")
             .body([Content::of::<adjustments::AdjustmentRequest>(JSON)]),
-        Route::new((Method::POST, "/v1/budgets/reset"), Admins, adjustments::adjust, "Restore a budget to its full amount.")
+        Route::new(Method::POST, "/v1/budgets/reset", Admins, adjustments::adjust, "Restore a budget to its full amount.")
             .body([Content::of::<adjustments::AdjustmentRequest>(JSON)]),
-        Route::new((Method::GET, "/v1/budgets/log"), AllRoles, adjustments::log, "List the manual budget adjustments, oldest first."),
+        Route::new(Method::GET, "/v1/budgets/log", AllRoles, adjustments::log, "List the manual budget adjustments, oldest first."),
     ]
 }
 
@@ -87,25 +87,25 @@ fn usage() -> Vec<Route> {
 fn configuration() -> Vec<Route> {
     let (all, namespaced, unnamespaced) = (resources::PATH, "/v1/resources/{kind}/{namespace}/{name}", "/v1/resources/{kind}/{name}");
     vec![
-        Route::new((Method::GET, all), Readers, resources::list, "List the resources and their problems.")
+        Route::new(Method::GET, all, Readers, resources::list, "List the resources and their problems.")
             .query(resources::LIST_PARAMETERS),
-        Route::new((Method::PUT, all), Admins, resources::put, "Create or replace resources atomically.")
+        Route::new(Method::PUT, all, Admins, resources::put, "Create or replace resources atomically.")
             .query(resources::CHANGE_PARAMETERS).body(resources::manifests()),
-        Route::new((Method::POST, all), Admins, resources::put, "The same as PUT.")
+        Route::new(Method::POST, all, Admins, resources::put, "The same as PUT.")
             .query(resources::CHANGE_PARAMETERS).body(resources::manifests()),
-        Route::new((Method::DELETE, all), Admins, resources::delete_listed, "Delete the resources in the request body atomically.")
+        Route::new(Method::DELETE, all, Admins, resources::delete_listed, "Delete the resources in the request body atomically.")
             .query(resources::CHANGE_PARAMETERS).body(resources::manifests()),
-        Route::new((Method::GET, namespaced), Readers, resources::get, "Get a resource."),
-        Route::new((Method::DELETE, namespaced), Admins, resources::delete_one, "Delete a resource.")
+        Route::new(Method::GET, namespaced, Readers, resources::get, "Get a resource."),
+        Route::new(Method::DELETE, namespaced, Admins, resources::delete_one, "Delete a resource.")
             .query(resources::CHANGE_PARAMETERS),
-        Route::new((Method::GET, unnamespaced), Readers, resources::get, "Get a resource that has no namespace."),
-        Route::new((Method::DELETE, unnamespaced), Admins, resources::delete_one, "Delete a resource that has no namespace.")
+        Route::new(Method::GET, unnamespaced, Readers, resources::get, "Get a resource that has no namespace."),
+        Route::new(Method::DELETE, unnamespaced, Admins, resources::delete_one, "Delete a resource that has no namespace.")
             .query(resources::CHANGE_PARAMETERS),
-        Route::new((Method::GET, "/v1/keys"), AllRoles, keys::list, "List the API keys of consumers.")
+        Route::new(Method::GET, "/v1/keys", AllRoles, keys::list, "List the API keys of consumers.")
             .query(listing::parameters()),
-        Route::new((Method::POST, "/v1/keys"), Writers, keys::edit, "Add, expire or remove an API key of a consumer.")
+        Route::new(Method::POST, "/v1/keys", Writers, keys::edit, "Add, expire or remove an API key of a consumer.")
             .body([Content::of::<keys::KeyChange>(JSON)]),
-        Route::new((Method::GET, "/v1/audit"), Readers, audit::list, "List the changes that operators made, newest first.")
+        Route::new(Method::GET, "/v1/audit", Readers, audit::list, "List the changes that operators made, newest first.")
             .query(audit::PARAMETERS),
     ]
 }
@@ -113,32 +113,32 @@ fn configuration() -> Vec<Route> {
 #[rustfmt::skip]
 fn cluster() -> Vec<Route> {
     vec![
-        Route::new((Method::GET, "/v1/nodes"), Readers, nodes::list, "List the nodes of the cluster."),
-        Route::new((Method::POST, "/v1/nodes/leave"), Admins, nodes::leave, "Stop this node and remove it from the cluster.")
+        Route::new(Method::GET, "/v1/nodes", Readers, nodes::list, "List the nodes of the cluster."),
+        Route::new(Method::POST, "/v1/nodes/leave", Admins, nodes::leave, "Stop this node and remove it from the cluster.")
             .audited(),
-        Route::new((Method::POST, "/v1/nodes/{id}/forget"), Admins, nodes::forget, "Remove a stopped node from the cluster.")
+        Route::new(Method::POST, "/v1/nodes/{id}/forget", Admins, nodes::forget, "Remove a stopped node from the cluster.")
             .audited(),
-        Route::new((Method::POST, "/v1/nodes/{id}/promote"), Admins, nodes::promote, "Make a node a voter.")
+        Route::new(Method::POST, "/v1/nodes/{id}/promote", Admins, nodes::promote, "Make a node a voter.")
             .audited(),
-        Route::new((Method::GET, "/v1/kubernetes"), Readers, kubernetes::list, "List the Kubernetes clusters."),
-        Route::new((Method::GET, "/v1/kubernetes/{name}/difference"), Admins, kubernetes::difference, "Show what promoting a Kubernetes cluster would change."),
-        Route::new((Method::POST, "/v1/kubernetes/{name}/promote"), Admins, kubernetes::promote, "Make a Kubernetes cluster the config cluster.")
+        Route::new(Method::GET, "/v1/kubernetes", Readers, kubernetes::list, "List the Kubernetes clusters."),
+        Route::new(Method::GET, "/v1/kubernetes/{name}/difference", Admins, kubernetes::difference, "Show what promoting a Kubernetes cluster would change."),
+        Route::new(Method::POST, "/v1/kubernetes/{name}/promote", Admins, kubernetes::promote, "Make a Kubernetes cluster the config cluster.")
             .audited(),
-        Route::new((Method::POST, "/v1/kubernetes/{name}/forget"), Admins, kubernetes::forget, "Remove a standby Kubernetes cluster and its endpoints.")
+        Route::new(Method::POST, "/v1/kubernetes/{name}/forget", Admins, kubernetes::forget, "Remove a standby Kubernetes cluster and its endpoints.")
             .audited(),
-        Route::new((Method::GET, "/v1/regions"), Readers, regions::list, "List the regions with their nodes, latency and leases."),
-        Route::new((Method::POST, "/v1/regions/release"), Admins, regions::release, "Release the amounts withheld for a lost region.")
+        Route::new(Method::GET, "/v1/regions", Readers, regions::list, "List the regions with their nodes, latency and leases."),
+        Route::new(Method::POST, "/v1/regions/release", Admins, regions::release, "Release the amounts withheld for a lost region.")
             .query(regions::RELEASE_PARAMETERS).audited(),
-        Route::new((Method::POST, regions::RECOVER_PATH), Admins, regions::recover, "Preview or perform recovery from the loss of a majority.")
+        Route::new(Method::POST, regions::RECOVER_PATH, Admins, regions::recover, "Preview or perform recovery from the loss of a majority.")
             .query(regions::RECOVER_PARAMETERS).audited(),
-        Route::new((Method::POST, "/v1/cluster/join-token"), Admins, secrets::join_token, "Rotate the join token.")
+        Route::new(Method::POST, "/v1/cluster/join-token", Admins, secrets::join_token, "Rotate the join token.")
             .query(secrets::JOIN_TOKEN_PARAMETERS).audited(),
-        Route::new((Method::POST, "/v1/cluster/gossip-key"), Admins, secrets::gossip_key, "Rotate the gossip encryption key.")
+        Route::new(Method::POST, "/v1/cluster/gossip-key", Admins, secrets::gossip_key, "Rotate the gossip encryption key.")
             .audited(),
-        Route::new((Method::POST, backup::PATH), Admins, backup::state, "Get an encrypted copy of the replicated state.")
+        Route::new(Method::POST, backup::PATH, Admins, backup::state, "Get an encrypted copy of the replicated state.")
             .kind(Kind::LedgerQuery).body([Content::of::<backup::BackupRequest>(JSON)]),
-        Route::new((Method::GET, "/v1/backup/volumes/{digest}/{part}"), Admins, backup::volume, "Get 6 MiB of a volume. The first part is 0.")
+        Route::new(Method::GET, "/v1/backup/volumes/{digest}/{part}", Admins, backup::volume, "Get 6 MiB of a volume. The first part is 0.")
             .kind(Kind::LedgerQuery),
-        Route::new((Method::POST, "/v1/snapshot"), Admins, nodes::snapshot, "Write a Raft snapshot on this node."),
+        Route::new(Method::POST, "/v1/snapshot", Admins, nodes::snapshot, "Write a Raft snapshot on this node."),
     ]
 }

@@ -137,7 +137,9 @@ async fn update_ledger(active: &ActiveConfig, member: &Member) -> bool {
         let proposal = Proposal::Quota { at: clock::stamp(), commands: chunk.to_vec() };
         match member.node.forward().write(proposal, RPC_TIMEOUT).await {
             Ok(Written { applied: Applied::Quota(outcomes), .. }) => {
-                chunk.iter().zip(&outcomes).for_each(log_outcome);
+                for (command, outcome) in chunk.iter().zip(&outcomes) {
+                    log_outcome(command, outcome);
+                }
             }
             Ok(written) => {
                 tracing::error!("the cluster rejected the budget update: {:?}", written.applied);
@@ -152,7 +154,7 @@ async fn update_ledger(active: &ActiveConfig, member: &Member) -> bool {
     true
 }
 
-fn log_outcome((command, outcome): (&Command, &Outcome)) {
+fn log_outcome(command: &Command, outcome: &Outcome) {
     let name = match command {
         Command::SetBudget(budget) => &budget.name,
         Command::Define(definition) => &definition.budget.name,

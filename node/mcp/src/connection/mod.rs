@@ -57,8 +57,8 @@ struct Connection {
     transport: Transport,
     /// The address and the credentials of the latest request.
     target: Mutex<Arc<Target>>,
-    /// The server's description of itself, and whether it is stateless. Set when the handshake ends.
-    negotiated: OnceLock<(Fields, bool)>,
+    /// Set when the handshake ends.
+    negotiated: OnceLock<Handshake>,
     mux: Mutex<Mux>,
     subscriptions: Subscriptions,
     questions: Arc<Semaphore>,
@@ -86,6 +86,13 @@ enum Closed {
     /// It was not needed any more.
     Unused,
     Failed(String),
+}
+
+/// What the handshake revealed about a server.
+struct Handshake {
+    /// The server's description of itself.
+    info: Fields,
+    is_stateless: bool,
 }
 
 impl Connection {
@@ -117,7 +124,7 @@ impl Connection {
     }
 
     fn is_stateless(&self) -> bool {
-        self.negotiated.get().is_some_and(|(_, is_stateless)| *is_stateless)
+        self.negotiated.get().is_some_and(|handshake| handshake.is_stateless)
     }
 
     fn program(&self) -> Option<&Arc<Installed>> {

@@ -8,7 +8,7 @@ use tollgate_crds::McpTransport;
 
 use super::operation::start_receiving;
 use super::pool::Slot;
-use super::{Closed, Connection, Transport, legacy_sse, process, streamable, subscriptions};
+use super::{Closed, Connection, Handshake, Transport, legacy_sse, process, streamable, subscriptions};
 use crate::session::BackendSession;
 use crate::state::McpGateway;
 use crate::transport::negotiate::{self, Negotiated};
@@ -48,17 +48,17 @@ pub(super) async fn open(
         }
         (McpTransport::Sse, _) => open_sse().await?,
         (McpTransport::Http, Some(session)) => {
-            let info = (Fields::default(), session.is_stateless());
+            let handshake = Handshake { info: Fields::default(), is_stateless: session.is_stateless() };
             let connection = create(Transport::Http(session));
-            connection.negotiated.get_or_init(|| info);
+            connection.negotiated.get_or_init(|| handshake);
             connection
         }
         (McpTransport::Http, None) => {
             let request = negotiate::initialize_request(&slot.key.capabilities);
             match negotiate::initialize(gateway, &target, &request).await {
                 Ok(Negotiated { session, info }) => {
-                    let info = (info, session.is_stateless());
-                    finish_http(create(Transport::Http(session)), info).await?
+                    let handshake = Handshake { info, is_stateless: session.is_stateless() };
+                    finish_http(create(Transport::Http(session)), handshake).await?
                 }
                 // MCP 2025-03-26, "Transports", "Backwards compatibility".
                 Err(failure @ Failure::Status(400 | 404 | 405)) => open_sse().await.map_err(|_| failure)?,
@@ -72,17 +72,17 @@ pub(super) async fn open(
     Ok(connection)
 }
 
-async fn finish_http(connection: Arc<Connection>, info: (Fields, bool)) -> Result<Arc<Connection>, Failure> {
+async fn finish_http(connection: Arc<Connection>, handshake: Handshake) -> Result<Arc<Connection>, Failure> {
     let has_session = matches!(&connection.transport, Transport::Http(session) if session.id.is_some());
     if has_session {
         let transports = Arc::clone(&connection.gateway.mcp.pool.transports);
         tokio::spawn(streamable::end_when_closed(Arc::clone(&connection), transports));
     }
-    if !info.1 {
+    if !handshake.is_stateless {
         let sent = within(SHORT_TIMEOUT, connection.write(&negotiate::initialized(), None)).await;
         sent.inspect_err(|_| connection.close(Closed::Unused))?;
     }
-    connection.negotiated.get_or_init(|| info);
+    connection.negotiated.get_or_init(|| handshake);
     // A server can send a request on this stream during a call.
     if has_session {
         start_receiving(&connection).await;
@@ -102,13 +102,13 @@ async fn handshake(
             connection.request(negotiate::initialize_request(&slot.key.capabilities), timeout).await?;
         if let Some(info) = response.result_fields() {
             within(SHORT_TIMEOUT, connection.write(&negotiate::initialized(), None)).await?;
-            return Ok::<_, Failure>((info, false));
+            return Ok::<_, Failure>(Handshake { info, is_stateless: false });
         }
         let discovered = connection.request(negotiate::discover_request(), SHORT_TIMEOUT).await.ok();
         let info = discovered.as_ref().and_then(negotiate::stateless_info);
-        Ok((info.ok_or(Failure::Rejected(response))?, true))
+        Ok(Handshake { info: info.ok_or(Failure::Rejected(response))?, is_stateless: true })
     };
-    let info = negotiate.await.inspect_err(|_| connection.close(Closed::Unused))?;
-    connection.negotiated.get_or_init(|| info);
+    let handshake = negotiate.await.inspect_err(|_| connection.close(Closed::Unused))?;
+    connection.negotiated.get_or_init(|| handshake);
     Ok(connection)
 }

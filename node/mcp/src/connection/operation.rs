@@ -147,7 +147,7 @@ async fn describe(
     events: &mpsc::Sender<Event>,
 ) -> Result<(), Failure> {
     let connection = gateway.mcp.pool.slot(spec)?.connect(gateway, spec).await?;
-    let info = connection.negotiated.get().map(|(info, _)| info.clone()).unwrap_or_default();
+    let info = connection.negotiated.get().map(|handshake| handshake.info.clone()).unwrap_or_default();
     for event in [Event::Ready(gateway.member.node.id()), Event::Info(info)] {
         let _client_may_be_gone = events.send(event).await;
     }
