@@ -35,16 +35,18 @@ pub(crate) fn start(run: &Run, starting: &StartupServer) -> Result<(Member, Opti
     let data = run.data()?;
     let is_pod = run.in_kubernetes.pod.is_some();
     if is_pod {
-        pod::archive_removed_node(&data)?;
+        pod::archive_removed_node(&data).map_err(|error| error.to_string())?;
     }
     let mut token = JoinToken::load(run.join_token.as_deref(), run.join_token_file.as_deref())?;
     let mut join = run.join.clone();
-    let secret =
-        run.join_secret.as_deref().map(|name| runtime.block_on(JoinSecret::connect(name))).transpose()?;
+    let secret = run.join_secret.as_deref().map(|name| runtime.block_on(JoinSecret::connect(name)));
+    let secret = secret.transpose().map_err(|error| error.to_string())?;
     // An existing member skips the Secret, because the API server may be down. A new node reads it before opening the
     // cluster port, so that it does not look like a running member while it waits.
     if let Some(secret) = secret.as_ref().filter(|_| !NodeIdentity::exists_in(&data)) {
-        match runtime.block_on(unless_stopped(secret.start_action(&run.join_settings())))? {
+        let action =
+            async { secret.start_action(&run.join_settings()).await.map_err(|error| error.to_string()) };
+        match runtime.block_on(unless_stopped(action))? {
             StartAction::Bootstrap => join.clear(),
             StartAction::Join(found) => token = Some(found),
         }

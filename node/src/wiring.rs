@@ -4,6 +4,7 @@
 //! settings ─▶ telemetry ─▶ cluster member ─▶ configuration ─▶ gateway ─▶ admin (its own thread) ─▶ listeners ─▶ SIGTERM ─▶ drain
 //! ```
 
+use std::error::Error;
 use std::net::SocketAddr;
 use std::os::fd::AsFd as _;
 use std::path::PathBuf;
@@ -66,7 +67,7 @@ pub(crate) fn run(settings: &Run) -> Result<ExitReason, String> {
     let outcome = runtime.block_on(async {
         let node = match Node::start(settings, listeners, Arc::clone(&member), join_secret, started) {
             Ok(node) => node,
-            Err(message) => return restart_if_disk_full(message, stop).await,
+            Err(error) => return restart_if_disk_full(error.to_string(), stop).await,
         };
         tracing::info!(ready_ms = started.elapsed().as_millis(), "ready");
         let exit_reason = tokio::select! {
@@ -115,7 +116,8 @@ struct BoundListeners {
 
 impl BoundListeners {
     fn bind(settings: &Run) -> Result<Self, String> {
-        admin::check_address(settings.admin, settings.admin_token.as_deref())?;
+        admin::check_address(settings.admin, settings.admin_token.as_deref())
+            .map_err(|error| error.to_string())?;
         let admin = std::net::TcpListener::bind(settings.admin)
             .map_err(|error| format!("--admin {}: {error}", settings.admin))?;
         Ok(Self { clients: bind("--listen", settings.listen())?, admin })
@@ -149,7 +151,7 @@ impl Node {
         member: Arc<Member>,
         join_secret: Option<JoinSecret>,
         started: Instant,
-    ) -> Result<Self, String> {
+    ) -> Result<Self, Box<dyn Error>> {
         let BoundListeners { clients: listener, admin: admin_listener } = listeners;
         let metrics = Metrics::new()?;
         metrics.install()?;
@@ -347,7 +349,7 @@ fn peer_handler(gateway: &Arc<McpGateway>, differences: DifferenceRequests) -> I
         Ok(PeerRequest::Revocation(request)) => admin::revocation::peers::respond(&config, request),
         Ok(PeerRequest::Items(query)) => items::respond(&gateway, &query),
         Ok(PeerRequest::KubernetesDifference) => {
-            serde_json::to_vec(&differences.request()).unwrap_or_default()
+            serde_json::to_vec(&differences.request().map_err(|error| error.to_string())).unwrap_or_default()
         }
         // The sender cannot parse an empty reply, and reports that this node runs another version.
         Err(_unknown) => Vec::new(),
@@ -368,7 +370,8 @@ fn config_sources(settings: &Run, background: &Spawner) -> Result<ConfigSources,
             tracing::error!(%error, "the demo model stopped");
         }
     });
-    let generated = environment::manifests(&|name| std::env::var(name).ok(), address)?;
+    let generated = environment::manifests(&|name| std::env::var(name).ok(), address)
+        .map_err(|error| error.to_string())?;
     let providers = if generated.providers.is_empty() {
         "none (no key is set)".to_owned()
     } else {

@@ -5,6 +5,8 @@
 mod delegation;
 mod new_bucket;
 
+use std::fmt::Display;
+
 use http::StatusCode;
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
@@ -101,12 +103,12 @@ pub(super) async fn adjust(Call { admin, principal, uri, body, .. }: Call) -> Js
         return Err(ApiError::bad_request("amount: required for give, not allowed for reset"));
     }
     let id = request.id.clone().unwrap_or_else(|| format!("{:016x}", rand::random::<u64>()));
-    let outcome_unknown = |reason: String| {
+    let outcome_unknown = |reason: &dyn Display| {
         ApiError::unavailable(format!(
             "the adjustment may not have been recorded; retry with the id {id}: {reason}"
         ))
     };
-    catch_up(member).await.map_err(outcome_unknown)?;
+    catch_up(member).await.map_err(|error| outcome_unknown(&error))?;
     wait_until_reconciled(&admin.gateway.config, member).await;
     let (selection, config) = (Selection::new(&admin, &principal, Vec::new()), admin.gateway.config.latest());
     let operator = Operator { principal: &principal, selection: &selection, snapshot: &config.snapshot };
@@ -116,8 +118,8 @@ pub(super) async fn adjust(Call { admin, principal, uri, body, .. }: Call) -> Js
     if !entries.is_empty() {
         let commands = entries.into_iter().map(|entry| Command::Adjust(Box::new(entry))).collect();
         let proposal = Proposal::Quota { at: clock::stamp(), commands };
-        check_applied(&write_idempotent(member, proposal).await.map_err(outcome_unknown)?)?;
-        catch_up(member).await.map_err(outcome_unknown)?;
+        check_applied(&write_idempotent(member, proposal).await.map_err(|error| outcome_unknown(&error))?)?;
+        catch_up(member).await.map_err(|error| outcome_unknown(&error))?;
         wait_until_reconciled(&admin.gateway.config, member).await;
     }
     member.node.replica().with_state(|state| {
@@ -125,7 +127,7 @@ pub(super) async fn adjust(Call { admin, principal, uri, body, .. }: Call) -> Js
         let recorded = ledger.adjustments().find(|recorded| recorded.entry.id == id);
         recorded
             .map(|recorded| Json(adjustment_record(ledger, recorded)))
-            .ok_or_else(|| outcome_unknown("entry not found in the log".to_owned()))
+            .ok_or_else(|| outcome_unknown(&"entry not found in the log"))
     })
 }
 

@@ -18,7 +18,7 @@ use tollgate_ratelimit::selector::matches;
 use tollgate_ratelimit::unit::Unit;
 
 use super::Admin;
-use super::params::{self, decoded, pairs, parse_time_ms};
+use super::params::{self, ParamError, decoded, pairs, parse_time_ms};
 use super::principal::Principal;
 use super::reply::{ApiError, Json, JsonResult};
 use super::route::{Call, Parameter, Values};
@@ -95,7 +95,7 @@ pub(super) async fn list(Call { admin, uri, .. }: Call) -> JsonResult<AuditLog> 
 }
 
 /// Retains the records that match the query, and returns the query's limit.
-fn filter(all: &mut Vec<Arc<AuditEntry>>, query: Option<&str>) -> Result<usize, String> {
+fn filter(all: &mut Vec<Arc<AuditEntry>>, query: Option<&str>) -> Result<usize, ParamError> {
     let pairs = pairs(query);
     let (now, mut limit) = (params::now(&pairs)?, DEFAULT_LIMIT);
     for (name, value) in &pairs {
@@ -110,7 +110,7 @@ fn filter(all: &mut Vec<Arc<AuditEntry>>, query: Option<&str>) -> Result<usize, 
             "limit" => limit = params::count(name, value)?,
             "time_zone" => {}
             _ => {
-                return Err(format!("expected resource, by, since, until, time_zone or limit, got `{name}`"));
+                return Err(ParamError::unknown_name(name, "resource, by, since, until, time_zone or limit"));
             }
         }
     }

@@ -89,6 +89,15 @@ struct BackendVerdict {
     then: Option<OnExhausted>,
 }
 
+/// Why a request does not name exactly one caller.
+#[derive(Debug, thiserror::Error)]
+enum CallerError {
+    #[error("no Consumer has this name")]
+    Unknown,
+    #[error("several Consumers have this {what}: add the namespace")]
+    Ambiguous { what: &'static str },
+}
+
 /// Handles `/v1/explain`.
 pub(super) async fn explain(Call { admin, body, .. }: Call) -> JsonResult<Explanation> {
     let request: ExplainRequest = body.json().await?;
@@ -97,7 +106,7 @@ pub(super) async fn explain(Call { admin, body, .. }: Call) -> JsonResult<Explan
     let mut explanation = Explanation { model: request.model.clone(), ..Explanation::default() };
     let named = match named_caller(&config.snapshot.quota.consumers, &request) {
         Ok(named) => named,
-        Err(reason) => return Ok(Json(Explanation { refused: Some(reason), ..explanation })),
+        Err(reason) => return Ok(Json(Explanation { refused: Some(reason.to_string()), ..explanation })),
     };
     let sample = sample(&request, request.key.as_deref().filter(|_| named.is_none()))?;
     let run = DryRun::of(gateway, &config, &sample, named.as_ref()).await;
@@ -138,7 +147,7 @@ fn sample(request: &ExplainRequest, secret: Option<&str>) -> Result<Sample, ApiE
 }
 
 /// The caller that the request names. `None` if it has a secret, which need not be valid, or no caller at all.
-fn named_caller(table: &ConsumerTable, request: &ExplainRequest) -> Result<Option<Named>, String> {
+fn named_caller(table: &ConsumerTable, request: &ExplainRequest) -> Result<Option<Named>, CallerError> {
     if let Some(key) = &request.key {
         if table.find(key.as_bytes(), 0) != Err(KeyRejection::Unknown) {
             return Ok(None);
@@ -148,13 +157,13 @@ fn named_caller(table: &ConsumerTable, request: &ExplainRequest) -> Result<Optio
     }
     let Some(name) = &request.consumer else { return Ok(None) };
     let found = at_most_one(table.all().iter().filter(|one| matches_name(name, &one.full_name)), "name")?;
-    Ok(Some(Named::Consumer(Arc::clone(found.ok_or("no Consumer has this name")?))))
+    Ok(Some(Named::Consumer(Arc::clone(found.ok_or(CallerError::Unknown)?))))
 }
 
-fn at_most_one<T>(mut found: impl Iterator<Item = T>, what: &str) -> Result<Option<T>, String> {
+fn at_most_one<T>(mut found: impl Iterator<Item = T>, what: &'static str) -> Result<Option<T>, CallerError> {
     match (found.next(), found.next()) {
         (first, None) => Ok(first),
-        (_, Some(_)) => Err(format!("several Consumers have this {what}: add the namespace")),
+        (_, Some(_)) => Err(CallerError::Ambiguous { what }),
     }
 }
 

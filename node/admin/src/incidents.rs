@@ -11,7 +11,7 @@ use tollgate_ledger::query::{Field, Filter};
 use tollgate_pipeline::history::History;
 use tollgate_ratelimit::time::{DAY_MS, HOUR_MS};
 
-use super::params::{self, pairs, parse_time_ms};
+use super::params::{self, ParamError, pairs, parse_time_ms};
 use super::principal::Principal;
 use super::reply::{ApiError, Json, JsonResult};
 use super::route::{Call, Parameter, Values};
@@ -156,7 +156,7 @@ impl SearchResult {
     }
 }
 
-fn parse_query(query: Option<&str>) -> Result<Search, String> {
+fn parse_query(query: Option<&str>) -> Result<Search, ParamError> {
     let pairs = pairs(query);
     let (now, mut search) = (params::now(&pairs)?, Search::default());
     for (name, value) in &pairs {
@@ -174,15 +174,15 @@ fn parse_query(query: Option<&str>) -> Result<Search, String> {
             }
             "time_zone" => {}
             "kind" if !KINDS.contains(&value.as_str()) => {
-                return Err(format!("kind: expected refused, cut or failed_over, got `{value}`"));
+                return Err(ParamError::invalid_value(name, value, "refused, cut or failed_over"));
             }
             field if field == USER || Search::FIELDS.contains(&field) => {
                 search.filters.retain(|(known, _)| known != field);
                 search.filters.push((name.clone(), params::pattern(name, value)?));
             }
             _ => {
-                let fields = Search::FIELDS.join(", ");
-                return Err(format!("expected {fields}, user, at, since, until or time_zone, got `{name}`"));
+                let expected = format!("{}, user, at, since, until or time_zone", Search::FIELDS.join(", "));
+                return Err(ParamError::unknown_name(name, expected));
             }
         }
     }

@@ -7,10 +7,11 @@ use schemars::JsonSchema;
 use serde::Serialize;
 use tollgate_config::clusters::{ClusterNumber, KubernetesCluster, Registry};
 use tollgate_config::store::{StoreView, StoreWriteError};
-use tollgate_kubernetes::Difference;
+use tollgate_kubernetes::{Difference, DifferenceError};
 use tollgate_pipeline::peer::PeerRequest;
 
 use super::Admin;
+use super::nodes::{ClusterError, on_cluster_runtime};
 use super::reply::{ApiError, Json, JsonResult};
 use super::route::Call;
 
@@ -107,32 +108,50 @@ fn find<'r>(registry: &'r Registry, name: &str) -> Result<(ClusterNumber, &'r Ku
     registry.find(name).ok_or_else(|| ApiError::not_found(unknown()))
 }
 
-/// Asks the cluster's watcher what a promotion would change.
+/// Why a standby cluster cannot be compared with the config cluster.
+#[derive(Debug, thiserror::Error)]
+enum CompareError {
+    #[error("it has no watcher")]
+    NoWatcher,
+    #[error(transparent)]
+    Local(#[from] DifferenceError),
+    #[error(transparent)]
+    Cluster(#[from] ClusterError),
+    #[error(transparent)]
+    Malformed(#[from] serde_json::Error),
+    /// Nodes send each other only the message of an error.
+    #[error("{message}")]
+    Remote { message: String },
+}
+
+/// Says what a promotion would change.
 async fn preview(admin: &Admin, view: &StoreView, name: &str) -> Result<Promotion, ApiError> {
-    let (node, requests) = (&admin.gateway.member.node, admin.differences.clone());
-    let failed = |reason: String| ApiError::unavailable(format!("cannot compare {name}: {reason}"));
-    let watcher =
-        find(&view.registry, name)?.1.watcher.ok_or_else(|| failed("it has no watcher".to_owned()))?;
-    let difference = if watcher == node.id() {
-        admin.store.runtime().spawn_blocking(move || requests.request()).await
-    } else {
-        let address =
-            node.replica().with_state(|state| Some(state.nodes().node(watcher)?.member.address.clone()));
-        let (inquiry, target) = (node.inquiry().clone(), (watcher, address.unwrap_or_default()));
-        let query = async move {
-            let response =
-                inquiry.query(target, PeerRequest::KubernetesDifference.encode(), DIFFERENCE_TIMEOUT).await;
-            serde_json::from_slice(&response.map_err(|error| error.to_string())?)
-                .map_err(|error| error.to_string())?
-        };
-        admin.store.runtime().spawn(query).await
-    };
+    let difference = ask_watcher(admin, find(&view.registry, name)?.1).await;
     Ok(Promotion {
         config_cluster: view.registry.config_name().to_owned(),
         platform_namespaces: view.registry.platform_namespaces.iter().cloned().collect(),
-        difference: difference.unwrap_or_else(|error| Err(error.to_string())).map_err(failed)?,
+        difference: difference
+            .map_err(|error| ApiError::unavailable(format!("cannot compare {name}: {error}")))?,
         promoted: false,
     })
+}
+
+async fn ask_watcher(admin: &Admin, cluster: &KubernetesCluster) -> Result<Difference, CompareError> {
+    let (member, watcher) = (&admin.gateway.member, cluster.watcher.ok_or(CompareError::NoWatcher)?);
+    if watcher == member.node.id() {
+        let requests = admin.differences.clone();
+        let task = member.runtime().spawn_blocking(move || requests.request());
+        return Ok(task.await.map_err(ClusterError::Task)??);
+    }
+    let address =
+        member.node.replica().with_state(|state| Some(state.nodes().node(watcher)?.member.address.clone()));
+    let (inquiry, target) = (member.node.inquiry().clone(), (watcher, address.unwrap_or_default()));
+    let query = async move {
+        inquiry.query(target, PeerRequest::KubernetesDifference.encode(), DIFFERENCE_TIMEOUT).await
+    };
+    let result: Result<Difference, String> =
+        serde_json::from_slice(&on_cluster_runtime(member, query).await?)?;
+    result.map_err(|message| CompareError::Remote { message })
 }
 
 async fn current_view(admin: &Admin) -> Result<Arc<StoreView>, ApiError> {

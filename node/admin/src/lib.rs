@@ -97,14 +97,19 @@ pub struct Caches {
     callers: selection::CallerCache,
 }
 
+/// An admin address that other hosts could use without authentication.
+#[derive(Debug, thiserror::Error)]
+#[error("--admin {address} is not a loopback address: set TOLLGATE_ADMIN_TOKEN to enable authentication")]
+pub struct UnprotectedAddress {
+    address: SocketAddr,
+}
+
 /// Rejects a non-loopback address if no token is set.
-pub fn check_address(address: SocketAddr, token: Option<&str>) -> Result<(), String> {
+pub fn check_address(address: SocketAddr, token: Option<&str>) -> Result<(), UnprotectedAddress> {
     if address.ip().is_loopback() || token.is_some_and(|token| !token.is_empty()) {
         Ok(())
     } else {
-        Err(format!(
-            "--admin {address} is not a loopback address: set TOLLGATE_ADMIN_TOKEN to enable authentication"
-        ))
+        Err(UnprotectedAddress { address })
     }
 }
 

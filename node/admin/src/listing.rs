@@ -3,7 +3,7 @@
 use tollgate_ledger::query::{Field, Filter};
 use tollgate_ratelimit::ledger::rows::Column;
 
-use super::params::{self, pairs};
+use super::params::{self, ParamError, pairs};
 use super::reply::ApiError;
 use super::route::{Parameter, Values};
 
@@ -37,7 +37,7 @@ impl Listing {
         Ok(listing)
     }
 
-    fn set(&mut self, name: &str, value: &str) -> Result<(), String> {
+    fn set(&mut self, name: &str, value: &str) -> Result<(), ParamError> {
         match name {
             "search" => {
                 self.words =

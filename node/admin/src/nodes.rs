@@ -5,11 +5,13 @@ use std::time::Duration;
 use futures_util::future::Either;
 use schemars::JsonSchema;
 use serde::Serialize;
+use tokio::task::JoinError;
 use tokio::time::{Instant, sleep};
 use tollgate_cluster::gossip::view::ServingState;
 use tollgate_cluster::state::cluster::{Change, MAX_PREFERRED, Setting};
 use tollgate_cluster::state::nodes::NodeRemoval;
 use tollgate_cluster::state::{Applied, Proposal};
+use tollgate_cluster::transport::CallError;
 use tollgate_cluster::wallet::clock;
 use tollgate_member::Member;
 
@@ -276,9 +278,8 @@ pub(super) async fn snapshot(Call { admin, .. }: Call) -> JsonResult<SnapshotWri
     let written = || member.node.metrics().snapshot.as_ref().map_or(0, |at| at.index);
     let applied = member.node.metrics().last_applied.as_ref().map_or(0, |at| at.index);
     let raft = member.node.raft().clone();
-    on_cluster_runtime(member, async move { raft.trigger().snapshot().await })
-        .await
-        .map_err(ApiError::unavailable)?;
+    let triggered = member.runtime().spawn(async move { raft.trigger().snapshot().await }).await;
+    triggered.map_err(ApiError::unavailable)?.map_err(ApiError::unavailable)?;
     if !wait_until(SNAPSHOT_TIMEOUT, || written() >= applied).await {
         let timeout_s = SNAPSHOT_TIMEOUT.as_secs();
         let reason = format!("no snapshot includes entry {applied} after {timeout_s} s; see the node's log");
@@ -313,31 +314,40 @@ pub(super) async fn wait_until(timeout: Duration, is_done: impl Fn() -> bool) ->
     is_done()
 }
 
+/// Why a call on the cluster's runtime has no result.
+#[derive(Debug, thiserror::Error)]
+pub(super) enum ClusterError {
+    #[error(transparent)]
+    Call(#[from] CallError),
+    /// The task panicked, or the node is shutting down.
+    #[error(transparent)]
+    Task(#[from] JoinError),
+}
+
 /// Commits a proposal through the leader.
-pub(super) async fn write(member: &Member, proposal: Proposal) -> Result<Applied, String> {
+pub(super) async fn write(member: &Member, proposal: Proposal) -> Result<Applied, ClusterError> {
     let forward = member.node.forward().clone();
     let task = async move { forward.write(proposal, LEADER_TIMEOUT).await };
     Ok(on_cluster_runtime(member, task).await?.applied)
 }
 
 /// Like [`write()`], but also retries if the outcome is unknown.
-pub(super) async fn write_idempotent(member: &Member, proposal: Proposal) -> Result<Applied, String> {
+pub(super) async fn write_idempotent(member: &Member, proposal: Proposal) -> Result<Applied, ClusterError> {
     let forward = member.node.forward().clone();
     let task = async move { forward.write_idempotent(proposal, LEADER_TIMEOUT).await };
     Ok(on_cluster_runtime(member, task).await?.applied)
 }
 
 /// Waits until this node has applied all previously committed entries.
-pub(super) async fn catch_up(member: &Member) -> Result<(), String> {
+pub(super) async fn catch_up(member: &Member) -> Result<(), ClusterError> {
     let forward = member.node.forward().clone();
     on_cluster_runtime(member, async move { forward.catch_up(LEADER_TIMEOUT).await }).await
 }
 
 /// Runs `task` on the cluster's runtime, which owns the peer connections.
-async fn on_cluster_runtime<T: Send + 'static, E: std::fmt::Display + Send + 'static>(
+pub(super) async fn on_cluster_runtime<T: Send + 'static>(
     member: &Member,
-    task: impl Future<Output = Result<T, E>> + Send + 'static,
-) -> Result<T, String> {
-    let done = member.runtime().spawn(task).await.map_err(|error| error.to_string())?;
-    done.map_err(|error| error.to_string())
+    task: impl Future<Output = Result<T, CallError>> + Send + 'static,
+) -> Result<T, ClusterError> {
+    Ok(member.runtime().spawn(task).await??)
 }

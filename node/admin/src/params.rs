@@ -1,8 +1,8 @@
 //! Parses query strings such as `consumer=…&group_by=model,day`. Unknown names and values are errors, so that a typo
 //! cannot silently change the result.
 
-use jiff::Zoned;
-use tollgate_ledger::query::time;
+use jiff::{Timestamp, Zoned};
+use tollgate_ledger::query::time::{self, InvalidTime, UnknownZone};
 use tollgate_runtime::clock;
 
 use super::route::{Parameter, Values};
@@ -19,46 +19,74 @@ pub(super) const TIME_ZONE: Parameter =
 
 const MAX_PATTERN_BYTES: usize = 300;
 
+/// Why a query parameter is invalid.
+#[derive(Debug, PartialEq, Eq, thiserror::Error)]
+pub(super) enum ParamError {
+    #[error("expected {expected}, got `{name}`")]
+    UnknownName { name: String, expected: String },
+    #[error("{name}: expected {expected}, got `{value}`")]
+    InvalidValue { name: String, value: String, expected: String },
+    #[error("{name}: expected at most {MAX_PATTERN_BYTES} bytes")]
+    TooLong { name: String },
+    #[error("{name}: {source}")]
+    InvalidTime { name: String, source: InvalidTime },
+    #[error(transparent)]
+    UnknownZone(#[from] UnknownZone),
+}
+
+impl ParamError {
+    pub(super) fn unknown_name(name: &str, expected: impl Into<String>) -> Self {
+        Self::UnknownName { name: name.to_owned(), expected: expected.into() }
+    }
+
+    pub(super) fn invalid_value(name: &str, value: &str, expected: impl Into<String>) -> Self {
+        Self::InvalidValue { name: name.to_owned(), value: value.to_owned(), expected: expected.into() }
+    }
+}
+
 /// A parameter that filters by the field of the same name.
 pub(super) const fn filter(name: &'static str) -> Parameter {
     Parameter::new(name, Values::Text, "Filter by this field. `*` matches any text.")
 }
 
 /// Returns the current time in the query's `time_zone`, or in UTC.
-pub(super) fn now(pairs: &[(String, String)]) -> Result<Zoned, String> {
+pub(super) fn now(pairs: &[(String, String)]) -> Result<Zoned, ParamError> {
     let zone_name = pairs.iter().rfind(|(name, _)| name == "time_zone").map_or("UTC", |(_, zone)| zone);
     Ok(clock::now().to_zoned(time::zone(zone_name)?))
 }
 
+/// Parses a date, a timestamp or an age.
+pub(super) fn parse_time(name: &str, value: &str, now: &Zoned) -> Result<Timestamp, ParamError> {
+    time::parse_time(value, now).map_err(|source| ParamError::InvalidTime { name: name.to_owned(), source })
+}
+
 /// Parses a time into Unix milliseconds.
-pub(super) fn parse_time_ms(name: &str, value: &str, now: &Zoned) -> Result<u64, String> {
-    time::parse_time(value, now)
-        .map(|at| at.as_millisecond().unsigned_abs())
-        .map_err(|error| format!("{name}: {error}"))
+pub(super) fn parse_time_ms(name: &str, value: &str, now: &Zoned) -> Result<u64, ParamError> {
+    Ok(parse_time(name, value, now)?.as_millisecond().unsigned_abs())
 }
 
 /// Checks the length of a name or wildcard pattern.
-pub(super) fn pattern(name: &str, value: &str) -> Result<String, String> {
+pub(super) fn pattern(name: &str, value: &str) -> Result<String, ParamError> {
     if value.len() > MAX_PATTERN_BYTES {
-        return Err(format!("{name}: expected at most {MAX_PATTERN_BYTES} bytes"));
+        return Err(ParamError::TooLong { name: name.to_owned() });
     }
     Ok(value.to_owned())
 }
 
 /// Parses a positive integer.
-pub(super) fn count(name: &str, value: &str) -> Result<usize, String> {
+pub(super) fn count(name: &str, value: &str) -> Result<usize, ParamError> {
     value
         .parse()
         .ok()
         .filter(|count| *count > 0)
-        .ok_or_else(|| format!("{name}: expected a positive integer, got `{value}`"))
+        .ok_or_else(|| ParamError::invalid_value(name, value, "a positive integer"))
 }
 
 /// Parses a join token's lifetime in hours. `None` means no expiry.
-pub(super) fn valid_hours(query: Option<&str>) -> Result<Option<u32>, String> {
+pub(super) fn valid_hours(query: Option<&str>) -> Result<Option<u32>, ParamError> {
     only(query, "valid_hours", |name, value| {
         let hours = value.parse::<u32>().ok().filter(|hours| *hours > 0);
-        hours.ok_or_else(|| format!("{name}: expected a positive integer, got `{value}`"))
+        hours.ok_or_else(|| ParamError::invalid_value(name, value, "a positive integer"))
     })
 }
 
@@ -66,11 +94,11 @@ pub(super) fn valid_hours(query: Option<&str>) -> Result<Option<u32>, String> {
 pub(super) fn only<T>(
     query: Option<&str>,
     expected: &str,
-    parse: impl Fn(&str, &str) -> Result<T, String>,
-) -> Result<Option<T>, String> {
+    parse: impl Fn(&str, &str) -> Result<T, ParamError>,
+) -> Result<Option<T>, ParamError> {
     pairs(query).into_iter().try_fold(None, |_, (name, value)| {
         if name != expected {
-            return Err(format!("expected {expected}, got `{name}`"));
+            return Err(ParamError::unknown_name(&name, expected));
         }
         parse(&name, &value).map(Some)
     })

@@ -7,7 +7,7 @@ use serde::Serialize;
 use tollgate_ledger::incidents::{Incident, Incidents, MAX_RESULTS, Search};
 
 use super::incidents::{NodeIncident, UnansweredNode, search_scope};
-use super::params::{filter, only, pattern};
+use super::params::{ParamError, filter, only, pattern};
 use super::reply::{ApiError, Json, JsonResult};
 use super::route::{Call, Parameter};
 
@@ -86,7 +86,7 @@ fn searches(consumer: Option<&str>) -> [Search; 2] {
     })
 }
 
-fn consumer(query: Option<&str>) -> Result<Option<String>, String> {
+fn consumer(query: Option<&str>) -> Result<Option<String>, ParamError> {
     only(query, "consumer", pattern)
 }
 
@@ -138,6 +138,6 @@ mod tests {
     #[test]
     fn an_unknown_query_parameter_is_rejected() {
         assert_eq!(consumer(Some("consumer=a%2Fb")), Ok(Some("a/b".to_owned())));
-        assert!(consumer(Some("consumr=a")).is_err_and(|why| why.contains("`consumr`")));
+        assert!(consumer(Some("consumr=a")).is_err_and(|why| why.to_string().contains("`consumr`")));
     }
 }

@@ -1,5 +1,7 @@
 //! What handlers return. Each type both builds its HTTP response and describes it for the OpenAPI document.
 
+use std::fmt::Display;
+
 use axum::body::Body;
 use axum::response::Response;
 use futures_util::future::Either;
@@ -146,35 +148,35 @@ impl<R: Reply> Reply for Result<R, ApiError> {
 }
 
 impl ApiError {
-    pub(super) fn new(status: StatusCode, message: impl Into<String>) -> Self {
-        Self { message: message.into(), status: status.as_u16(), problems: Vec::new(), revocation: None }
+    pub(super) fn new(status: StatusCode, message: impl Display) -> Self {
+        Self { message: message.to_string(), status: status.as_u16(), problems: Vec::new(), revocation: None }
     }
 
-    pub(super) fn bad_request(message: impl Into<String>) -> Self {
+    pub(super) fn bad_request(message: impl Display) -> Self {
         Self::new(StatusCode::BAD_REQUEST, message)
     }
 
-    pub(super) fn unauthorized(message: impl Into<String>) -> Self {
+    pub(super) fn unauthorized(message: impl Display) -> Self {
         Self::new(StatusCode::UNAUTHORIZED, message)
     }
 
-    pub(super) fn forbidden(message: impl Into<String>) -> Self {
+    pub(super) fn forbidden(message: impl Display) -> Self {
         Self::new(StatusCode::FORBIDDEN, message)
     }
 
-    pub(super) fn not_found(message: impl Into<String>) -> Self {
+    pub(super) fn not_found(message: impl Display) -> Self {
         Self::new(StatusCode::NOT_FOUND, message)
     }
 
-    pub(super) fn conflict(message: impl Into<String>) -> Self {
+    pub(super) fn conflict(message: impl Display) -> Self {
         Self::new(StatusCode::CONFLICT, message)
     }
 
-    pub(super) fn unprocessable(message: impl Into<String>) -> Self {
+    pub(super) fn unprocessable(message: impl Display) -> Self {
         Self::new(StatusCode::UNPROCESSABLE_ENTITY, message)
     }
 
-    pub(super) fn unavailable(message: impl Into<String>) -> Self {
+    pub(super) fn unavailable(message: impl Display) -> Self {
         Self::new(StatusCode::SERVICE_UNAVAILABLE, message)
     }
 

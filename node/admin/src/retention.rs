@@ -24,6 +24,12 @@ pub(super) struct RetentionChange {
     confirm: bool,
 }
 
+#[derive(Debug, PartialEq, Eq, thiserror::Error)]
+#[error("retention: expected days, such as 400d, or forever; got `{text}`")]
+struct InvalidRetention {
+    text: String,
+}
+
 /// Handles `/v1/volumes/retention`.
 pub(super) async fn set(Call { admin, operator, body, .. }: Call) -> JsonResult<VolumeList> {
     let RetentionChange { keep, confirm } = body.json().await?;
@@ -58,12 +64,12 @@ fn format_days(days: Option<u32>) -> String {
 }
 
 /// Requires the unit, so that a number of months or years is not read as days.
-fn parse(text: &str) -> Result<Option<u32>, String> {
+fn parse(text: &str) -> Result<Option<u32>, InvalidRetention> {
     if text == "forever" {
         return Ok(None);
     }
     let days = text.strip_suffix('d').and_then(|number| number.parse::<u32>().ok());
-    days.map(Some).ok_or_else(|| format!("retention: expected days, such as 400d, or forever; got `{text}`"))
+    days.map(Some).ok_or_else(|| InvalidRetention { text: text.to_owned() })
 }
 
 /// Describes what a change deletes. Returns `None` if it deletes nothing now and shortens nothing.

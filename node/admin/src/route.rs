@@ -110,6 +110,17 @@ pub struct RequestBody {
     timeout: Duration,
 }
 
+/// Why a request body was not received.
+#[derive(Debug, thiserror::Error)]
+pub(super) enum BodyError {
+    #[error("expected at most {max_bytes} bytes: length limit exceeded")]
+    TooLarge { max_bytes: usize },
+    #[error("the request body did not arrive within {timeout:?}")]
+    TimedOut { timeout: Duration },
+    #[error("cannot read the request body: {0}")]
+    Read(#[source] axum::Error),
+}
+
 impl Route {
     /// The response schemas come from the handler's return type.
     pub(super) fn new<R: Reply + 'static, F: Future<Output = R> + Send + 'static>(
@@ -175,11 +186,11 @@ impl RequestBody {
 
     /// Receives as much as any JSON request has. This runs before the request gets a worker, so that a stalled client
     /// holds none.
-    pub(super) async fn receive_start(&mut self) -> Result<(), String> {
+    pub(super) async fn receive_start(&mut self) -> Result<(), BodyError> {
         self.receive_beyond(MAX_JSON_BYTES).await
     }
 
-    pub(super) async fn bytes(mut self, max_bytes: usize) -> Result<Bytes, String> {
+    pub(super) async fn bytes(mut self, max_bytes: usize) -> Result<Bytes, BodyError> {
         while self.received.len() <= max_bytes {
             let part_end = self.received.len().saturating_add(PART_BYTES).min(max_bytes);
             self.receive_beyond(part_end).await?;
@@ -187,21 +198,19 @@ impl RequestBody {
                 return Ok(self.received.into());
             }
         }
-        Err(format!("expected at most {max_bytes} bytes: length limit exceeded"))
+        Err(BodyError::TooLarge { max_bytes })
     }
 
     /// Reads until the body ends or more than `length` bytes have arrived.
-    async fn receive_beyond(&mut self, length: usize) -> Result<(), String> {
+    async fn receive_beyond(&mut self, length: usize) -> Result<(), BodyError> {
         let deadline = tokio::time::Instant::now() + self.timeout;
         while self.received.len() <= length {
             let frame = tokio::time::timeout_at(deadline, self.rest.frame()).await;
-            let Some(frame) =
-                frame.map_err(|_| format!("the request body did not arrive within {:?}", self.timeout))?
-            else {
+            let Some(frame) = frame.map_err(|_| BodyError::TimedOut { timeout: self.timeout })? else {
                 self.rest = Body::empty();
                 break;
             };
-            let frame = frame.map_err(|error| format!("cannot read the request body: {error}"))?;
+            let frame = frame.map_err(BodyError::Read)?;
             self.received.extend_from_slice(frame.data_ref().map_or(&[], |data| data));
         }
         Ok(())

@@ -7,10 +7,10 @@ use serde::Serialize;
 use tollgate_cluster::identity::secret::Purpose;
 use tollgate_cluster::state::ciphertext::Ciphertext;
 use tollgate_cluster::state::cluster::{Change, Setting};
-use tollgate_cluster::state::{Applied, Proposal};
+use tollgate_cluster::state::{Applied, Proposal, Refused};
 use tollgate_member::Member;
 
-use super::nodes::{catch_up, wait_until, write};
+use super::nodes::{ClusterError, catch_up, wait_until, write};
 use super::params;
 use super::reply::{ApiError, Json, JsonResult};
 use super::route::{Call, Parameter, Values};
@@ -88,20 +88,33 @@ async fn wait_until_applied(member: &Member, entry: u64) -> Vec<u64> {
     ids.into_iter().filter(|id| *id != member.node.id() && !has_applied(id)).collect()
 }
 
+/// Why a cluster setting may not have changed.
+#[derive(Debug, thiserror::Error)]
+enum ChangeError {
+    #[error(transparent)]
+    Cluster(#[from] ClusterError),
+    #[error("there is no cluster yet")]
+    NoCluster,
+    #[error(transparent)]
+    Refused(Refused),
+    #[error("unexpected response from the cluster")]
+    UnexpectedResponse,
+}
+
 /// Commits a cluster setting and returns its log index.
-async fn change(member: &Member, setting: Setting) -> Result<u64, String> {
+async fn change(member: &Member, setting: Setting) -> Result<u64, ChangeError> {
     catch_up(member).await?;
     let expects = member.node.replica().with_state(|state| state.cluster().map(|cluster| cluster.revision));
-    let expects = expects.ok_or("there is no cluster yet")?;
+    let expects = expects.ok_or(ChangeError::NoCluster)?;
     match write(member, Proposal::Change(Box::new(Change { expects, setting }))).await? {
         Applied::ClusterChanged { revision } => Ok(revision),
-        Applied::Refused(error) => Err(error.to_string()),
+        Applied::Refused(error) => Err(ChangeError::Refused(error)),
         Applied::Nothing
         | Applied::Quota(_)
         | Applied::Bootstrapped
         | Applied::Registered { .. }
         | Applied::StartRecorded
         | Applied::Forgotten
-        | Applied::ResourcesEdited { .. } => Err("unexpected response from the cluster".to_owned()),
+        | Applied::ResourcesEdited { .. } => Err(ChangeError::UnexpectedResponse),
     }
 }

@@ -8,7 +8,7 @@ use std::sync::Arc;
 
 use serde::{Deserialize, Serialize};
 use tollgate_cluster::identity::ClusterId;
-use tollgate_cluster::identity::secret::{ClusterSecret, Purpose};
+use tollgate_cluster::identity::secret::{ClusterSecret, DecryptError, Purpose};
 use tollgate_cluster::state::ciphertext::Ciphertext;
 use tollgate_cluster::state::resources::{MAX_MANIFEST_BYTES, Manifest, ResourceKey};
 use tollgate_crds::{Loaded, Problem, ResourceSource, Severity};
@@ -80,6 +80,17 @@ pub struct StoredResource {
 /// Resources by key.
 pub type ResourceMap = BTreeMap<ResourceKey, Arc<StoredResource>>;
 
+/// Why a stored entry cannot be read. It becomes `Problem::expected`, which is printed after the word "expected".
+#[derive(Debug, thiserror::Error)]
+pub(crate) enum DecodeError {
+    #[error("a stored resource that can be decoded: {0}")]
+    Malformed(#[from] serde_json::Error),
+    #[error("format {FORMAT} or older, got format {format}: upgrade this node")]
+    NewerFormat { format: u32 },
+    #[error(transparent)]
+    Decrypt(#[from] DecryptError),
+}
+
 impl Entry {
     /// Serializes the entry without encryption.
     pub fn encode(&self) -> Vec<u8> {
@@ -87,18 +98,17 @@ impl Entry {
             .expect("strings and numbers serialize to JSON")
     }
 
-    fn decode(bytes: &[u8]) -> Result<Self, String> {
+    fn decode(bytes: &[u8]) -> Result<Self, DecodeError> {
         #[derive(Deserialize)]
         struct Header {
             format: u32,
         }
-        // The errors become `Problem::expected`, which is printed after the word "expected".
-        let malformed = |error: serde_json::Error| format!("a stored resource that can be decoded: {error}");
-        let Header { format } = serde_json::from_slice(bytes).map_err(malformed)?;
+        let Header { format } = serde_json::from_slice(bytes)?;
         if format > FORMAT {
-            return Err(format!("format {FORMAT} or older, got format {format}: upgrade this node"));
+            return Err(DecodeError::NewerFormat { format });
         }
-        serde_json::from_slice(bytes).map(|Versioned { entry, .. }| entry).map_err(malformed)
+        let Versioned { entry, .. } = serde_json::from_slice(bytes)?;
+        Ok(entry)
     }
 
     fn may_be_secret(&self, key: &ResourceKey) -> bool {
@@ -160,13 +170,13 @@ impl EntryCodec {
     }
 
     /// Decodes a stored entry.
-    pub(crate) fn decode(&self, key: &ResourceKey, manifest: &Manifest) -> Result<Entry, String> {
+    pub(crate) fn decode(&self, key: &ResourceKey, manifest: &Manifest) -> Result<Entry, DecodeError> {
         match manifest {
             Manifest::Plain(bytes) => Entry::decode(bytes),
             Manifest::Encrypted(Ciphertext(bytes)) => {
                 let decrypted =
                     self.secret.decrypt_named(self.cluster, Purpose::Resources, (bytes, &key.to_string()));
-                Entry::decode(&decrypted.map_err(|error| error.to_string())?)
+                Entry::decode(&decrypted?)
             }
         }
     }
@@ -242,7 +252,7 @@ mod tests {
             let (key, entry) = entry(text);
             let manifest = vault.encode(&key, &entry);
             assert_eq!(matches!(manifest, Manifest::Encrypted(_)), is_encrypted, "{text}");
-            assert_eq!(vault.decode(&key, &manifest), Ok(entry), "{text}");
+            assert_eq!(vault.decode(&key, &manifest).unwrap(), entry, "{text}");
             let (Manifest::Plain(bytes) | Manifest::Encrypted(Ciphertext(bytes))) = &manifest;
             assert!(!is_encrypted || !String::from_utf8_lossy(bytes).contains("sk-1"), "{text}");
             let other = ResourceKey { name: "b".to_owned(), ..key };
@@ -265,7 +275,7 @@ mod tests {
         let (key, entry) = entry(MAP);
         let text = String::from_utf8(entry.encode()).unwrap().replace("\"format\":1", "\"format\":2");
         let error = codec().decode(&key, &Manifest::Plain(text.into_bytes())).unwrap_err();
-        assert!(error.contains("format 2"), "{error}");
+        assert!(error.to_string().contains("format 2"), "{error}");
         assert!(codec().decode(&key, &Manifest::Plain(b"{".to_vec())).is_err());
     }
 }

@@ -6,9 +6,12 @@ use std::fmt::Write as _;
 use std::net::SocketAddr;
 
 use http::Uri;
+use http::uri::InvalidUri;
 
 /// Name of the built-in demo model.
 pub const DEMO_MODEL: &str = "tollgate-demo";
+
+const AZURE_VARIABLES: [&str; 3] = ["AZURE_OPENAI_ENDPOINT", "AZURE_OPENAI_API_KEY", "OPENAI_API_VERSION"];
 
 /// Looks up an environment variable. Tests supply their own values.
 pub(crate) type EnvLookup<'a> = &'a dyn Fn(&str) -> Option<String>;
@@ -18,6 +21,26 @@ pub(crate) type EnvLookup<'a> = &'a dyn Fn(&str) -> Option<String>;
 pub struct GeneratedConfig {
     pub manifest: String,
     pub providers: Vec<&'static str>,
+}
+
+/// Why the variables of a provider cannot be used.
+#[derive(Debug, thiserror::Error)]
+pub enum EnvironmentError {
+    #[error("Azure OpenAI needs {}; not set: {}", AZURE_VARIABLES.join(", "), missing.join(", "))]
+    IncompleteAzure { missing: Vec<&'static str> },
+    #[error("{variable}: expected an http:// or https:// URL, got `{url}` ({source})")]
+    InvalidUrl { variable: &'static str, url: String, source: UrlError },
+}
+
+/// What is wrong with a base URL.
+#[derive(Debug, thiserror::Error)]
+pub enum UrlError {
+    #[error(transparent)]
+    Syntax(InvalidUri),
+    #[error("missing or unsupported scheme")]
+    Scheme,
+    #[error("no host")]
+    NoHost,
 }
 
 /// The type of a BackendSecurityPolicy, its field for that type, and the variable that holds the key.
@@ -40,7 +63,7 @@ struct BaseUrl {
 }
 
 /// Generates routes and backends for the providers in the environment, and for the demo model served at `demo`.
-pub fn manifests(variable: EnvLookup<'_>, demo: SocketAddr) -> Result<GeneratedConfig, String> {
+pub fn manifests(variable: EnvLookup<'_>, demo: SocketAddr) -> Result<GeneratedConfig, EnvironmentError> {
     let openai = openai(variable)?;
     let azure = azure(variable)?;
     let anthropic = anthropic(variable)?;
@@ -102,7 +125,7 @@ impl Provider {
     }
 }
 
-fn openai(variable: EnvLookup<'_>) -> Result<Option<Provider>, String> {
+fn openai(variable: EnvLookup<'_>) -> Result<Option<Provider>, EnvironmentError> {
     if non_empty(variable, "OPENAI_API_KEY").is_none() {
         return Ok(None);
     }
@@ -113,14 +136,14 @@ fn openai(variable: EnvLookup<'_>) -> Result<Option<Provider>, String> {
     Ok(Some(Provider { headers, ..Provider::new("openai", "OpenAI", key, base) }))
 }
 
-fn azure(variable: EnvLookup<'_>) -> Result<Option<Provider>, String> {
-    let names = ["AZURE_OPENAI_ENDPOINT", "AZURE_OPENAI_API_KEY", "OPENAI_API_VERSION"];
-    let missing: Vec<&str> = names.into_iter().filter(|name| non_empty(variable, name).is_none()).collect();
+fn azure(variable: EnvLookup<'_>) -> Result<Option<Provider>, EnvironmentError> {
+    let missing: Vec<&str> =
+        AZURE_VARIABLES.into_iter().filter(|name| non_empty(variable, name).is_none()).collect();
     if missing.contains(&"AZURE_OPENAI_API_KEY") && missing.contains(&"AZURE_OPENAI_ENDPOINT") {
         return Ok(None);
     }
     if !missing.is_empty() {
-        return Err(format!("Azure OpenAI needs {}; not set: {}", names.join(", "), missing.join(", ")));
+        return Err(EnvironmentError::IncompleteAzure { missing });
     }
     let base = base_url(variable, "AZURE_OPENAI_ENDPOINT", "")?;
     let version = non_empty(variable, "OPENAI_API_VERSION").map(|_| "${OPENAI_API_VERSION}".to_owned());
@@ -128,7 +151,7 @@ fn azure(variable: EnvLookup<'_>) -> Result<Option<Provider>, String> {
     Ok(Some(Provider { version, ..Provider::new("azure-openai", "AzureOpenAI", key, base) }))
 }
 
-fn anthropic(variable: EnvLookup<'_>) -> Result<Option<Provider>, String> {
+fn anthropic(variable: EnvLookup<'_>) -> Result<Option<Provider>, EnvironmentError> {
     if non_empty(variable, "ANTHROPIC_API_KEY").is_none() {
         return Ok(None);
     }
@@ -139,7 +162,7 @@ fn anthropic(variable: EnvLookup<'_>) -> Result<Option<Provider>, String> {
 }
 
 /// The Gemini API, configured by the same variables as Google's SDKs.
-fn gemini(variable: EnvLookup<'_>) -> Result<Option<Provider>, String> {
+fn gemini(variable: EnvLookup<'_>) -> Result<Option<Provider>, EnvironmentError> {
     if non_empty(variable, "GEMINI_API_KEY").is_none() {
         return Ok(None);
     }
@@ -153,17 +176,16 @@ fn non_empty(variable: EnvLookup<'_>, name: &str) -> Option<String> {
     variable(name).filter(|value| !value.is_empty())
 }
 
-fn base_url(variable: EnvLookup<'_>, name: &str, default: &str) -> Result<BaseUrl, String> {
+fn base_url(variable: EnvLookup<'_>, name: &'static str, default: &str) -> Result<BaseUrl, EnvironmentError> {
     let text = non_empty(variable, name).unwrap_or_else(|| default.to_owned());
-    let invalid =
-        |reason: &str| format!("{name}: expected an http:// or https:// URL, got `{text}` ({reason})");
-    let uri: Uri = text.parse().map_err(|error| invalid(&format!("{error}")))?;
+    let invalid = |source| EnvironmentError::InvalidUrl { variable: name, url: text.clone(), source };
+    let uri: Uri = text.parse().map_err(|error| invalid(UrlError::Syntax(error)))?;
     let https = match uri.scheme_str() {
         Some("https") => true,
         Some("http") => false,
-        Some(_) | None => return Err(invalid("missing or unsupported scheme")),
+        Some(_) | None => return Err(invalid(UrlError::Scheme)),
     };
-    let host = uri.host().ok_or_else(|| invalid("no host"))?.trim_matches(['[', ']']).to_owned();
+    let host = uri.host().ok_or_else(|| invalid(UrlError::NoHost))?.trim_matches(['[', ']']).to_owned();
     let port = uri.port_u16().unwrap_or(if https { 443 } else { 80 });
     let prefix = uri.path().trim_end_matches('/').to_owned();
     Ok(BaseUrl { https, host, port, prefix })
@@ -270,7 +292,7 @@ mod tests {
 
     type Variables<'a> = &'a [(&'a str, &'a str)];
 
-    fn generate(variables: Variables<'_>) -> Result<GeneratedConfig, String> {
+    fn generate(variables: Variables<'_>) -> Result<GeneratedConfig, EnvironmentError> {
         let lookup = |name: &str| {
             variables.iter().find(|(known, _)| *known == name).map(|(_, value)| (*value).to_owned())
         };
@@ -342,7 +364,7 @@ mod tests {
             ),
         ];
         for (variables, expected) in cases {
-            let reason = generate(variables).unwrap_err();
+            let reason = generate(variables).unwrap_err().to_string();
             assert!(reason.contains(expected), "{reason}");
         }
     }

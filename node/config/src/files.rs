@@ -2,12 +2,13 @@
 
 use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
+use std::sync::Arc;
 use std::time::{Duration, UNIX_EPOCH};
 use std::{fs, io};
 
 use tollgate_crds::Problem;
 
-use super::mcp_servers::{self, Converter};
+use super::mcp_servers::{self, Converter, McpServersError};
 
 /// A larger file is assumed to be a mistake.
 const MAX_FILE_BYTES: u64 = 64 * 1024 * 1024;
@@ -18,10 +19,43 @@ const MIN_STABLE_AGE: Duration = Duration::from_secs(2);
 /// A file's contents, or the error from reading it.
 pub struct File {
     pub path: PathBuf,
-    pub text: Result<String, String>,
+    pub text: Result<String, FileError>,
     /// Set for an `mcpServers` file: the problems of its invalid entries.
     pub server_list: Option<Vec<Problem>>,
 }
+
+/// Why a file yields no manifests. The message does not name the file.
+#[derive(Clone, Debug, thiserror::Error)]
+pub enum FileError {
+    #[error(transparent)]
+    Io(Arc<io::Error>),
+    #[error("expected at most {MAX_FILE_BYTES} bytes, got {bytes}")]
+    TooLarge { bytes: u64 },
+    #[error("expected UTF-8 text, got invalid UTF-16")]
+    InvalidUtf16,
+    #[error("expected UTF-8 text, got invalid bytes on line {line}")]
+    InvalidUtf8 { line: usize },
+    #[error(transparent)]
+    McpServers(#[from] McpServersError),
+    /// Another `mcpServers` file of the same route is invalid.
+    #[error("an MCP route that also needs {}", other.display())]
+    IncompleteMcpRoute { other: PathBuf },
+}
+
+impl From<io::Error> for FileError {
+    fn from(error: io::Error) -> Self {
+        Self::Io(Arc::new(error))
+    }
+}
+
+/// A reload is needed only if the reported message changes. `io::Error` has no equality of its own.
+impl PartialEq for FileError {
+    fn eq(&self, other: &Self) -> bool {
+        self.to_string() == other.to_string()
+    }
+}
+
+impl Eq for FileError {}
 
 /// Reads the files in `paths`. A directory expands to its `.yaml`, `.yml` and `.json` files, sorted by name. An
 /// unreadable path does not affect the others. An `mcpServers` file is converted to manifests.
@@ -35,13 +69,13 @@ pub fn read(paths: &[PathBuf]) -> Vec<File> {
         };
         let added = parsed.map(|parsed| converter.add(parsed));
         file.server_list = Some(added.as_ref().map(|(_, problems)| problems.clone()).unwrap_or_default());
-        file.text = added.map(|(text, _)| text);
+        file.text = added.map(|(text, _)| text).map_err(FileError::from);
         lists.push(file);
     }
     // The files share one route, so all keep their last valid version if one is invalid.
     if let Some(invalid) = lists.iter().find(|file| file.text.is_err()).map(|file| file.path.clone()) {
         for file in lists.into_iter().filter(|file| file.text.is_ok()) {
-            file.text = Err(format!("an MCP route that also needs {}", invalid.display()));
+            file.text = Err(FileError::IncompleteMcpRoute { other: invalid.clone() });
         }
     } else if let Some(Ok(text)) = lists.first_mut().map(|file| &mut file.text) {
         *text += &converter.finish();
@@ -60,7 +94,7 @@ pub fn read_as_is(paths: &[PathBuf]) -> Vec<File> {
                 server_list: None,
             })),
             Err(error) => {
-                files.push(File { path: path.clone(), text: Err(error.to_string()), server_list: None });
+                files.push(File { path: path.clone(), text: Err(error.into()), server_list: None });
             }
         }
     }
@@ -111,23 +145,23 @@ fn expand(path: &Path) -> io::Result<Vec<PathBuf>> {
     Ok(found)
 }
 
-pub(super) fn read_text(path: &Path) -> Result<String, String> {
-    let length = fs::metadata(path).map_err(|error| error.to_string())?.len();
+pub(super) fn read_text(path: &Path) -> Result<String, FileError> {
+    let length = fs::metadata(path)?.len();
     if length > MAX_FILE_BYTES {
-        return Err(format!("expected at most {MAX_FILE_BYTES} bytes, got {length}"));
+        return Err(FileError::TooLarge { bytes: length });
     }
-    let text = decode(fs::read(path).map_err(|error| error.to_string())?)?;
+    let text = decode(fs::read(path)?)?;
     // Old editors end lines with CR only. Convert them, or several YAML documents would be read as one.
     Ok(if text.contains('\n') { text } else { text.replace('\r', "\n") })
 }
 
 /// Decodes UTF-8, or UTF-16 as written by Windows editors and shells. Without a byte order mark, the encoding is
 /// detected from the first character, which is ASCII in any manifest.
-fn decode(bytes: Vec<u8>) -> Result<String, String> {
+fn decode(bytes: Vec<u8>) -> Result<String, FileError> {
     let utf16 = |bytes: &[u8], unit: fn([u8; 2]) -> u16| {
         let units: Vec<u16> = bytes.chunks_exact(2).map(|pair| unit([pair[0], pair[1]])).collect();
         let text = String::from_utf16(&units).ok().filter(|_| bytes.len().is_multiple_of(2));
-        text.ok_or_else(|| "expected UTF-8 text, got invalid UTF-16".to_owned())
+        text.ok_or(FileError::InvalidUtf16)
     };
     match bytes[..] {
         [0xFF, 0xFE, ref rest @ ..] => utf16(rest, u16::from_le_bytes),
@@ -136,8 +170,7 @@ fn decode(bytes: Vec<u8>) -> Result<String, String> {
         [0, 1..=0x7F, ..] => utf16(&bytes, u16::from_be_bytes),
         _ => String::from_utf8(bytes).map_err(|error| {
             let valid = &error.as_bytes()[..error.utf8_error().valid_up_to()];
-            let line = valid.split(|byte| *byte == b'\n').count();
-            format!("expected UTF-8 text, got invalid bytes on line {line}")
+            FileError::InvalidUtf8 { line: valid.split(|byte| *byte == b'\n').count() }
         }),
     }
 }
@@ -165,7 +198,7 @@ mod tests {
         for (bytes, want, why) in rows {
             match (decode(bytes), want) {
                 (Ok(text), Ok(want)) => assert_eq!(text, want, "{why}"),
-                (Err(error), Err(want)) => assert!(error.contains(want), "{why}: {error}"),
+                (Err(error), Err(want)) => assert!(error.to_string().contains(want), "{why}: {error}"),
                 (got, want) => panic!("{why}: {got:?}, not {want:?}"),
             }
         }

@@ -44,11 +44,11 @@ use hashbrown::HashMap;
 use tollgate_crds::{Candidate, Problem, ResourceName, Snapshot};
 use tollgate_upstream::Upstream;
 
-use crate::revocation::RevocationList;
+use crate::revocation::{RevocationError, RevocationList};
 
-pub use files::{read as read_files, read_as_is as read_files_as_is};
+pub use files::{FileError, read as read_files, read_as_is as read_files_as_is};
 pub use publisher::{add_defaults, default_resources, omits_routing};
-pub use reload::{ConfigSources, Reloader, Setup};
+pub use reload::{ConfigSources, Reloader, Setup, StartError};
 pub use store::Store;
 
 /// One revision of the configuration, with the runtime state of its backends.
@@ -85,7 +85,7 @@ pub struct Config {
 
 impl Config {
     /// Creates an empty configuration, with the revocations in the data folder.
-    pub fn open(data: &Path) -> Result<Self, String> {
+    pub fn open(data: &Path) -> Result<Self, RevocationError> {
         Ok(Self { active: Arc::default(), revocations: Arc::new(RevocationList::open(data)?) })
     }
 

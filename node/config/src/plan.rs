@@ -12,6 +12,7 @@ use tollgate_crds::{Loaded, Problem, SourceLocation};
 use super::defaults::{is_provider_copy, referenced_providers};
 use super::entry::{Entry, MAX_ENTRY_BYTES, ResourceMap, Source, StoredResource, key_of, name_of, rejection};
 use super::fail_closed::{AUTH_KINDS, keyless_consumer};
+use super::files::FileError;
 use super::revision::{CompileContext, rejected, revise};
 
 /// Name of the keyless Consumer that stands in for any Consumers in an unreadable file.
@@ -21,7 +22,7 @@ const UNREADABLE_PLACEHOLDER: &str = "unread";
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct FileText {
     pub name: String,
-    pub text: Result<String, String>,
+    pub text: Result<String, FileError>,
     /// Set for an `mcpServers` file: the problems of the entries that `text` leaves out.
     pub server_list: Option<Vec<Problem>>,
 }
@@ -152,7 +153,7 @@ impl DesiredState {
     fn read(&mut self, file: &FileText, resources: &ResourceMap, variable: &dyn Fn(&str) -> Option<String>) {
         let (mut loaded, mut found) = match &file.text {
             Ok(text) => tollgate_crds::parse(&file.name, text, variable),
-            Err(reason) => (Vec::new(), vec![unreadable(file, reason)]),
+            Err(reason) => (Vec::new(), vec![unreadable(file, &reason.to_string())]),
         };
         let is_from_file = |stored: &Arc<StoredResource>| stored.entry.written.file == file.name;
         if file.text.is_err() && !resources.values().any(|stored| is_from(stored, file)) {

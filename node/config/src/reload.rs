@@ -7,6 +7,7 @@
 //!
 //! The threads are separate so that stored changes still take effect while a write waits for a leader.
 
+use std::io;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::sync::mpsc::{self, SyncSender};
@@ -62,6 +63,15 @@ pub struct Reloader {
     _file_status: watch::Sender<FileStatus>,
 }
 
+/// Why reloading did not start.
+#[derive(Debug, thiserror::Error)]
+pub enum StartError {
+    #[error("cannot start the configuration thread: {0}")]
+    Spawn(#[source] io::Error),
+    #[error("the configuration thread exited")]
+    Exited,
+}
+
 /// The receivers for changes of the replicated state.
 struct Changed<'a> {
     resources: &'a mut watch::Receiver<Changes>,
@@ -70,7 +80,7 @@ struct Changed<'a> {
 
 impl Setup {
     /// Starts the threads. Blocks until the first revision is active or the initial load times out.
-    pub fn start(self) -> Result<Reloader, String> {
+    pub fn start(self) -> Result<Reloader, StartError> {
         let Self { sources, store, config, gauges, upstreams } = self;
         let ConfigSources { files: paths, generated: manifest } = sources;
         let (generated, problems) = parse_generated(&manifest);
@@ -94,8 +104,8 @@ impl Setup {
         std::thread::Builder::new()
             .name("config".to_owned())
             .spawn(move || run_publisher(publisher, source, &ready_tx, status_rx))
-            .map_err(|error| format!("cannot start the configuration thread: {error}"))?;
-        let source = ready_rx.recv().map_err(|_| "the configuration thread exited".to_owned())?;
+            .map_err(StartError::Spawn)?;
+        let source = ready_rx.recv().map_err(|_| StartError::Exited)?;
         let watcher = (!source.paths.is_empty()).then(|| Watcher::start(source));
         Ok(Reloader { _files: watcher, _file_status: status })
     }

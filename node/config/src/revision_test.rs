@@ -1,9 +1,12 @@
 //! Applies sequences of valid and invalid edits, and checks the served models and the reported problems.
 
+use std::io;
+
 use tollgate_cluster::state::resources::Expected;
 
 use super::*;
 use crate::entry::{Entry, Source};
+use crate::files::FileError;
 use crate::plan::{Change, FileText, Plan, PlanInput, plan};
 
 const GATEWAY: &str = "
@@ -60,7 +63,7 @@ fn revise(resources: &ResourceMap) -> Revision {
 }
 
 /// A file's name, and its text or read error.
-type File = (&'static str, Result<String, String>);
+type File = (&'static str, Result<String, FileError>);
 
 /// Applies the files to the resource map, and checks that a second application changes nothing.
 fn apply_files(resources: &mut ResourceMap, files: &[File]) -> Plan {
@@ -145,7 +148,13 @@ fn a_file_that_can_not_be_read_keeps_serving_and_one_that_is_gone_does_not() {
     let a = || ("a.yaml", Ok(route("a", "one", "b", "")));
     check(&[
         (vec![base(), a()], "one", 0, 0, "a good start"),
-        (vec![base(), ("a.yaml", Err("permission denied".to_owned()))], "one", 1, 1, "unreadable"),
+        (
+            vec![base(), ("a.yaml", Err(io::Error::from(io::ErrorKind::PermissionDenied).into()))],
+            "one",
+            1,
+            1,
+            "unreadable",
+        ),
         (vec![base(), a()], "one", 0, 0, "readable again"),
         (vec![base()], "", 0, 0, "no longer in the folder"),
     ]);
@@ -175,7 +184,7 @@ fn a_resource_that_was_never_valid_does_not_affect_others() {
 
 #[test]
 fn an_unreadable_directory_keeps_its_resources() {
-    let gone = || ("conf", Err("No such file or directory".to_owned()));
+    let gone = || ("conf", Err(io::Error::from(io::ErrorKind::NotFound).into()));
     let gateway = || ("conf/gateway.yaml", Ok(GATEWAY.to_owned() + &backend("b")));
     let a = |model: &str| ("conf/a.yaml", Ok(route("a", model, "b", "")));
     let other = || ("conf-2/z.yaml", Ok(route("z", "zed", "b", "")));

@@ -51,19 +51,31 @@ pub struct RevocationList {
     writer: Mutex<()>,
 }
 
+/// Why the list cannot be read or changed.
+#[derive(Debug, thiserror::Error)]
+pub enum RevocationError {
+    #[error(
+        "cannot read the revoked API keys in {}: {source}; remove the file to start with only the revocations that \
+         other nodes have",
+        path.display()
+    )]
+    Read { path: PathBuf, source: io::Error },
+    #[error("cannot write {}: {source}", path.display())]
+    Write { path: PathBuf, source: io::Error },
+    #[error("the limit of {MAX_REVOCATIONS} local revocations is reached")]
+    Full,
+}
+
 impl RevocationList {
     /// Reads the list from the data folder. An unreadable file is an error, because ignoring it would enable keys.
-    pub(crate) fn open(data: &Path) -> Result<Self, String> {
+    pub(crate) fn open(data: &Path) -> Result<Self, RevocationError> {
         let path = data.join(FILE);
-        let entries: Result<Vec<Revocation>, String> = match fs::read(&path) {
-            Ok(bytes) => serde_json::from_slice(&bytes).map_err(|error| error.to_string()),
+        let entries: io::Result<Vec<Revocation>> = match fs::read(&path) {
+            Ok(bytes) => serde_json::from_slice(&bytes).map_err(io::Error::from),
             Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(Vec::new()),
-            Err(error) => Err(error.to_string()),
+            Err(error) => Err(error),
         };
-        let entries = entries.map_err(|reason| {
-            let hint = "remove the file to start with only the revocations that other nodes have";
-            format!("cannot read the revoked API keys in {}: {reason}; {hint}", path.display())
-        })?;
+        let entries = entries.map_err(|source| RevocationError::Read { path, source })?;
         Ok(Self { data: data.to_owned(), entries: watch::Sender::new(entries), writer: Mutex::default() })
     }
 
@@ -76,7 +88,7 @@ impl RevocationList {
     }
 
     /// Adds revocations durably. If the file cannot be written, they still apply until this node restarts.
-    pub fn add(&self, revocations: &[Revocation]) -> Result<(), String> {
+    pub fn add(&self, revocations: &[Revocation]) -> Result<(), RevocationError> {
         let mut is_full = false;
         self.update(|entries| {
             for revocation in revocations {
@@ -90,24 +102,20 @@ impl RevocationList {
                 entries.push(revocation.clone());
             }
         })?;
-        if is_full {
-            Err(format!("the limit of {MAX_REVOCATIONS} local revocations is reached"))
-        } else {
-            Ok(())
-        }
+        if is_full { Err(RevocationError::Full) } else { Ok(()) }
     }
 
     /// Removes the revocations that match.
-    pub fn remove(&self, matches: impl Fn(&Revocation) -> bool) -> Result<(), String> {
+    pub fn remove(&self, matches: impl Fn(&Revocation) -> bool) -> Result<(), RevocationError> {
         let has_match = self.entries.borrow().iter().any(&matches);
         if has_match { self.update(|entries| entries.retain(|entry| !matches(entry))) } else { Ok(()) }
     }
 
-    fn update(&self, change: impl FnOnce(&mut Vec<Revocation>)) -> Result<(), String> {
+    fn update(&self, change: impl FnOnce(&mut Vec<Revocation>)) -> Result<(), RevocationError> {
         let _writer = self.writer.lock().unwrap_or_else(PoisonError::into_inner);
         self.entries.send_modify(change);
         let path = self.data.join(FILE);
-        self.write(&path).map_err(|error| format!("cannot write {}: {error}", path.display()))
+        self.write(&path).map_err(|source| RevocationError::Write { path, source })
     }
 
     /// Replaces the file atomically. Only its owner can read it.
@@ -145,7 +153,7 @@ mod tests {
         let path = data.path().join(FILE);
         assert_eq!(fs::metadata(&path).unwrap().permissions().mode() & 0o777, 0o600);
         fs::write(&path, "[{").unwrap();
-        assert!(RevocationList::open(data.path()).is_err_and(|message| message.contains(FILE)));
+        assert!(RevocationList::open(data.path()).is_err_and(|error| error.to_string().contains(FILE)));
     }
 
     #[test]
@@ -153,7 +161,7 @@ mod tests {
         let data = tempfile::tempdir().unwrap();
         let list = RevocationList::open(data.path()).unwrap();
         let too_many: Vec<Revocation> = (0..=MAX_REVOCATIONS).map(revocation).collect();
-        assert!(list.add(&too_many).unwrap_err().contains("limit"));
+        assert!(list.add(&too_many).unwrap_err().to_string().contains("limit"));
         assert_eq!(list.all(), too_many[..MAX_REVOCATIONS]);
         list.add(&[revocation(0)]).unwrap();
     }
@@ -162,7 +170,7 @@ mod tests {
     fn a_revocation_applies_even_if_it_cannot_be_stored() {
         let data = tempfile::tempdir().unwrap();
         let list = RevocationList::open(&data.path().join("missing")).unwrap();
-        assert!(list.add(&[revocation(1)]).unwrap_err().contains("cannot write"));
+        assert!(list.add(&[revocation(1)]).unwrap_err().to_string().contains("cannot write"));
         assert_eq!(list.all(), [revocation(1)]);
     }
 }

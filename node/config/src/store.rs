@@ -119,7 +119,7 @@ impl Store {
             let parsed = cached.cloned().map_or_else(decode, Ok);
             match parsed {
                 Ok(parsed) => _ = stored.insert(key, parsed),
-                Err(reason) => view.unreadable.push(rejection(name_of(&key), reason)),
+                Err(reason) => view.unreadable.push(rejection(name_of(&key), reason.to_string())),
             }
         }
         let (node, scoped) = (&self.member.node, ScopedResources::new(&stored));

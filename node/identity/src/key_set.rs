@@ -50,14 +50,19 @@ struct Jwk {
     y: Option<String>,
 }
 
+/// A document that is not a JWKS.
+#[derive(Debug, thiserror::Error)]
+#[error("invalid JWKS: {0}")]
+pub struct InvalidKeySet(#[from] serde_json::Error);
+
 impl KeySet {
     /// Parses a JWKS. Unusable keys are skipped, as the RFC requires.
-    pub(crate) fn parse(json: &[u8]) -> Result<Self, String> {
+    pub(crate) fn parse(json: &[u8]) -> Result<Self, InvalidKeySet> {
         #[derive(Deserialize)]
         struct Set {
             keys: Vec<serde_json::Value>,
         }
-        let set: Set = serde_json::from_slice(json).map_err(|error| format!("invalid JWKS: {error}"))?;
+        let set: Set = serde_json::from_slice(json)?;
         let jwk = set.keys.into_iter().filter_map(|key| serde_json::from_value(key).ok());
         Ok(Self { keys: jwk.filter_map(Key::from_jwk).take(MAX_KEYS).collect() })
     }

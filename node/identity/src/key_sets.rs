@@ -6,11 +6,13 @@ use std::time::{Duration, Instant};
 
 use bytes::Bytes;
 use hashbrown::HashMap;
-use http::{Request, Uri, header};
+use http::uri::InvalidUri;
+use http::{Request, StatusCode, Uri, header};
 use serde_json::Value;
 use tollgate_crds::{Egress, Jwks};
+use tollgate_upstream::SendOnceError;
 
-use super::key_set::KeySet;
+use super::key_set::{InvalidKeySet, KeySet};
 
 /// How long a fetched set stays fresh. Matches Envoy Gateway's default.
 const CACHE_TTL: Duration = Duration::from_mins(5);
@@ -53,9 +55,59 @@ pub enum Freshness {
     Refetch,
 }
 
+/// Why the cache has no key set for an issuer.
+#[derive(Debug, thiserror::Error)]
+pub enum KeySetError {
+    #[error(transparent)]
+    Invalid(#[from] InvalidKeySet),
+    /// The cause was logged when the fetch failed.
+    #[error("cannot fetch the issuer's JWKS")]
+    Unavailable,
+}
+
+/// Why a key set was not refreshed.
+#[derive(Debug, thiserror::Error)]
+enum RefreshError {
+    #[error("no response within {} s", TIMEOUT.as_secs())]
+    TimedOut,
+    #[error(transparent)]
+    Inline(#[from] InvalidKeySet),
+    #[error(transparent)]
+    Remote(#[from] FetchError),
+    /// One error for each discovery URL.
+    #[error("{}", .0.iter().map(FetchError::to_string).collect::<Vec<_>>().join("; "))]
+    Discovery(Vec<FetchError>),
+}
+
+/// Why a URL did not yield the expected document.
+#[derive(Debug, thiserror::Error)]
+#[error("{url}: {source}")]
+struct FetchError {
+    url: String,
+    source: Cause,
+}
+
+#[derive(Debug, thiserror::Error)]
+enum Cause {
+    #[error("invalid URL: {0}")]
+    Url(#[from] InvalidUri),
+    #[error(transparent)]
+    Request(#[from] http::Error),
+    #[error(transparent)]
+    Send(#[from] SendOnceError),
+    #[error("unexpected status {0}")]
+    Status(StatusCode),
+    #[error(transparent)]
+    KeySet(#[from] InvalidKeySet),
+    #[error(transparent)]
+    Metadata(#[from] serde_json::Error),
+    #[error("the discovery document has no jwks_uri")]
+    NoJwksUri,
+}
+
 impl KeySetCache {
     /// Returns an issuer's key set.
-    pub async fn get(&self, jwks: &Jwks, freshness: Freshness) -> Result<Arc<KeySet>, String> {
+    pub async fn get(&self, jwks: &Jwks, freshness: Freshness) -> Result<Arc<KeySet>, KeySetError> {
         let slot = self.slot(jwks);
         if let Jwks::Local(text) = jwks {
             let mut state = slot.state();
@@ -66,7 +118,7 @@ impl KeySetCache {
             slot.refresh(jwks, freshness).await;
         }
         let set = slot.state().set.clone();
-        set.ok_or_else(|| "cannot fetch the issuer's JWKS".to_owned())
+        set.ok_or(KeySetError::Unavailable)
     }
 
     /// Returns the issuer's discovery document as JSON.
@@ -121,7 +173,7 @@ impl Slot {
 
     async fn fetch(&self, jwks: &Jwks) {
         let fetched = tokio::time::timeout(TIMEOUT, fetch_set(jwks)).await;
-        match fetched.unwrap_or_else(|_| Err(format!("no response within {} s", TIMEOUT.as_secs()))) {
+        match fetched.unwrap_or(Err(RefreshError::TimedOut)) {
             Ok((set, metadata)) => {
                 let mut state = self.state();
                 (state.set, state.fetched_at) = (Some(Arc::new(set)), Some(Instant::now()));
@@ -141,7 +193,7 @@ impl State {
 }
 
 /// Fetches a key set. Also returns the discovery document, if one was used.
-async fn fetch_set(jwks: &Jwks) -> Result<(KeySet, Option<Bytes>), String> {
+async fn fetch_set(jwks: &Jwks) -> Result<(KeySet, Option<Bytes>), RefreshError> {
     let (uri, metadata) = match jwks {
         Jwks::Local(text) => return Ok((KeySet::parse(text.as_bytes())?, None)),
         Jwks::Remote { uri } => (uri.clone(), None),
@@ -150,34 +202,33 @@ async fn fetch_set(jwks: &Jwks) -> Result<(KeySet, Option<Bytes>), String> {
             (uri, Some(found))
         }
     };
-    let set = fetch(&uri).await.and_then(|set| KeySet::parse(&set));
-    set.map(|set| (set, metadata)).map_err(|error| format!("{uri}: {error}"))
+    let set = fetch(&uri).await.and_then(|set| Ok(KeySet::parse(&set)?));
+    Ok((set.map_err(|source| FetchError { url: uri, source })?, metadata))
 }
 
 /// Returns the first discovery document that has a `jwks_uri`, and that URI.
-async fn discover(urls: &[String]) -> Result<(Bytes, String), String> {
+async fn discover(urls: &[String]) -> Result<(Bytes, String), RefreshError> {
     let mut errors = Vec::new();
     for url in urls {
         let found = fetch(url).await.and_then(|text| {
-            let metadata: Value = serde_json::from_slice(&text).map_err(|error| error.to_string())?;
-            let uri = metadata["jwks_uri"].as_str().ok_or("the discovery document has no jwks_uri")?;
+            let metadata: Value = serde_json::from_slice(&text)?;
+            let uri = metadata["jwks_uri"].as_str().ok_or(Cause::NoJwksUri)?;
             Ok((text, uri.to_owned()))
         });
         match found {
             Ok(found) => return Ok(found),
-            Err(error) => errors.push(format!("{url}: {error}")),
+            Err(source) => errors.push(FetchError { url: url.clone(), source }),
         }
     }
-    Err(errors.join("; "))
+    Err(RefreshError::Discovery(errors))
 }
 
-async fn fetch(uri: &str) -> Result<Bytes, String> {
-    let uri: Uri = uri.parse().map_err(|error| format!("invalid URL: {error}"))?;
-    let request = Request::get(uri).header(header::ACCEPT, "application/json").body(Bytes::new());
-    let request = request.map_err(|error| error.to_string())?;
+async fn fetch(uri: &str) -> Result<Bytes, Cause> {
+    let uri: Uri = uri.parse()?;
+    let request = Request::get(uri).header(header::ACCEPT, "application/json").body(Bytes::new())?;
     let response = tollgate_upstream::send_once(request, &Egress::Environment, MAX_RESPONSE_BYTES).await?;
     if !response.status().is_success() {
-        return Err(format!("unexpected status {}", response.status()));
+        return Err(Cause::Status(response.status()));
     }
     Ok(response.into_body())
 }

@@ -11,16 +11,36 @@ pub const NAMESPACE: &str = "default";
 /// Leaves room for a hash within the 63 characters of a DNS label.
 const MAX_STEM_BYTES: usize = 40;
 
-/// The identity of a person's model requests. An error is the reason to refuse them.
+/// Why a person's model requests are refused.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
+#[error("{}", self.reason())]
+pub enum PersonError {
+    NoRule,
+    ReadOnly,
+    NameTaken,
+}
+
+impl PersonError {
+    /// The text for the client.
+    pub const fn reason(self) -> &'static str {
+        match self {
+            Self::NoRule => "no rule of the SignIn gives the person this role or team",
+            Self::ReadOnly => "the role read-only may not call models",
+            Self::NameTaken => "a Consumer of another user has this person's name",
+        }
+    }
+}
+
+/// The identity of a person's model requests.
 pub fn consumer(
     snapshot: &Snapshot,
     sign_in: &SignIn,
     person: &Person,
-) -> Result<Arc<Consumer>, &'static str> {
+) -> Result<Arc<Consumer>, PersonError> {
     let Authorization { grant, may_call_models, .. } =
-        sign_in.authorize(person).map_err(|_| "no rule of the SignIn gives the person this role or team")?;
+        sign_in.authorize(person).map_err(|_| PersonError::NoRule)?;
     if !may_call_models {
-        return Err("the role read-only may not call models");
+        return Err(PersonError::ReadOnly);
     }
     let consumers = &snapshot.quota.consumers;
     if let Some(bound) =
@@ -33,7 +53,7 @@ pub fn consumer(
     // A Consumer with this name holds the person's keys. Its restrictions and labels apply to their tokens too.
     let own = consumers.by_name(&full_name);
     if own.is_some_and(|own| own.user != grant.user) {
-        return Err("a Consumer of another user has this person's name");
+        return Err(PersonError::NameTaken);
     }
     Ok(Arc::new(Consumer {
         name,

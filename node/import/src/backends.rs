@@ -49,6 +49,41 @@ pub(super) struct Backend {
 #[derive(Default)]
 pub(super) struct Backends(pub(super) Vec<Backend>);
 
+/// Why an entry of `model_list` is left out. No variant has a setting's value, because the report never shows one.
+#[derive(Clone, Copy, Debug, thiserror::Error)]
+pub(super) enum DeploymentError {
+    #[error("Its litellm_credential_name is not in credential_list")]
+    UnknownCredential,
+    #[error("It has a mock_response. `tollgate simulate-provider` can take its place")]
+    MockResponse,
+    #[error("It is blocked or belongs to one team, and a route would serve it to all")]
+    Restricted,
+    #[error("It has no valid model_name")]
+    InvalidName,
+    #[error("It has no litellm_params.model, or its variable is not set")]
+    NoModel,
+    #[error("It has no valid litellm_params.model")]
+    InvalidModel,
+    #[error(
+        "Tollgate does not know this provider. If it has an OpenAI-compatible API, use openai/ and api_base"
+    )]
+    UnknownProvider,
+    #[error("Its api_key is not a valid HTTP header value")]
+    InvalidKey,
+    #[error("It has no api_base")]
+    NoUrl,
+    #[error("Its api_base is not an http:// or https:// URL without a user name")]
+    InvalidUrl,
+    #[error("Its api_base has a query")]
+    UrlWithQuery,
+    #[error("Its api_base has a path, which an Azure OpenAI backend cannot have")]
+    AzureUrlWithPath,
+    #[error("Its endpoint has a path, which a Bedrock backend cannot have")]
+    BedrockUrlWithPath,
+    #[error("Tollgate supports only Google's and Anthropic's models on Vertex AI")]
+    UnsupportedVertexModel,
+}
+
 impl Backends {
     /// Returns the name of the backend for a deployment.
     pub(super) fn add(&mut self, import: &mut Import<'_>, connection: Connection, wanted: Use<'_>) -> String {
@@ -102,14 +137,13 @@ impl Backends {
     }
 }
 
-/// Reads the connection parameters. `model` is changed to the name that the backend expects. An error says why the
-/// deployment cannot be imported.
+/// Reads the connection parameters. `model` is changed to the name that the backend expects.
 pub(super) fn connect(
     import: &mut Import<'_>,
     provider: &Provider,
     params: &mut Fields<'_>,
     model: &mut String,
-) -> Result<Connection, &'static str> {
+) -> Result<Connection, DeploymentError> {
     let schema = match provider.api {
         Api::Azure => return clouds::azure(import, provider, params, model),
         Api::AzureAi => return clouds::azure_ai(import, provider, params, model),
@@ -141,7 +175,7 @@ pub(super) fn base_url(
     import: &mut Import<'_>,
     provider: &Provider,
     params: &mut Fields<'_>,
-) -> Result<String, &'static str> {
+) -> Result<String, DeploymentError> {
     let (variables, names) = (import.variables, &provider.url_variables);
     let own = params.template("api_base").or_else(|| params.template("base_url"));
     // Prompts for a private server must not go to the provider whose API it has.
@@ -150,7 +184,7 @@ pub(super) fn base_url(
     let implied = || provider.default_url.map(|default| variables.first_or(names, default));
     let url = own.or_else(implied).or_else(|| variables.first_set(names));
     let url =
-        url.or_else(|| names.first().map(|name| variables.reference(name))).ok_or("It has no api_base")?;
+        url.or_else(|| names.first().map(|name| variables.reference(name))).ok_or(DeploymentError::NoUrl)?;
     Ok(variables.or_default(&url, default, &mut import.report))
 }
 
@@ -167,7 +201,7 @@ pub(super) fn api_key(import: &mut Import<'_>, provider: &Provider, params: &mut
 }
 
 /// Parses the current value of a URL's template.
-pub(super) fn parse_url(import: &Import<'_>, template: &str) -> Result<Uri, &'static str> {
+pub(super) fn parse_url(import: &Import<'_>, template: &str) -> Result<Uri, DeploymentError> {
     let uri = import.variables.evaluate(template).and_then(|url| url.trim().parse::<Uri>().ok());
     let is_plain = |uri: &Uri| {
         let is_name = |letter: char| letter.is_ascii_alphanumeric() || "-._[]:".contains(letter);
@@ -178,7 +212,7 @@ pub(super) fn parse_url(import: &Import<'_>, template: &str) -> Result<Uri, &'st
                 .authority()
                 .is_some_and(|host| host.as_str().chars().all(is_name) && has_port(host.as_str()))
     };
-    uri.filter(is_plain).ok_or("Its api_base is not an http:// or https:// URL without a user name")
+    uri.filter(is_plain).ok_or(DeploymentError::InvalidUrl)
 }
 
 /// The template of a URL with another path. It keeps the variables of `template` if the path only grows.
@@ -202,10 +236,10 @@ pub(super) fn address(
     base: &str,
     suffix: &str,
     schema: &str,
-) -> Result<Value, &'static str> {
+) -> Result<Value, DeploymentError> {
     let uri = parse_url(import, base)?;
     if uri.query().is_some() {
-        return Err("Its api_base has a query");
+        return Err(DeploymentError::UrlWithQuery);
     }
     let path = uri.path().trim_end_matches('/');
     let path = ENDPOINTS.iter().find_map(|endpoint| path.strip_suffix(endpoint)).unwrap_or(path);

@@ -5,7 +5,7 @@ use std::path::Path;
 use serde_json::{Value, json};
 
 use super::Import;
-use super::backends::{Connection, address, api_key, base_url, parse_url, with_path};
+use super::backends::{Connection, DeploymentError, address, api_key, base_url, parse_url, with_path};
 use super::fields::Fields;
 use super::providers::Provider;
 use super::variables::{UNSET, escape};
@@ -23,7 +23,7 @@ pub(super) fn azure(
     provider: &Provider,
     params: &mut Fields<'_>,
     model: &mut String,
-) -> Result<Connection, &'static str> {
+) -> Result<Connection, DeploymentError> {
     strip_routes(model, &["responses/", "o_series/", "gpt5_series/"]);
     let base = base_url(import, provider, params)?;
     let uri = parse_url(import, &base)?;
@@ -31,7 +31,7 @@ pub(super) fn azure(
     if let Some(rest) = path.strip_prefix("/openai/deployments/") {
         *model = escape(rest.split('/').next().unwrap_or(rest));
     } else if !path.is_empty() && !path.starts_with("/openai") {
-        return Err("Its api_base has a path, which an Azure OpenAI backend cannot have");
+        return Err(DeploymentError::AzureUrlWithPath);
     }
     let in_url =
         uri.query().and_then(|query| query.split('&').find_map(|pair| pair.strip_prefix("api-version=")));
@@ -67,7 +67,7 @@ pub(super) fn azure_ai(
     provider: &Provider,
     params: &mut Fields<'_>,
     model: &str,
-) -> Result<Connection, &'static str> {
+) -> Result<Connection, DeploymentError> {
     let base = base_url(import, provider, params)?;
     let uri = parse_url(import, &base)?;
     let domains = [".services.ai.azure.com", ".openai.azure.com", ".cognitiveservices.azure.com"];
@@ -88,7 +88,7 @@ pub(super) fn bedrock(
     provider: &Provider,
     params: &mut Fields<'_>,
     model: &mut String,
-) -> Result<Connection, &'static str> {
+) -> Result<Connection, DeploymentError> {
     strip_routes(model, &["converse/", "invoke/", "converse_like/"]);
     if let Some(id) = params.text("model_id") {
         *model = id;
@@ -105,7 +105,7 @@ pub(super) fn bedrock(
     let url = own.map_or(standard, |url| variables.or_default(&url, &default, &mut import.report));
     let uri = parse_url(import, &url)?;
     if uri.path() != "/" || uri.query().is_some() {
-        return Err("Its endpoint has a path, which a Bedrock backend cannot have");
+        return Err(DeploymentError::BedrockUrlWithPath);
     }
     let mut spec = json!({"url": url, "schema": {"name": "AWSBedrock"}});
     if params.peek("api_key").is_some() || variables.first_set(&provider.key_variables).is_some() {
@@ -148,10 +148,10 @@ pub(super) fn vertex(
     import: &mut Import<'_>,
     params: &mut Fields<'_>,
     model: &mut String,
-) -> Result<Connection, &'static str> {
+) -> Result<Connection, DeploymentError> {
     strip_routes(model, &["gemini/"]);
     if model.contains('/') || ["mistral", "codestral", "jamba"].iter().any(|maker| model.starts_with(maker)) {
-        return Err("Tollgate supports only Google's and Anthropic's models on Vertex AI");
+        return Err(DeploymentError::UnsupportedVertexModel);
     }
     let variables = import.variables;
     let mut param = |name: &str| {

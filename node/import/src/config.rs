@@ -1,6 +1,7 @@
 //! Reads `config.yaml` and merges the files that it includes (`proxy/common_utils/config_includes.py`).
 
 use std::collections::{BTreeSet, VecDeque};
+use std::io;
 use std::path::{Component, Path, PathBuf};
 
 use serde_json::{Map, Value};
@@ -13,30 +14,46 @@ use super::report::Report;
 /// Ends a cycle of includes that goes through symbolic links.
 const MAX_FILES: usize = 1_000;
 
+/// Why `config.yaml` or a file that it includes cannot be loaded.
+#[derive(Debug, thiserror::Error)]
+pub enum ConfigError {
+    #[error("{}: {source}", path.display())]
+    Read { path: PathBuf, source: io::Error },
+    #[error("{}: {reason}", path.display())]
+    InvalidYaml { path: PathBuf, reason: String },
+    #[error("{}: expected a mapping with model_list", path.display())]
+    NotAMapping { path: PathBuf },
+    #[error("{}: include: expected a list of files", path.display())]
+    InvalidInclude { path: PathBuf },
+    #[error("{}: expected at most {MAX_FILES} included files", root.display())]
+    TooManyFiles { root: PathBuf },
+}
+
 /// Returns the top-level mapping. An included list extends the list of the same name, and any other value replaces it.
 pub(super) fn load(
     root: &Path,
     read_file: ReadFile<'_>,
     report: &mut Report,
-) -> Result<Map<String, Value>, String> {
+) -> Result<Map<String, Value>, ConfigError> {
     let (mut config, mut seen) = (Map::new(), BTreeSet::new());
     // An include is relative to the file that names it, or else to the root file.
     let mut pending = VecDeque::from([[root.to_owned(), root.to_owned()]]);
     while let Some([near, far]) = pending.pop_front() {
         let (path, text) = match read_file(&near) {
             Ok(text) => (near, text),
-            Err(error) => (far.clone(), read_file(&far).map_err(|_| error)?),
+            Err(source) => {
+                (far.clone(), read_file(&far).map_err(|_| ConfigError::Read { path: near, source })?)
+            }
         };
         if !seen.insert(normalized(&path)) {
             continue;
         }
         if seen.len() > MAX_FILES {
-            return Err(format!("{}: expected at most {MAX_FILES} included files", root.display()));
+            return Err(ConfigError::TooManyFiles { root: root.to_owned() });
         }
-        let mut fields = parse(&text, report).map_err(|error| format!("{}: {error}", path.display()))?;
+        let mut fields = parse(&path, &text, report)?;
         if let Some(include) = fields.remove("include").filter(|include| !include.is_null()) {
-            let names = texts(&include)
-                .ok_or_else(|| format!("{}: include: expected a list of files", path.display()))?;
+            let names = texts(&include).ok_or_else(|| ConfigError::InvalidInclude { path: path.clone() })?;
             pending.extend(
                 names.iter().map(|name| [&*path, root].map(|base| base.with_file_name("").join(name))),
             );
@@ -59,12 +76,13 @@ pub(super) fn load(
     Ok(config)
 }
 
-fn parse(text: &str, report: &mut Report) -> Result<Map<String, Value>, String> {
-    let ForeignYaml { value, repeated_keys } = parse_foreign(text)?;
-    for path in repeated_keys {
-        report.changed(path, "This key occurs more than once. The last value applies, as in LiteLLM");
+fn parse(path: &Path, text: &str, report: &mut Report) -> Result<Map<String, Value>, ConfigError> {
+    let ForeignYaml { value, repeated_keys } =
+        parse_foreign(text).map_err(|reason| ConfigError::InvalidYaml { path: path.to_owned(), reason })?;
+    for key in repeated_keys {
+        report.changed(key, "This key occurs more than once. The last value applies, as in LiteLLM");
     }
-    let Value::Object(fields) = value else { return Err("expected a mapping with model_list".to_owned()) };
+    let Value::Object(fields) = value else { return Err(ConfigError::NotAMapping { path: path.to_owned() }) };
     Ok(fields)
 }
 

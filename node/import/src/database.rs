@@ -39,19 +39,45 @@ pub(super) struct Database {
     pub(super) unknown: Vec<String>,
 }
 
+/// Why the database export cannot be imported.
+#[derive(Debug, thiserror::Error)]
+pub enum DatabaseError {
+    #[error("the database export is not JSON (line {}, column {})", .0.line(), .0.column())]
+    NotJson(#[from] serde_json::Error),
+    #[error("the database export is not a JSON object")]
+    NotAnObject,
+    #[error("the database export: {name}: {source}")]
+    Table { name: &'static str, source: TableError },
+    #[error("the database export: {row}: its budget is not in the export")]
+    UnknownBudget { row: String },
+    #[error("the database export: {column}: expected a list")]
+    NotAList { column: String },
+}
+
+/// What is wrong with one table of the export.
+#[derive(Debug, thiserror::Error)]
+pub enum TableError {
+    #[error("expected this table (use the query in the manual)")]
+    Missing,
+    #[error("expected a list of rows")]
+    NotRows,
+    #[error("expected an ID in every row")]
+    MissingId,
+    #[error("expected each ID once")]
+    DuplicateId,
+}
+
 impl Database {
     /// Every table is required, because each can restrict a key.
-    pub(super) fn parse(text: &str) -> Result<Self, String> {
-        let export: Value = serde_json::from_str(text.trim_start_matches('\u{feff}')).map_err(|error| {
-            format!("the database export is not JSON (line {}, column {})", error.line(), error.column())
-        })?;
+    pub(super) fn parse(text: &str) -> Result<Self, DatabaseError> {
+        let export: Value = serde_json::from_str(text.trim_start_matches('\u{feff}'))?;
         let Value::Object(mut export) = map_strings(export, &escape) else {
-            return Err("the database export is not a JSON object".to_owned());
+            return Err(DatabaseError::NotAnObject);
         };
-        let mut table = |name: &str, id: &[&str], alias: &str| {
-            let rows = export.remove(name).ok_or("expected this table (use the query in the manual)");
+        let mut table = |name: &'static str, id: &[&str], alias: &str| {
+            let rows = export.remove(name).ok_or(TableError::Missing);
             rows.and_then(|rows| Table::parse(rows, id, alias))
-                .map_err(|error| format!("the database export: {name}: {error}"))
+                .map_err(|source| DatabaseError::Table { name, source })
         };
         Ok(Self {
             keys: table("keys", &["token"], "key_alias")?,
@@ -67,17 +93,17 @@ impl Database {
 }
 
 impl Table {
-    fn parse(rows: Value, id_columns: &[&str], alias_column: &str) -> Result<Self, &'static str> {
+    fn parse(rows: Value, id_columns: &[&str], alias_column: &str) -> Result<Self, TableError> {
         // `json_agg` returns null for an empty table.
-        let rows: Option<Vec<Row>> = serde_json::from_value(rows).map_err(|_| "expected a list of rows")?;
+        let rows: Option<Vec<Row>> = serde_json::from_value(rows).map_err(|_| TableError::NotRows)?;
         let (mut table, mut aliases) = (Self::default(), BTreeMap::new());
         for mut row in rows.unwrap_or_default() {
             let id = id_columns.iter().map(|column| row.remove(*column)?.as_str().map(str::to_owned));
-            let id = id.collect::<Option<Vec<_>>>().ok_or("expected an ID in every row")?.join("/");
+            let id = id.collect::<Option<Vec<_>>>().ok_or(TableError::MissingId)?.join("/");
             let alias = row.remove(alias_column).and_then(|alias| alias.as_str().map(str::to_owned));
             aliases.insert(id.clone(), alias.filter(|alias| !alias.trim().is_empty()));
             if table.rows.insert(id, without_empty_columns(row)).is_some() {
-                return Err("expected each ID once");
+                return Err(TableError::DuplicateId);
             }
         }
         let mut taken = std::collections::BTreeSet::new();

@@ -2,7 +2,7 @@
 
 use serde_json::Value;
 
-use super::backends::{self, Backends, Use};
+use super::backends::{self, Backends, DeploymentError, Use};
 use super::fields::{Fields, scalar};
 use super::limits::{self, Scope};
 use super::mutations::{self, is_header_value};
@@ -79,7 +79,7 @@ pub(super) fn read<'a>(
             let path = path.unwrap_or_else(|| entry.path.clone());
             match read_one(import, entry, &shared, &mut deployments.backends) {
                 Ok(deployment) => deployments.all.push(deployment),
-                Err(reason) => import.report.add(Kind::LeftOut, path, reason),
+                Err(reason) => import.report.add(Kind::LeftOut, path, &reason.to_string()),
             }
         }
     }
@@ -157,22 +157,22 @@ fn read_one<'a>(
     mut entry: Fields<'a>,
     shared: &Shared<'a>,
     backends: &mut Backends,
-) -> Result<Deployment, &'static str> {
+) -> Result<Deployment, DeploymentError> {
     let (mut params, mut info) = (entry.child("litellm_params"), entry.child("model_info"));
     add_shared(&mut params, shared)?;
     if params.peek("mock_response").is_some() {
-        return Err("It has a mock_response. `tollgate simulate-provider` can take its place");
+        return Err(DeploymentError::MockResponse);
     } else if info.peek("team_id").is_some() || info.flag("blocked") {
-        return Err("It is blocked or belongs to one team, and a route would serve it to all");
+        return Err(DeploymentError::Restricted);
     }
-    let name = entry.text("model_name").filter(|name| is_name(name)).ok_or("It has no valid model_name")?;
-    let written = params.text("model").ok_or("It has no litellm_params.model, or its variable is not set")?;
+    let name = entry.text("model_name").filter(|name| is_name(name)).ok_or(DeploymentError::InvalidName)?;
+    let written = params.text("model").ok_or(DeploymentError::NoModel)?;
     let (provider, mut model) = find_provider(import, &written, &mut params)?;
     let connection = backends::connect(import, provider, &mut params, &mut model)?;
     if !is_name(&model) {
-        return Err("It has no valid litellm_params.model");
+        return Err(DeploymentError::InvalidModel);
     } else if !connection.spec["apiKey"].as_str().is_none_or(|key| is_header_value(import.variables, key)) {
-        return Err("Its api_key is not a valid HTTP header value");
+        return Err(DeploymentError::InvalidKey);
     }
     let [rpm, tpm] = read_rates(import, &mut params, &mut entry, shared);
     let rates = [("requests", rpm), ("totalTokens", tpm)]
@@ -234,14 +234,12 @@ fn is_name(name: &str) -> bool {
 }
 
 /// Adds the values of the named credentials and of `default_litellm_params`.
-fn add_shared(params: &mut Fields<'_>, shared: &Shared<'_>) -> Result<(), &'static str> {
+fn add_shared(params: &mut Fields<'_>, shared: &Shared<'_>) -> Result<(), DeploymentError> {
     let find = |wanted: String| {
         shared.credentials.iter().find(|(name, _)| *name == wanted).map(|(_, values)| values)
     };
     let credentials = params.text("litellm_credential_name").map(find);
-    let credentials = credentials
-        .map(|found| found.ok_or("Its litellm_credential_name is not in credential_list"))
-        .transpose()?;
+    let credentials = credentials.map(|found| found.ok_or(DeploymentError::UnknownCredential)).transpose()?;
     for source in credentials.into_iter().chain([&shared.defaults]) {
         for name in source.names() {
             source.peek(&name).into_iter().for_each(|value| params.set_default(&name, value));
@@ -255,16 +253,14 @@ fn find_provider(
     import: &mut Import<'_>,
     written: &str,
     params: &mut Fields<'_>,
-) -> Result<(&'static Provider, String), &'static str> {
-    const UNSUPPORTED: &str =
-        "Tollgate does not know this provider. If it has an OpenAI-compatible API, use openai/ and api_base";
+) -> Result<(&'static Provider, String), DeploymentError> {
     let has_url = params.peek("api_base").is_some() || params.peek("base_url").is_some();
     let explicit = params.text("custom_llm_provider");
     let model = match &explicit {
         Some(prefix) if !written.starts_with(&format!("{prefix}/")) => format!("{prefix}/{written}"),
         Some(_) | None => written.to_owned(),
     };
-    let named = |name| providers::named(name).ok_or(UNSUPPORTED);
+    let named = |name| providers::named(name).ok_or(DeploymentError::UnknownProvider);
     match (providers::split(&model), model.split_once('/')) {
         // A key for a Gemini model without a prefix can only be one of the Gemini API.
         (Some((provider, name)), None) if provider.api == Api::Vertex && params.peek("api_key").is_some() => {
@@ -277,7 +273,7 @@ fn find_provider(
             import.report.changed(params.path_of("model"), reason);
             Ok((named("openai_like")?, name.to_owned()))
         }
-        (None, _) => Err(UNSUPPORTED),
+        (None, _) => Err(DeploymentError::UnknownProvider),
     }
 }
 

@@ -8,7 +8,7 @@ use serde_json::json;
 
 use super::Import;
 use super::access::{Allowed, Models};
-use super::database::{Database, Row, Table};
+use super::database::{Database, DatabaseError, Row, Table};
 use super::fields::{Fields, texts};
 use super::limits::{self, Scope, count};
 use super::report::Kind;
@@ -32,7 +32,7 @@ pub(super) fn write(
     database: &Database,
     models: &Models,
     policy: &KeyPolicy,
-) -> Result<(), String> {
+) -> Result<(), DatabaseError> {
     for name in &database.unknown {
         import.report.dropped(name, "This part of the database export is not imported");
     }
@@ -55,7 +55,7 @@ impl<'a> Converter<'_, 'a> {
         Fields::new(format!("{table}[{label}]"), row.clone().into(), self.import.variables)
     }
 
-    fn write_owners(&mut self, policy: &KeyPolicy) -> Result<(), String> {
+    fn write_owners(&mut self, policy: &KeyPolicy) -> Result<(), DatabaseError> {
         let Database { teams, users, organizations, .. } = self.database;
         for (table, rows, dimension) in [
             ("organizations", organizations, "organization"),
@@ -90,7 +90,7 @@ impl<'a> Converter<'_, 'a> {
     }
 
     /// The limits of a user within a team: those of the membership, or else the team's default for members.
-    fn member_grant(&mut self, team: &str, user: &str) -> Result<Grant, String> {
+    fn member_grant(&mut self, team: &str, user: &str) -> Result<Grant, DatabaseError> {
         let (Database { teams, users, memberships, .. }, id) = (self.database, format!("{team}/{user}"));
         if let Some(grant) = self.grants.get(&("memberships", id.clone())) {
             return Ok(grant.clone());
@@ -109,7 +109,7 @@ impl<'a> Converter<'_, 'a> {
         Ok(grant)
     }
 
-    fn write_end_users(&mut self) -> Result<(), String> {
+    fn write_end_users(&mut self) -> Result<(), DatabaseError> {
         let before = self.import.manifests.of_kind("Budget").count();
         for (id, row) in self.database.end_users.rows.iter().filter(|(id, _)| !id.is_empty()) {
             let fields = self.fields("end_users", id, row);
@@ -136,14 +136,16 @@ impl<'a> Converter<'_, 'a> {
     }
 
     /// Writes the Budgets of a row and of the budget that it links to, and reports its other columns.
-    fn write_row(&mut self, mut row: Fields<'a>, mut scope: Scope) -> Result<Grant, String> {
+    fn write_row(&mut self, mut row: Fields<'a>, mut scope: Scope) -> Result<Grant, DatabaseError> {
         scope.spent = row.number("spend").unwrap_or(0.0);
         let linked = row.text("budget_id").map(|id| {
             let budget = self.database.budgets.rows.get(&id);
-            let budget = budget.ok_or_else(|| {
-                format!("the database export: {}: its budget is not in the export", row.path)
-            })?;
-            Ok::<_, String>(Fields::new(row.path_of("budget"), budget.clone().into(), self.import.variables))
+            let budget = budget.ok_or_else(|| DatabaseError::UnknownBudget { row: row.path.clone() })?;
+            Ok::<_, DatabaseError>(Fields::new(
+                row.path_of("budget"),
+                budget.clone().into(),
+                self.import.variables,
+            ))
         });
         let linked = linked.transpose()?;
         // Only true and values that are not booleans are left in a row.
@@ -155,9 +157,7 @@ impl<'a> Converter<'_, 'a> {
             for column in ["models", "allowed_models"] {
                 let Some(list) = fields.take(column) else { continue };
                 let list = list.is_array().then(|| texts(&list)).flatten();
-                let list = list.ok_or_else(|| {
-                    format!("the database export: {}: expected a list", fields.path_of(column))
-                })?;
+                let list = list.ok_or_else(|| DatabaseError::NotAList { column: fields.path_of(column) })?;
                 let allowed = self.models.allowed(&list);
                 if self.models.is_narrowed(&list, &allowed) {
                     let reason = "A wildcard in an access group is not allowed, because it covers models outside the group";
@@ -182,7 +182,7 @@ impl<'a> Converter<'_, 'a> {
         Ok(grant)
     }
 
-    fn write_key(&mut self, hash: &str, row: &Row) -> Result<(), String> {
+    fn write_key(&mut self, hash: &str, row: &Row) -> Result<(), DatabaseError> {
         let Database { keys, teams, users, organizations, .. } = self.database;
         let mut fields = self.fields("keys", &keys.label(hash), row);
         let (path, team, user) = (fields.path.clone(), fields.text("team_id"), fields.text("user_id"));
@@ -192,7 +192,7 @@ impl<'a> Converter<'_, 'a> {
         let own_organization = fields.text("organization_id");
         let checked = check_key(self.import, hash, &mut fields, team.as_deref());
         let Ok(not_after) =
-            checked.inspect_err(|reason| self.import.report.add(Kind::LeftOut, &path, reason))
+            checked.inspect_err(|reason| self.import.report.add(Kind::LeftOut, &path, &reason.to_string()))
         else {
             return Ok(());
         };
@@ -224,7 +224,7 @@ impl<'a> Converter<'_, 'a> {
         let limited_to = match limited_to(self.import, &grants, &path) {
             Ok(limited_to) => limited_to,
             Err(reason) => {
-                self.import.report.add(Kind::LeftOut, path, reason);
+                self.import.report.add(Kind::LeftOut, path, &reason.to_string());
                 return Ok(());
             }
         };

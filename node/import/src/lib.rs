@@ -35,15 +35,19 @@ mod settings;
 mod variables;
 
 use std::cell::RefCell;
+use std::io;
 use std::path::Path;
 
+use self::config::ConfigError;
+use self::database::DatabaseError;
 use self::fields::Fields;
 use self::manifests::Manifests;
 use self::report::Report;
+use self::settings::AllowedIpsError;
 use self::variables::{UNSET, Variables};
 
 /// Reads a text file.
-pub(crate) type ReadFile<'a> = &'a dyn Fn(&Path) -> Result<String, String>;
+pub(crate) type ReadFile<'a> = &'a dyn Fn(&Path) -> io::Result<String>;
 
 /// What to import.
 #[derive(Clone, Copy)]
@@ -66,6 +70,17 @@ pub struct Output {
     pub report: String,
 }
 
+/// Why nothing was imported.
+#[derive(Debug, thiserror::Error)]
+pub enum ImportError {
+    #[error(transparent)]
+    Config(#[from] ConfigError),
+    #[error(transparent)]
+    Database(#[from] DatabaseError),
+    #[error(transparent)]
+    AllowedIps(#[from] AllowedIpsError),
+}
+
 /// The state that all steps share.
 struct Import<'a> {
     input: Input<'a>,
@@ -77,7 +92,7 @@ struct Import<'a> {
 }
 
 /// Fails only if a file cannot be read, or if the import would widen access.
-pub fn convert(input: Input<'_>) -> Result<Output, String> {
+pub fn convert(input: Input<'_>) -> Result<Output, ImportError> {
     let mut report = Report::default();
     let mut config = config::load(input.config, input.read_file, &mut report)?;
     let variables = Variables::new(input.variable, config.remove("environment_variables").as_ref());

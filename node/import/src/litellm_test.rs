@@ -1,5 +1,6 @@
 //! Tests of the import: what the manifests do once they are compiled, and what the report says.
 
+use std::io;
 use std::path::Path;
 
 use serde_json::{Value, json};
@@ -31,10 +32,9 @@ pub(super) fn import(
         database: database.as_deref(),
         ignores_allowed_ips: false,
         variable: &variable,
-        read_file: &|path| {
-            find(files, path.to_str().unwrap()).ok_or_else(|| format!("{}: not found", path.display()))
-        },
-    })?;
+        read_file: &|path| find(files, path.to_str().unwrap()).ok_or_else(|| io::ErrorKind::NotFound.into()),
+    })
+    .map_err(|error| error.to_string())?;
     let gateway = "---\nkind: GatewayClass\nmetadata: {name: a}\nspec: {controllerName: a.test/a}\n---\nkind: Gateway\nmetadata: {name: a}\n\
                    spec: {gatewayClassName: a, defaultScope: All, listeners: [{name: a, protocol: HTTP, port: 1}]}";
     let (loaded, mut problems) =

@@ -23,24 +23,45 @@ pub(super) struct Grant {
     pub(super) at_once: Option<u64>,
 }
 
+/// Why a key is left out. No variant has a column's value, because the report never shows one.
+#[derive(Clone, Copy, Debug, thiserror::Error)]
+pub(super) enum KeyError {
+    #[error("Its token is not a SHA-256 hash")]
+    InvalidHash,
+    #[error("It is a login to LiteLLM's dashboard")]
+    DashboardLogin,
+    #[error("It belongs to a project, whose restrictions are not in the export")]
+    InProject,
+    #[error("It has allowed_ips, which Tollgate cannot check. --ignore-allowed-ips imports it")]
+    AllowedIps,
+    #[error("Its allowed_routes or key_type do not include all model endpoints")]
+    RestrictedRoutes,
+    #[error("Its expiry is not a time")]
+    InvalidExpiry,
+    #[error("It is blocked, or its team or user is")]
+    Blocked,
+    #[error("No model is allowed by both the key and its team, user or organization")]
+    NoModels,
+}
+
 /// Returns the key's expiry, or why it cannot be imported.
 pub(super) fn check_key(
     import: &mut Import<'_>,
     hash: &str,
     key: &mut Fields<'_>,
     team: Option<&str>,
-) -> Result<Option<String>, &'static str> {
+) -> Result<Option<String>, KeyError> {
     // `hash_token` in `proxy/utils.py`.
     if hash.len() != 64 || !hash.bytes().all(|byte| matches!(byte, b'0'..=b'9' | b'a'..=b'f')) {
-        return Err("Its token is not a SHA-256 hash");
+        return Err(KeyError::InvalidHash);
     } else if team == Some(DASHBOARD_TEAM) {
-        return Err("It is a login to LiteLLM's dashboard");
+        return Err(KeyError::DashboardLogin);
     } else if key.peek("project_id").is_some() {
-        return Err("It belongs to a project, whose restrictions are not in the export");
+        return Err(KeyError::InProject);
     }
     if key.take("allowed_ips").is_some() {
         if !import.input.ignores_allowed_ips {
-            return Err("It has allowed_ips, which Tollgate cannot check. --ignore-allowed-ips imports it");
+            return Err(KeyError::AllowedIps);
         }
         import.report.add(
             Kind::Unenforced,
@@ -54,24 +75,19 @@ pub(super) fn check_key(
         .take("allowed_routes")
         .is_none_or(|routes| texts(&routes).is_some_and(|all| all.iter().any(is_all_models)));
     if !may_call || key.take("key_type").is_some_and(|kind| kind != "default" && kind != "llm_api") {
-        return Err("Its allowed_routes or key_type do not include all model endpoints");
+        return Err(KeyError::RestrictedRoutes);
     }
     // Prisma stores times in UTC, without a zone.
     let parse = |time: &str| time.parse::<Timestamp>().or_else(|_| format!("{time}Z").parse()).ok();
-    let expiry =
-        key.take("expires").map(|time| time.as_str().and_then(parse).ok_or("Its expiry is not a time"));
+    let expiry = key.take("expires").map(|time| time.as_str().and_then(parse).ok_or(KeyError::InvalidExpiry));
     Ok(expiry.transpose()?.map(|time| time.strftime("%Y-%m-%dT%H:%M:%SZ").to_string()))
 }
 
 /// The restrictions that satisfy all grants.
-pub(super) fn limited_to(
-    import: &mut Import<'_>,
-    grants: &[Grant],
-    path: &str,
-) -> Result<Value, &'static str> {
+pub(super) fn limited_to(import: &mut Import<'_>, grants: &[Grant], path: &str) -> Result<Value, KeyError> {
     let at_once = grants.iter().filter_map(|grant| grant.at_once).min();
     if grants.iter().any(|grant| grant.is_blocked) || at_once == Some(0) {
-        return Err("It is blocked, or its team or user is");
+        return Err(KeyError::Blocked);
     }
     let Allowed(mut models) =
         Allowed::intersect(&grants.iter().map(|grant| &grant.models).collect::<Vec<_>>());
@@ -80,7 +96,7 @@ pub(super) fn limited_to(
     models.truncate(MAX_MODELS);
     if models.is_empty() {
         // An empty list would allow all models.
-        return Err("No model is allowed by both the key and its team, user or organization");
+        return Err(KeyError::NoModels);
     } else if models.len() < before {
         import.report.changed(path, "Only the first 256 of its models are allowed");
     }

@@ -55,17 +55,23 @@ impl<'a> Sections<'a> {
     }
 }
 
+/// The import would open the gateway to addresses that LiteLLM refuses.
+#[derive(Debug, thiserror::Error)]
+#[error(
+    "general_settings.allowed_ips: Tollgate cannot restrict client addresses. Enforce the list with a firewall, then \
+     pass --ignore-allowed-ips"
+)]
+pub struct AllowedIpsError;
+
 pub(super) fn write(
     import: &mut Import<'_>,
     sections: &mut Sections<'_>,
     models: &Models,
-) -> Result<KeyPolicy, String> {
+) -> Result<KeyPolicy, AllowedIpsError> {
     let Sections { library, general, .. } = sections;
     if general.take("allowed_ips").is_some_and(|addresses| addresses != json!([])) {
         if !import.input.ignores_allowed_ips {
-            return Err("general_settings.allowed_ips: Tollgate cannot restrict client addresses. \
-                        Enforce the list with a firewall, then pass --ignore-allowed-ips"
-                .to_owned());
+            return Err(AllowedIpsError);
         }
         import.report.add(
             Kind::Unenforced,

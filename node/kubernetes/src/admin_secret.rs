@@ -1,9 +1,9 @@
 //! Shares a generated admin token through a Secret, so that the chart renders nothing random.
 
 use std::fs::{DirBuilder, OpenOptions};
-use std::io::Write as _;
+use std::io::{self, Write as _};
 use std::os::unix::fs::{DirBuilderExt as _, OpenOptionsExt as _};
-use std::path::Path;
+use std::path::{Path, PathBuf};
 use std::time::{Duration, Instant};
 
 use k8s_openapi::api::core::v1::Secret;
@@ -12,7 +12,7 @@ use kube::api::{Patch, PatchParams};
 use rand::distr::{Alphanumeric, SampleString as _};
 use serde_json::json;
 
-use super::client::Activity;
+use super::client::{Activity, ConnectError};
 
 /// The file in the data folder from which commands in the pod read the token.
 pub(super) const TOKEN_FILE: &str = "admin-token";
@@ -23,22 +23,42 @@ const TOKEN_CHARS: usize = 43;
 const WAIT_TIMEOUT: Duration = Duration::from_mins(2);
 const RETRY_DELAY: Duration = Duration::from_millis(500);
 
+/// Why the admin token cannot be loaded from the named Secret.
+#[derive(Debug, thiserror::Error)]
+#[error("--admin-token-secret {secret}: {source}")]
+pub struct AdminTokenError {
+    secret: String,
+    source: Cause,
+}
+
+#[derive(Debug, thiserror::Error)]
+enum Cause {
+    #[error(transparent)]
+    Connect(ConnectError),
+    #[error(transparent)]
+    Request(Box<kube::Error>),
+    #[error("cannot write {}: {source}", path.display())]
+    Save { path: PathBuf, source: io::Error },
+}
+
 /// Returns the Secret's token, and saves it in the data folder. The first node to find none generates it.
-pub fn load_admin_token(name: &str, data: &Path) -> Result<String, String> {
-    let with_context = |error: String| format!("--admin-token-secret {name}: {error}");
-    let (runtime, connection) = super::connect(&Activity::default()).map_err(with_context)?;
+pub fn load_admin_token(name: &str, data: &Path) -> Result<String, AdminTokenError> {
+    let with_context = |source| AdminTokenError { secret: name.to_owned(), source };
+    let (runtime, connection) =
+        super::connect(&Activity::default()).map_err(Cause::Connect).map_err(with_context)?;
     let (api, deadline) = (Api::default_namespaced(connection.client), Instant::now() + WAIT_TIMEOUT);
     let path = data.join(TOKEN_FILE);
     let saved = std::fs::read_to_string(&path).ok().filter(|token| !token.is_empty());
     let token = loop {
-        match runtime.block_on(read_or_generate(&api, name)) {
+        let result = runtime.block_on(read_or_generate(&api, name));
+        match result.map_err(|error| with_context(Cause::Request(error.into()))) {
             Ok(token) => break token,
             Err(error) if saved.is_some() => {
-                tracing::warn!("using the saved admin token: {}", with_context(error.to_string()));
+                tracing::warn!("using the saved admin token: {error}");
                 return Ok(saved.unwrap_or_default());
             }
-            Err(error) if Instant::now() > deadline => return Err(with_context(error.to_string())),
-            Err(error) => tracing::info!("waiting: {}", with_context(error.to_string())),
+            Err(error) if Instant::now() > deadline => return Err(error),
+            Err(error) => tracing::info!("waiting: {error}"),
         }
         std::thread::sleep(RETRY_DELAY);
     };
@@ -55,7 +75,7 @@ pub fn load_admin_token(name: &str, data: &Path) -> Result<String, String> {
             .open(&path)?
             .write_all(token.as_bytes())
     };
-    save().map_err(|error| with_context(format!("cannot write {}: {error}", path.display())))?;
+    save().map_err(|source| with_context(Cause::Save { path, source }))?;
     Ok(token)
 }
 

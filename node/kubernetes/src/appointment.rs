@@ -9,11 +9,13 @@ use std::time::{Duration, Instant};
 use tollgate_cluster::gossip::view::ServingState;
 use tollgate_cluster::state::Proposal;
 use tollgate_cluster::state::nodes::NodeRemoval;
+use tollgate_cluster::transport::CallError;
 use tollgate_cluster::wallet::clock;
 use tollgate_config::Store;
 use tollgate_config::clusters::{Applicant, ClusterNumber, Registry};
 use tollgate_config::store::{StoreView, StoreWriteError};
 
+use super::client::ClusterIdError;
 use super::{STORE_TIMEOUT, Shared};
 
 /// How long a watcher may be absent from gossip before another node replaces it.
@@ -79,6 +81,17 @@ pub(super) struct Registration {
     last_error: String,
 }
 
+/// Why this node's entry in the registry is not up to date.
+#[derive(Debug, thiserror::Error)]
+enum RegistrationError {
+    #[error(transparent)]
+    ClusterId(#[from] ClusterIdError),
+    #[error(transparent)]
+    Call(#[from] CallError),
+    #[error(transparent)]
+    Write(#[from] StoreWriteError),
+}
+
 impl Registration {
     pub(super) fn new(shared: Arc<Shared>) -> Self {
         Self { shared, cluster_id: None, watcher_seen_at: Instant::now(), last_error: String::new() }
@@ -87,18 +100,19 @@ impl Registration {
     pub(super) async fn run(mut self) {
         loop {
             let result = if self.shared.store.supports_registry() { self.update().await } else { Ok(()) };
-            if let Err(error) = &result {
+            let message = result.err().map(|error| error.to_string());
+            if let Some(error) = &message {
                 if self.last_error != *error {
                     tracing::warn!("cannot register in the Kubernetes cluster: {error}");
                 }
                 tokio::time::sleep(MAX_RETRY_DELAY.mul_f64(0.5 + rand::random::<f64>() / 2.0)).await;
             }
-            self.last_error = result.err().unwrap_or_default();
+            self.last_error = message.unwrap_or_default();
             tokio::time::sleep(super::POLL_INTERVAL).await;
         }
     }
 
-    async fn update(&mut self) -> Result<(), String> {
+    async fn update(&mut self) -> Result<(), RegistrationError> {
         let (view, node) = (self.shared.store.view(), self.shared.member.node.id());
         let is_watcher = Appointment::current(&self.shared, &view).is_some();
         let takes_over = !is_watcher && self.should_take_over(&view.registry);
@@ -123,7 +137,8 @@ impl Registration {
             let write = async move { write_registry(&store, &view, &next).await };
             self.shared.on_cluster_runtime(write).await.unwrap_or(Ok(()))?;
         }
-        id.map(drop)
+        id?;
+        Ok(())
     }
 
     fn next(&self, view: &StoreView, cluster_id: &str, takes_over: bool) -> Registry {
@@ -162,7 +177,7 @@ impl Registration {
     }
 
     /// Removes the nodes that ran in this pod before it lost its volume, so that this node can take their votes.
-    async fn forget_predecessors(&self, registry: &Registry) -> Result<(), String> {
+    async fn forget_predecessors(&self, registry: &Registry) -> Result<(), RegistrationError> {
         let local = &self.shared.member.node;
         let mut all =
             registry.cluster_of(local.id()).into_iter().flat_map(|(_, own)| own.predecessors(local.id()));
@@ -175,7 +190,8 @@ impl Registration {
             forward.write_idempotent(Proposal::Forget(removal), STORE_TIMEOUT).await?;
             forward.catch_up(STORE_TIMEOUT).await
         };
-        self.shared.on_cluster_runtime(write).await.transpose().map(drop).map_err(|error| error.to_string())
+        self.shared.on_cluster_runtime(write).await.transpose()?;
+        Ok(())
     }
 }
 
@@ -195,14 +211,10 @@ pub(super) async fn deregister(store: Arc<Store>, node: u64) {
 }
 
 /// A conflict is not an error. The caller decides again with the newer registry.
-async fn write_registry(store: &Store, view: &StoreView, next: &Registry) -> Result<(), String> {
+async fn write_registry(store: &Store, view: &StoreView, next: &Registry) -> Result<(), RegistrationError> {
     match store.write_registry(view, next, STORE_TIMEOUT).await {
         Ok(_) => Ok(()),
-        Err(StoreWriteError::Conflict(_)) => {
-            store.catch_up(STORE_TIMEOUT).await.map_err(|error| error.to_string())
-        }
-        Err(error @ (StoreWriteError::Refused(_) | StoreWriteError::Unreachable(_))) => {
-            Err(error.to_string())
-        }
+        Err(StoreWriteError::Conflict(_)) => Ok(store.catch_up(STORE_TIMEOUT).await?),
+        Err(error @ (StoreWriteError::Refused(_) | StoreWriteError::Unreachable(_))) => Err(error.into()),
     }
 }

@@ -4,6 +4,7 @@
 //! (response headers, events, bookmarks) by request path.
 
 use std::collections::BTreeMap;
+use std::io;
 use std::pin::Pin;
 use std::sync::{Arc, Mutex, PoisonError};
 use std::task::{Context, Poll};
@@ -15,6 +16,7 @@ use http_body_util::combinators::UnsyncBoxBody;
 use k8s_openapi::api::core::v1::Namespace;
 use kube::api::ListParams;
 use kube::client::{Body, ClientBuilder};
+use kube::config::InferConfigError;
 use kube::core::Status;
 use kube::{Api, Client, Config};
 use ring::digest::{SHA256, digest};
@@ -33,6 +35,28 @@ pub(super) struct Connection {
     pub(super) client: Client,
     /// Identifies the cluster if namespaces cannot be listed: a hash of its CA, or else of its URL.
     fallback_id: String,
+}
+
+/// Why no API client can be created.
+#[derive(Debug, thiserror::Error)]
+pub enum ConnectError {
+    #[error("cannot start a runtime: {0}")]
+    Runtime(#[source] io::Error),
+    #[error(transparent)]
+    Config(Box<InferConfigError>),
+    #[error(transparent)]
+    Client(Box<kube::Error>),
+}
+
+/// Why the ID of the Kubernetes cluster is unknown.
+#[derive(Debug, thiserror::Error)]
+pub enum ClusterIdError {
+    #[error("the namespace {ID_NAMESPACE} does not exist yet")]
+    NoNamespace,
+    #[error(transparent)]
+    Request(Box<kube::Error>),
+    #[error("the API server did not respond in time")]
+    TimedOut,
 }
 
 /// The time of the last received data, by request path.
@@ -56,14 +80,14 @@ impl Activity {
 }
 
 /// Creates a client from KUBECONFIG or the in-cluster configuration.
-pub(super) async fn connect(activity: &Activity) -> Result<Connection, String> {
-    let mut config = Config::infer().await.map_err(|error| error.to_string())?;
+pub(super) async fn connect(activity: &Activity) -> Result<Connection, ConnectError> {
+    let mut config = Config::infer().await.map_err(|error| ConnectError::Config(error.into()))?;
     config.connect_timeout = Some(CONNECT_TIMEOUT);
     config.read_timeout = Some(READ_TIMEOUT);
     let server = config.cluster_url.to_string();
     let authority = config.root_cert.as_ref().map_or_else(|| server.clone().into_bytes(), |all| all.concat());
     let fallback_id = hex::encode(&digest(&SHA256, &authority).as_ref()[..16]);
-    let builder = ClientBuilder::try_from(config).map_err(|error| error.to_string())?;
+    let builder = ClientBuilder::try_from(config).map_err(|error| ConnectError::Client(error.into()))?;
     let activity = activity.clone();
     let client = builder
         .with_layer(&tower_layer::layer_fn(|inner| TrackActivity { inner, activity: activity.clone() }));
@@ -73,17 +97,17 @@ pub(super) async fn connect(activity: &Activity) -> Result<Connection, String> {
 
 impl Connection {
     /// Identifies the Kubernetes cluster by the UID of its `kube-system` namespace, which changes if it is rebuilt.
-    pub(super) async fn cluster_id(&self) -> Result<String, String> {
+    pub(super) async fn cluster_id(&self) -> Result<String, ClusterIdError> {
         let (api, only) =
             (Api::<Namespace>::all(self.client.clone()), format!("metadata.name={ID_NAMESPACE}"));
         match tokio::time::timeout(CONNECT_TIMEOUT, api.list(&ListParams::default().fields(&only))).await {
             Ok(Ok(list)) => {
                 let uid = list.into_iter().find_map(|namespace| namespace.metadata.uid);
-                uid.ok_or_else(|| "the namespace kube-system does not exist yet".to_owned())
+                uid.ok_or(ClusterIdError::NoNamespace)
             }
             Ok(Err(kube::Error::Api(status))) if status.code == 403 => Ok(self.fallback_id.clone()),
-            Ok(Err(error)) => Err(error.to_string()),
-            Err(_elapsed) => Err("the API server did not respond in time".to_owned()),
+            Ok(Err(error)) => Err(ClusterIdError::Request(error.into())),
+            Err(_elapsed) => Err(ClusterIdError::TimedOut),
         }
     }
 }

@@ -32,6 +32,7 @@ mod status;
 mod watch;
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::io;
 use std::sync::{Arc, Mutex, PoisonError, mpsc};
 use std::time::Duration;
 
@@ -45,9 +46,10 @@ use tollgate_telemetry::metrics::Metrics;
 use appointment::{Appointment, Registration};
 use client::{Activity, Connection};
 
-pub use admin_secret::load_admin_token;
-pub use join_secret::{JoinSecret, JoinSettings, StartAction};
-pub use standby::{Difference, DifferenceRequests};
+pub use admin_secret::{AdminTokenError, load_admin_token};
+pub use client::{ClusterIdError, ConnectError};
+pub use join_secret::{JoinSecret, JoinSecretError, JoinSettings, StartAction};
+pub use standby::{Difference, DifferenceError, DifferenceRequests};
 
 /// Timeout of one store operation.
 const STORE_TIMEOUT: Duration = Duration::from_secs(10);
@@ -77,6 +79,17 @@ pub struct Options {
     pub pod: Option<String>,
 }
 
+/// Why the controller did not start.
+#[derive(Debug, thiserror::Error)]
+pub enum StartError {
+    #[error("cannot start the Kubernetes thread: {0}")]
+    Spawn(#[source] io::Error),
+    #[error("the Kubernetes thread exited")]
+    Exited,
+    #[error("--kubernetes: {0}")]
+    Connect(#[source] ConnectError),
+}
+
 /// State shared by the controller's tasks.
 struct Shared {
     store: Arc<Store>,
@@ -102,7 +115,7 @@ fn is_enabled(options: &Options) -> bool {
 
 /// Starts the controller thread, which watches Kubernetes whenever this node is the watcher. Returns false if the
 /// controller is disabled. Fails if it was explicitly enabled and no API client can be created.
-pub fn start(options: Options, setup: Setup, metrics: &Metrics) -> Result<bool, String> {
+pub fn start(options: Options, setup: Setup, metrics: &Metrics) -> Result<bool, StartError> {
     let (store, node) = (Arc::clone(&setup.store), setup.member.node.id());
     let is_started = is_enabled(&options) && start_thread(options, setup, metrics)?;
     if !is_started {
@@ -111,16 +124,21 @@ pub fn start(options: Options, setup: Setup, metrics: &Metrics) -> Result<bool, 
     Ok(is_started)
 }
 
-fn start_thread(options: Options, setup: Setup, metrics: &Metrics) -> Result<bool, String> {
+fn start_thread(options: Options, setup: Setup, metrics: &Metrics) -> Result<bool, StartError> {
     let Setup { store, config, member, differences } = setup;
     let metrics = metrics.kubernetes(tollgate_crds::kinds().iter().map(|kind| kind.kind));
     let (controller, is_optional) = (options.controller.clone(), options.is_enabled.is_none());
-    let (started_tx, started_rx) = mpsc::sync_channel::<Result<(), String>>(1);
+    let (started_tx, started_rx) = mpsc::sync_channel(1);
     let run = move || {
         let (activity, resources) = (Activity::default(), Mutex::default());
-        let connected = connect(&activity);
-        let _receiver_gone = started_tx.send(connected.as_ref().map(|_| ()).map_err(String::clone));
-        let Ok((runtime, connection)) = connected else { return };
+        let (runtime, connection) = match connect(&activity) {
+            Ok(connected) => connected,
+            Err(error) => {
+                let _receiver_gone = started_tx.send(Err(error));
+                return;
+            }
+        };
+        let _receiver_gone = started_tx.send(Ok(()));
         let pod =
             options.pod.as_ref().map(|name| format!("{}/{name}", connection.client.default_namespace()));
         let shared = Arc::new(Shared {
@@ -139,24 +157,20 @@ fn start_thread(options: Options, setup: Setup, metrics: &Metrics) -> Result<boo
         runtime.spawn(Registration::new(Arc::clone(&shared)).run());
         runtime.block_on(run_while_appointed(&shared));
     };
-    std::thread::Builder::new()
-        .name("kubernetes".to_owned())
-        .spawn(run)
-        .map_err(|error| format!("cannot start the Kubernetes thread: {error}"))?;
-    match started_rx.recv().map_err(|_| "the Kubernetes thread exited".to_owned())? {
+    std::thread::Builder::new().name("kubernetes".to_owned()).spawn(run).map_err(StartError::Spawn)?;
+    match started_rx.recv().map_err(|_| StartError::Exited)? {
         // A pod may intentionally have no API access.
         Err(error) if is_optional => {
             tracing::warn!("not watching Kubernetes: {error}");
             Ok(false)
         }
-        connected => connected.map(|()| true).map_err(|error| format!("--kubernetes: {error}")),
+        connected => connected.map(|()| true).map_err(StartError::Connect),
     }
 }
 
 /// Creates the controller's runtime and API client. The API server need not be reachable.
-fn connect(activity: &Activity) -> Result<(Runtime, Connection), String> {
-    let runtime = Builder::new_current_thread().enable_all().build();
-    let runtime = runtime.map_err(|error| format!("cannot start a runtime: {error}"))?;
+fn connect(activity: &Activity) -> Result<(Runtime, Connection), ConnectError> {
+    let runtime = Builder::new_current_thread().enable_all().build().map_err(ConnectError::Runtime)?;
     let connection = runtime.block_on(client::connect(activity))?;
     Ok((runtime, connection))
 }

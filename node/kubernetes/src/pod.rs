@@ -5,17 +5,18 @@
 
 use std::fs;
 use std::io;
-use std::path::Path;
+use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use k8s_openapi::api::apps::v1::StatefulSet;
 use kube::Api;
-use tollgate_cluster::identity::folder::Folder;
+use tokio::time::error::Elapsed;
+use tollgate_cluster::identity::folder::{Folder, FolderError};
 use tollgate_cluster::run::Node;
 use tollgate_cluster::transport::{CallError, Refusal};
 use tollgate_member::REMOVED_MARKER;
 
-use super::client::{self, Activity};
+use super::client::{self, Activity, ConnectError};
 
 /// The subfolder that keeps the data of the node that was removed last.
 const PREVIOUS: &str = "previous";
@@ -24,28 +25,50 @@ const KEPT: [&str; 5] = [PREVIOUS, REMOVED_MARKER, "lock", "lost+found", super::
 const TIMEOUT: Duration = Duration::from_secs(5);
 const POLL_INTERVAL: Duration = Duration::from_secs(2);
 
+/// Why the data of a removed node cannot be archived.
+#[derive(Debug, thiserror::Error)]
+pub enum ArchiveError {
+    #[error(transparent)]
+    Folder(#[from] FolderError),
+    #[error("cannot move the data of a removed node to {}: {source}", to.display())]
+    Move { to: PathBuf, source: io::Error },
+}
+
+/// Why it is unknown whether a pod was scaled down.
+#[derive(Debug, thiserror::Error)]
+enum ScaleError {
+    #[error("the pod's name has no ordinal")]
+    NoOrdinal,
+    #[error(transparent)]
+    Connect(#[from] ConnectError),
+    #[error(transparent)]
+    Request(#[from] Box<kube::Error>),
+    #[error(transparent)]
+    TimedOut(#[from] Elapsed),
+}
+
 /// Whether the pod's StatefulSet has been scaled down below it. Scaling to zero only stops the nodes.
 pub async fn is_scaled_down(pod: &str) -> bool {
     let check = async {
-        let (name, ordinal) = pod.rsplit_once('-').ok_or("the pod's name has no ordinal")?;
-        let ordinal: i32 = ordinal.parse().map_err(|_| "the pod's name has no ordinal")?;
+        let (name, ordinal) = pod.rsplit_once('-').ok_or(ScaleError::NoOrdinal)?;
+        let ordinal: i32 = ordinal.parse().map_err(|_| ScaleError::NoOrdinal)?;
         let api = Api::<StatefulSet>::default_namespaced(client::connect(&Activity::default()).await?.client);
-        let spec = api.get(name).await.map_err(|error| error.to_string())?.spec.unwrap_or_default();
+        let spec = api.get(name).await.map_err(Box::new)?.spec.unwrap_or_default();
         let first = spec.ordinals.and_then(|ordinals| ordinals.start).unwrap_or(0);
-        Ok::<_, String>(spec.replicas.is_some_and(|replicas| replicas > 0 && ordinal >= first + replicas))
+        Ok::<_, ScaleError>(spec.replicas.is_some_and(|replicas| replicas > 0 && ordinal >= first + replicas))
     };
-    let result = tokio::time::timeout(TIMEOUT, check).await.unwrap_or_else(|error| Err(error.to_string()));
+    let result = tokio::time::timeout(TIMEOUT, check).await.unwrap_or_else(|error| Err(error.into()));
     result
         .inspect_err(|error| tracing::warn!("cannot tell whether this pod was scaled down: {error}"))
         .unwrap_or(false)
 }
 
 /// Moves the data of a node that was removed from the cluster to a subfolder, so that a new node starts.
-pub fn archive_removed_node(data: &Path) -> Result<(), String> {
+pub fn archive_removed_node(data: &Path) -> Result<(), ArchiveError> {
     if !data.join(REMOVED_MARKER).exists() {
         return Ok(());
     }
-    let _lock = Folder::open(data).map_err(|error| error.to_string())?;
+    let _lock = Folder::open(data)?;
     let previous = data.join(PREVIOUS);
     tracing::info!("this volume's node has left the cluster: moving its data to {}", previous.display());
     let archive = || -> io::Result<()> {
@@ -61,8 +84,7 @@ pub fn archive_removed_node(data: &Path) -> Result<(), String> {
         fs::File::open(data)?.sync_all()?;
         fs::remove_file(data.join(REMOVED_MARKER))
     };
-    archive()
-        .map_err(|error| format!("cannot move the data of a removed node to {}: {error}", previous.display()))
+    archive().map_err(|source| ArchiveError::Move { to: previous, source })
 }
 
 /// Waits until the cluster reports that this node was removed, then marks the data folder and returns the error.

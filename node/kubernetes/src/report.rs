@@ -8,6 +8,7 @@ use futures_util::StreamExt as _;
 use futures_util::stream;
 use kube::Error;
 use kube::api::{Api, DynamicObject, Patch, PatchParams};
+use kube::core::Status;
 use serde_json::{Value, json};
 use tokio::sync::watch;
 use tollgate_cluster::state::resources::ResourceKey;
@@ -112,12 +113,25 @@ impl StatusWriter {
     }
 }
 
-async fn write(shared: &Shared, appointment: Appointment, update: &StatusUpdate) -> Result<(), String> {
+/// Why a status was not written.
+#[derive(Debug, thiserror::Error)]
+enum WriteError {
+    #[error("this node is no longer the watcher")]
+    NotWatcher,
+    #[error("its kind is not installed")]
+    UnknownKind,
+    #[error("{}", format_status(.0))]
+    Rejected(Box<Status>),
+    #[error(transparent)]
+    Request(Box<Error>),
+}
+
+async fn write(shared: &Shared, appointment: Appointment, update: &StatusUpdate) -> Result<(), WriteError> {
     if !appointment.is_current(shared) {
-        return Err("this node is no longer the watcher".to_owned());
+        return Err(WriteError::NotWatcher);
     }
     let StatusUpdate { key, api_version, uid, status, resource_version } = update;
-    let resource = shared.resource(&key.kind).ok_or("its kind is not installed")?;
+    let resource = shared.resource(&key.kind).ok_or(WriteError::UnknownKind)?;
     let api: Api<DynamicObject> = if key.namespace.is_empty() {
         Api::all_with(shared.connection.client.clone(), &resource)
     } else {
@@ -143,8 +157,8 @@ async fn write(shared: &Shared, appointment: Appointment, update: &StatusUpdate)
         Ok(_) => Ok(()),
         // The object was deleted or replaced. The watcher will report that.
         Err(Error::Api(status)) if status.code == 404 => Ok(()),
-        Err(Error::Api(status)) => Err(format_status(&status)),
-        Err(error) => Err(error.to_string()),
+        Err(Error::Api(status)) => Err(WriteError::Rejected(status)),
+        Err(error) => Err(WriteError::Request(error.into())),
     }
 }
 

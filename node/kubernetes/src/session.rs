@@ -16,7 +16,7 @@ use super::addresses::Addresses;
 use super::appointment::Appointment;
 use super::mirror::{Event, Mirror, Plan, batches};
 use super::report::{PendingUpdates, StatusWriter};
-use super::standby::{self, Difference};
+use super::standby::{self, Difference, DifferenceError};
 use super::status::{StatusInputs, status_updates};
 use super::watch::{KindEvent, Watchers};
 use super::{STORE_TIMEOUT, Shared};
@@ -192,12 +192,12 @@ impl Session<'_> {
         own
     }
 
-    async fn difference(&mut self) -> Result<Difference, String> {
+    async fn difference(&mut self) -> Result<Difference, DifferenceError> {
         let stored = self.shared.store.view();
         self.check_cluster(&stored).await?;
         let own = self.own_resources(&stored);
         let plan = self.shared.store.with_context(&stored, |known| self.mirror.plan_promotion(&own, known));
-        let plan = plan.ok_or("the cluster's watcher has not listed all kinds yet")?;
+        let plan = plan.ok_or(DifferenceError::NotListed)?;
         Ok(Difference::new(
             plan.changes,
             &own,
@@ -206,12 +206,10 @@ impl Session<'_> {
     }
 
     /// Fails unless the API server is still that of the registered cluster. The lists of a rebuilt one are empty.
-    async fn check_cluster(&self, stored: &StoreView) -> Result<(), String> {
+    async fn check_cluster(&self, stored: &StoreView) -> Result<(), DifferenceError> {
         let Some(cluster) = stored.registry.clusters.get(&self.appointment.cluster()) else { return Ok(()) };
         let is_same = self.shared.connection.cluster_id().await? == cluster.id;
-        is_same
-            .then_some(())
-            .ok_or_else(|| format!("the API server is no longer that of cluster {}", cluster.name))
+        is_same.then_some(()).ok_or_else(|| DifferenceError::OtherCluster { name: cluster.name.clone() })
     }
 
     /// Computes the status updates, or returns `None` if nothing has changed or it is too early.
@@ -254,7 +252,7 @@ impl Session<'_> {
         if changes.is_empty() || Appointment::current(self.shared, stored) != Some(self.appointment) {
             return Ok(());
         }
-        self.check_cluster(stored).await.map_err(StoreWriteError::Unreachable)?;
+        self.check_cluster(stored).await.map_err(|error| StoreWriteError::Unreachable(error.to_string()))?;
         for batch in batches(changes) {
             let (store, view, batch) = (Arc::clone(&self.shared.store), Arc::clone(stored), batch.to_vec());
             let (count, appointment) = (batch.len(), self.appointment);

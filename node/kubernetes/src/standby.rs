@@ -11,6 +11,7 @@ use tollgate_config::entry::{ResourceMap, StoredResource, name_of};
 use tollgate_config::plan::Change;
 use tollgate_crds::{Problem, Severity};
 
+use super::client::ClusterIdError;
 use super::mirror::{Mirror, is_dependency_kind};
 
 /// Prefixes of the labels that deployment tools set differently in each cluster.
@@ -52,7 +53,20 @@ enum Action {
     Create,
 }
 
-type Reply = mpsc::SyncSender<Result<Difference, String>>;
+/// Why a watcher cannot compute a [`Difference`].
+#[derive(Debug, thiserror::Error)]
+pub enum DifferenceError {
+    #[error("its watcher did not respond within {} s; try again", DIFFERENCE_TIMEOUT.as_secs())]
+    TimedOut,
+    #[error("the cluster's watcher has not listed all kinds yet")]
+    NotListed,
+    #[error(transparent)]
+    ClusterId(#[from] ClusterIdError),
+    #[error("the API server is no longer that of cluster {name}")]
+    OtherCluster { name: String },
+}
+
+type Reply = mpsc::SyncSender<Result<Difference, DifferenceError>>;
 
 /// Passes requests for a difference to this node's watcher.
 #[derive(Clone, Default)]
@@ -60,12 +74,12 @@ pub struct DifferenceRequests(Arc<Mutex<Vec<Reply>>>);
 
 impl DifferenceRequests {
     /// Blocks until the watcher has responded.
-    pub fn request(&self) -> Result<Difference, String> {
+    pub fn request(&self) -> Result<Difference, DifferenceError> {
         let (reply, response) = mpsc::sync_channel(1);
         self.0.lock().unwrap_or_else(PoisonError::into_inner).push(reply);
         response.recv_timeout(DIFFERENCE_TIMEOUT).unwrap_or_else(|_| {
             self.take();
-            Err(format!("its watcher did not respond within {} s; try again", DIFFERENCE_TIMEOUT.as_secs()))
+            Err(DifferenceError::TimedOut)
         })
     }
 

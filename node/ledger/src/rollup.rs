@@ -77,7 +77,8 @@ pub(crate) fn start(archiver: Arc<Archiver>) -> Result<(), String> {
             }
         }
         Ok(())
-    })
+    })?;
+    Ok(())
 }
 
 impl Rollup {

@@ -1,6 +1,7 @@
 //! Background threads for long-running work.
 
 use std::fmt::Display;
+use std::io;
 use std::time::{Duration, Instant};
 
 /// The nice increment. Under CPU contention, request threads get about 90% of a core.
@@ -9,12 +10,26 @@ const NICE_INCREMENT: i32 = 10;
 const MAX_BACKOFF: Duration = Duration::from_secs(8);
 const LOG_INTERVAL: Duration = Duration::from_mins(1);
 
+/// The operating system refused to start a thread.
+#[derive(Debug, thiserror::Error)]
+#[error("cannot spawn the {name} thread: {source}")]
+pub struct SpawnError {
+    name: &'static str,
+    source: io::Error,
+}
+
+impl From<SpawnError> for String {
+    fn from(error: SpawnError) -> Self {
+        error.to_string()
+    }
+}
+
 /// Spawns a thread that calls `tick` repeatedly until the process exits. Failures are logged at most once a minute.
 pub fn spawn_periodic(
     name: &'static str,
     interval: Duration,
     mut tick: impl FnMut() -> Result<(), String> + Send + 'static,
-) -> Result<(), String> {
+) -> Result<(), SpawnError> {
     let run = move || {
         let (mut logged, mut delay) = (None::<Instant>, interval);
         loop {
@@ -30,7 +45,7 @@ pub fn spawn_periodic(
         }
     };
     let started = std::thread::Builder::new().name(name.to_owned()).spawn(run);
-    started.map(drop).map_err(|error| format!("cannot spawn the {name} thread: {error}"))
+    started.map(drop).map_err(|source| SpawnError { name, source })
 }
 
 /// Runs `work` on a low-priority thread and waits for it. `work` must not take the state lock, which would cause

@@ -101,10 +101,7 @@ impl McpContext {
             }
         }
         if let Some(exchange) = &server.exchange {
-            let token = Box::pin(self.exchange_token(exchange)).await.map_err(|error| {
-                tracing::warn!(server = %server.name, %error, "OAuth token exchange failed");
-                Failure::NotSent("OAuth token exchange failed".to_owned())
-            })?;
+            let token = Box::pin(self.exchange_token(&server.name, exchange)).await?;
             set_secret(&mut headers, &header::AUTHORIZATION, &format!("Bearer {token}"))?;
         }
         Ok(Target {
@@ -138,12 +135,16 @@ impl McpContext {
     }
 
     /// Exchanges the user's token for an access token to a server (RFC 8693), and caches the result.
-    async fn exchange_token(&self, exchange: &TokenExchange) -> Result<String, String> {
+    async fn exchange_token(&self, server: &str, exchange: &TokenExchange) -> Result<String, Failure> {
         let (tokens, key) = (&self.gateway.mcp.tokens, self.token_key(exchange));
         if let Some(token) = tokens.get(&key) {
             return Ok(token);
         }
-        let (token, lifetime) = tollgate_pipeline::exchange_token(exchange, &self.caller.token).await?;
+        let exchanged = tollgate_pipeline::exchange_token(exchange, &self.caller.token).await;
+        let (token, lifetime) = exchanged.map_err(|error| {
+            tracing::warn!(%server, %error, "OAuth token exchange failed");
+            Failure::NotSent("OAuth token exchange failed".to_owned())
+        })?;
         tokens.insert_for(key, token.clone(), lifetime.saturating_sub(TOKEN_EXPIRY_MARGIN));
         Ok(token)
     }

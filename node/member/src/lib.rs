@@ -33,6 +33,11 @@ pub struct Member {
     leave_requested: watch::Sender<bool>,
 }
 
+/// The node cannot leave, because the cluster would have no voter.
+#[derive(Debug, thiserror::Error)]
+#[error("this node is the only voter: promote another node before it leaves")]
+pub struct OnlyVoter;
+
 impl AsRef<Node> for Member {
     fn as_ref(&self) -> &Node {
         &self.node
@@ -93,11 +98,11 @@ impl Member {
     }
 
     /// Asks the node to stop and leave the cluster permanently. Fails if it is the only voter.
-    pub fn request_leave(&self) -> Result<(), String> {
+    pub fn request_leave(&self) -> Result<(), OnlyVoter> {
         let metrics = self.node.metrics();
         let voters: Vec<u64> = metrics.membership_config.membership().voter_ids().collect();
         if voters == [self.node.id()] {
-            return Err("this node is the only voter: promote another node before it leaves".to_owned());
+            return Err(OnlyVoter);
         }
         self.leave_requested.send_replace(true); // A node that is still starting reads this later.
         Ok(())

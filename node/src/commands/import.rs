@@ -27,8 +27,9 @@ fn import(LitellmArgs { config, database, output, ignore_allowed_ips }: &Litellm
         database: database.as_deref(),
         ignores_allowed_ips: *ignore_allowed_ips,
         variable: &|name| std::env::var(name).ok(),
-        read_file: &read_file,
-    })?;
+        read_file: &|path| std::fs::read_to_string(path),
+    })
+    .map_err(|error| error.to_string())?;
     eprint!("{report}");
     if manifests.is_empty() {
         return Err(format!("{}: found no model or key to import", config.display()));

@@ -21,10 +21,12 @@ use std::sync::Arc;
 
 use http::HeaderMap;
 use tollgate_ledger::incidents::Incidents;
+use tollgate_ledger::threads::SpawnError;
 
 use crate::context::RequestContext;
 
 pub use access_log::{AccessLog, Sink};
+
 pub(crate) use traces::SpanIds;
 
 /// The telemetry sinks for finished requests.
@@ -40,7 +42,7 @@ impl Telemetry {
         metrics: metrics::Metrics,
         access_log: AccessLog,
         incidents: Arc<Incidents>,
-    ) -> Result<Arc<Self>, String> {
+    ) -> Result<Arc<Self>, SpawnError> {
         let traces =
             traces::TraceExporter::start(&|name| std::env::var(name).ok().filter(|value| !value.is_empty()))?;
         Ok(Arc::new(Self { metrics, access_log, incidents, traces }))

@@ -10,7 +10,9 @@ use std::sync::{Arc, Mutex, PoisonError};
 use arc_swap::ArcSwap;
 use hashbrown::{Equivalent, HashMap};
 use metrics::{Counter, Gauge, Histogram, Key, KeyName, Label, Level, Metadata, Recorder, SharedString};
-use metrics_exporter_prometheus::{Matcher, PrometheusBuilder, PrometheusHandle, PrometheusRecorder};
+use metrics_exporter_prometheus::{
+    BuildError, Matcher, PrometheusBuilder, PrometheusHandle, PrometheusRecorder,
+};
 use tollgate_cluster::cluster_metrics;
 use tollgate_crds::Rule;
 use tollgate_identity::consumer::Consumer;
@@ -178,9 +180,14 @@ struct Instruments {
     cost: Counter,
 }
 
+/// The process has a global recorder already.
+#[derive(Debug, thiserror::Error)]
+#[error("metrics recorder already set")]
+pub struct RecorderAlreadySet;
+
 impl Metrics {
     /// Registers buckets and descriptions.
-    pub fn new() -> Result<Self, String> {
+    pub fn new() -> Result<Self, BuildError> {
         let buckets: [(&str, &[f64]); 7] = [
             (mcp::DURATION, &DURATION_BUCKETS_S),
             (mcp::INITIALIZATION, &DURATION_BUCKETS_S),
@@ -193,12 +200,10 @@ impl Metrics {
         let mut builder = PrometheusBuilder::new().with_recommended_naming(true);
         for (name, values) in buckets {
             let matcher = Matcher::Full(name.to_owned());
-            builder = builder.set_buckets_for_metric(matcher, values).map_err(|error| error.to_string())?;
+            builder = builder.set_buckets_for_metric(matcher, values)?;
         }
         let cluster_matcher = Matcher::Suffix(".seconds".to_owned());
-        let builder = builder.set_buckets_for_metric(cluster_matcher, &CLUSTER_BUCKETS_S);
-        let builder = builder.map_err(|error| error.to_string())?;
-        let recorder = builder.build_recorder();
+        let recorder = builder.set_buckets_for_metric(cluster_matcher, &CLUSTER_BUCKETS_S)?.build_recorder();
         for (name, help) in [
             (TOKEN_USAGE, "Tokens per request, by token type."),
             (REQUEST_DURATION, "Seconds from the request headers to the last response byte."),
@@ -243,9 +248,9 @@ impl Metrics {
     }
 
     /// Installs this registry as the process's global recorder. It can be called only once.
-    pub fn install(&self) -> Result<(), String> {
+    pub fn install(&self) -> Result<(), RecorderAlreadySet> {
         let recorder = Arc::clone(&self.recorder);
-        metrics::set_global_recorder(recorder).map_err(|_taken| "metrics recorder already set".to_owned())
+        metrics::set_global_recorder(recorder).map_err(|_taken| RecorderAlreadySet)
     }
 
     /// The handle that renders `/metrics` and runs the periodic upkeep that bounds histogram memory.

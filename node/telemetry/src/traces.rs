@@ -8,9 +8,9 @@ use std::sync::{Arc, Mutex, PoisonError, mpsc};
 use std::time::Duration;
 
 use http::{HeaderMap, HeaderName, HeaderValue};
-use tollgate_ledger::threads;
+use tollgate_ledger::threads::{self, SpawnError};
 
-use self::collector::{Collector, Settings};
+use self::collector::{Collector, CollectorError, ExportError, Settings, SettingsError};
 use self::span::Span;
 use super::context::RequestContext;
 use super::metrics::SPANS_DROPPED;
@@ -42,36 +42,49 @@ pub(super) struct TraceExporter {
     export_lock: Mutex<()>,
 }
 
+/// Why tracing is disabled.
+#[derive(Debug, thiserror::Error)]
+enum SetupError {
+    #[error(transparent)]
+    Settings(#[from] SettingsError),
+    #[error("OTEL_TRACES_SAMPLER: expected always_on, always_off or traceidratio, got `{name}`")]
+    UnknownSampler { name: String },
+    #[error("OTEL_TRACES_SAMPLER_ARG: expected a number from 0 to 1")]
+    InvalidRatio,
+    #[error(transparent)]
+    Collector(#[from] CollectorError),
+    #[error("cannot create the exporter")]
+    Panicked,
+}
+
 impl TraceExporter {
     /// Starts the exporter, or returns `None` if no collector is configured. An unsupported setting disables tracing
     /// but does not stop the node, because platforms often set these variables for all their workloads.
-    pub(super) fn start(env: EnvLookup<'_>) -> Result<Option<Arc<Self>>, String> {
+    pub(super) fn start(env: EnvLookup<'_>) -> Result<Option<Arc<Self>>, SpawnError> {
         let result = Self::from_env(env).inspect_err(|error| tracing::warn!("tracing is disabled: {error}"));
         let Some(traces) = result.ok().flatten().map(Arc::new) else { return Ok(None) };
         let exporter = Arc::clone(&traces);
-        threads::spawn_periodic("traces", EXPORT_INTERVAL, move || exporter.export())?;
+        threads::spawn_periodic("traces", EXPORT_INTERVAL, move || {
+            exporter.export().map_err(|error| error.to_string())
+        })?;
         Ok(Some(traces))
     }
 
-    fn from_env(env: EnvLookup<'_>) -> Result<Option<Self>, String> {
+    fn from_env(env: EnvLookup<'_>) -> Result<Option<Self>, SetupError> {
         let Some(settings) = Settings::from_env(env)? else { return Ok(None) };
         let sampler = env("OTEL_TRACES_SAMPLER").unwrap_or_else(|| "parentbased_always_on".to_owned());
         let ratio = match sampler.trim_start_matches("parentbased_") {
             "always_on" => Some(1.0),
             "always_off" => Some(0.0),
             "traceidratio" => env("OTEL_TRACES_SAMPLER_ARG").map_or(Some(1.0), |ratio| ratio.parse().ok()),
-            _ => {
-                return Err(format!(
-                    "OTEL_TRACES_SAMPLER: expected always_on, always_off or traceidratio, got `{sampler}`"
-                ));
-            }
+            _ => return Err(SetupError::UnknownSampler { name: sampler }),
         };
         let ratio = ratio.filter(|ratio| (0.0..=1.0).contains(ratio));
-        let ratio = ratio.ok_or("OTEL_TRACES_SAMPLER_ARG: expected a number from 0 to 1")?;
+        let ratio = ratio.ok_or(SetupError::InvalidRatio)?;
         // The calling thread runs an async runtime.
         let collector = std::thread::scope(|scope| scope.spawn(|| Collector::new(settings)).join());
         Ok(Some(Self {
-            collector: collector.map_err(|_panic| "cannot create the exporter")??,
+            collector: collector.map_err(|_panic| SetupError::Panicked)??,
             ratio,
             is_parent_based: sampler.starts_with("parentbased_"),
             queue: Mutex::default(),
@@ -111,12 +124,12 @@ impl TraceExporter {
     pub(super) fn flush(self: &Arc<Self>) {
         let (exporter, (done_tx, done_rx)) = (Arc::clone(self), mpsc::sync_channel(1));
         let thread = std::thread::Builder::new().spawn(move || done_tx.send(exporter.export()));
-        if thread.is_err() || done_rx.recv_timeout(FLUSH_TIMEOUT) != Ok(Ok(())) {
+        if thread.is_err() || !matches!(done_rx.recv_timeout(FLUSH_TIMEOUT), Ok(Ok(()))) {
             tracing::warn!("cannot export the last spans");
         }
     }
 
-    fn export(&self) -> Result<(), String> {
+    fn export(&self) -> Result<(), ExportError> {
         let _guard = self.export_lock.lock().unwrap_or_else(PoisonError::into_inner);
         let mut spans =
             std::mem::take(&mut *self.queue.lock().unwrap_or_else(PoisonError::into_inner)).into_iter();

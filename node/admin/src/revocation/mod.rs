@@ -19,7 +19,7 @@ use tollgate_config::revocation::{Revocation, RevocationRequest};
 use tollgate_ratelimit::ledger::VALIDITY_MS;
 use tollgate_runtime::clock;
 
-use self::peers::Peer;
+use self::peers::{ConfirmError, Peer};
 use self::report::{NodeResult, RevocationReport};
 use super::Admin;
 use super::reply::ApiError;
@@ -67,7 +67,11 @@ pub(super) async fn revoke_locally(admin: &Admin, local: &LocalRevocation) -> Ap
 
 /// Sends `request` to all other nodes at once, so that unreachable nodes do not delay the rest. `own` is this node's
 /// result.
-async fn ask_all(admin: &Admin, request: &RevocationRequest, own: Result<(), String>) -> Vec<NodeResult> {
+async fn ask_all(
+    admin: &Admin,
+    request: &RevocationRequest,
+    own: Result<(), ConfirmError>,
+) -> Vec<NodeResult> {
     let member = &admin.gateway.member;
     let others = peers::others(member);
     let calls: Vec<_> = others.iter().map(|peer| peers::ask::<()>(member, peer, request.clone())).collect();

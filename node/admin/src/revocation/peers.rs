@@ -6,11 +6,13 @@ use futures_util::future::join_all;
 use serde::de::DeserializeOwned;
 use serde_json::json;
 use tollgate_cluster::state::nodes;
-use tollgate_config::revocation::{Revocation, RevocationRequest};
+use tollgate_config::revocation::{Revocation, RevocationError, RevocationRequest};
 use tollgate_config::{ActiveConfig, Config};
 use tollgate_member::Member;
 use tollgate_pipeline::gateway::Gateway;
 use tollgate_pipeline::peer::PeerRequest;
+
+use crate::nodes::{ClusterError, on_cluster_runtime};
 
 /// How long a node waits for a change to become active before it responds.
 const PUBLISH_TIMEOUT: Duration = Duration::from_secs(2);
@@ -26,12 +28,29 @@ pub(super) struct Peer {
     pub(super) member: nodes::Member,
 }
 
+/// Why a node has not confirmed that it rejects a key.
+#[derive(Debug, thiserror::Error)]
+pub(super) enum ConfirmError {
+    #[error(transparent)]
+    List(#[from] RevocationError),
+    #[error("the change is not active after {} s", PUBLISH_TIMEOUT.as_secs())]
+    NotActive,
+    #[error(transparent)]
+    Cluster(#[from] ClusterError),
+    #[error("the node runs an older version")]
+    OlderVersion,
+    /// Nodes send each other only the message of an error.
+    #[error("{message}")]
+    Remote { message: String },
+}
+
 /// Responds to another node. May block.
 pub fn respond(config: &Config, request: RevocationRequest) -> Vec<u8> {
+    let encode = |result: Result<(), ConfirmError>| json!(result.map_err(|error| error.to_string()));
     let response = match request {
-        RevocationRequest::Add(revocation) => json!(revoke(config, &[revocation])),
+        RevocationRequest::Add(revocation) => encode(revoke(config, &[revocation])),
         RevocationRequest::List => json!({"Ok": config.revocations.all()}),
-        RevocationRequest::Confirm(revision) => json!(wait_for_revision(config, revision)),
+        RevocationRequest::Confirm(revision) => encode(wait_for_revision(config, revision)),
     };
     response.to_string().into_bytes()
 }
@@ -80,7 +99,7 @@ async fn pull(member: &Member, config: &Config, peer: &Peer) -> Option<Vec<Revoc
 }
 
 /// Stores revocations, and blocks until this node rejects the keys.
-pub(super) fn revoke(config: &Config, revocations: &[Revocation]) -> Result<(), String> {
+pub(super) fn revoke(config: &Config, revocations: &[Revocation]) -> Result<(), ConfirmError> {
     let (active, mut needed) = (config.latest(), revocations.to_vec());
     needed.retain(|revocation| !is_obsolete(&active, revocation));
     if needed.is_empty() {
@@ -101,15 +120,15 @@ pub(super) fn is_obsolete(active: &ActiveConfig, revocation: &Revocation) -> boo
 }
 
 /// Blocks until this node serves `revision` of the resource store, or a later one.
-pub(super) fn wait_for_revision(config: &Config, revision: u64) -> Result<(), String> {
+pub(super) fn wait_for_revision(config: &Config, revision: u64) -> Result<(), ConfirmError> {
     wait_for(config, |active| active.view.revision >= revision)
 }
 
-fn wait_for(config: &Config, is_done: impl Fn(&ActiveConfig) -> bool) -> Result<(), String> {
+fn wait_for(config: &Config, is_done: impl Fn(&ActiveConfig) -> bool) -> Result<(), ConfirmError> {
     let deadline = Instant::now() + PUBLISH_TIMEOUT;
     while !is_done(&config.latest()) {
         if Instant::now() >= deadline {
-            return Err(format!("the change is not active after {} s", PUBLISH_TIMEOUT.as_secs()));
+            return Err(ConfirmError::NotActive);
         }
         std::thread::sleep(POLL_INTERVAL);
     }
@@ -121,19 +140,18 @@ pub(super) async fn ask<T: DeserializeOwned>(
     member: &Member,
     peer: &Peer,
     request: RevocationRequest,
-) -> Result<T, String> {
+) -> Result<T, ConfirmError> {
     let (inquiry, target) = (member.node.inquiry().clone(), (peer.id, peer.member.address.clone()));
     let query = PeerRequest::Revocation(request).encode();
     let within = CALL_TIMEOUT.0 + CALL_TIMEOUT.1 * member.node.round_trip();
-    let call = member.runtime().spawn(async move { inquiry.query(target, query, within).await });
-    let response = call.await.map_err(|error| error.to_string())?;
-    decode(&response.map_err(|error| error.to_string())?)
+    decode(&on_cluster_runtime(member, async move { inquiry.query(target, query, within).await }).await?)
 }
 
 /// An older version sends an empty or unrelated response.
-fn decode<T: DeserializeOwned>(response: &[u8]) -> Result<T, String> {
-    serde_json::from_slice::<Result<T, String>>(response)
-        .unwrap_or_else(|_| Err("the node runs an older version".to_owned()))
+fn decode<T: DeserializeOwned>(response: &[u8]) -> Result<T, ConfirmError> {
+    let result: Result<T, String> =
+        serde_json::from_slice(response).map_err(|_| ConfirmError::OlderVersion)?;
+    result.map_err(|message| ConfirmError::Remote { message })
 }
 
 /// All registered nodes except this one.
@@ -163,7 +181,8 @@ mod tests {
             ("null",              Some("the node runs an older version")),
         ];
         for (response, error) in rows {
-            assert_eq!(decode::<()>(response.as_bytes()).err().as_deref(), error, "{response}");
+            let message = decode::<()>(response.as_bytes()).err().map(|error| error.to_string());
+            assert_eq!(message.as_deref(), error, "{response}");
         }
     }
 

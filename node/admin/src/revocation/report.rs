@@ -7,11 +7,11 @@ use serde::Serialize;
 use tollgate_runtime::clock;
 
 use super::LocalRevocation;
-use super::peers::Peer;
+use super::peers::{ConfirmError, Peer};
 use crate::regions::describe_region;
 
 /// A node, and why it has not confirmed.
-pub(super) type NodeResult = (Peer, Result<(), String>);
+pub(super) type NodeResult = (Peer, Result<(), ConfirmError>);
 
 /// How far the revocation of a key has spread.
 #[derive(Debug, Serialize, JsonSchema)]
@@ -63,7 +63,7 @@ impl RevocationReport {
                     regions.entry(member.region).or_default().push(UnconfirmedNode {
                         id,
                         name: member.name,
-                        reason,
+                        reason: reason.to_string(),
                     });
                 }
             }
@@ -125,7 +125,10 @@ mod tests {
         let nodes = [(1, "eu", Ok(())), (2, "us", Err("down")), (3, "us", Ok(())), (4, "us", Err("slow"))];
         let results = nodes.map(|(id, region, result)| {
             let member = Member { name: format!("n{id}"), region: region.to_owned(), ..Member::default() };
-            (Peer { id, member }, result.map_err(str::to_owned))
+            (
+                Peer { id, member },
+                result.map_err(|message| ConfirmError::Remote { message: message.to_owned() }),
+            )
         });
         let report = RevocationReport::committed(results.into(), |_| 60_000);
         assert_eq!(report.confirmed, ["n1", "n3"]);

@@ -4,7 +4,7 @@ use jiff::Zoned;
 use tollgate_ledger::query::{Field, Filter, Period, Query, time};
 use tollgate_ratelimit::ledger::rows::Column;
 
-use crate::params::{self, pairs};
+use crate::params::{self, ParamError, pairs};
 use crate::route::{Parameter, Values};
 
 const DEFAULT_GROUP_BY: &str = "consumer,model,backend,day";
@@ -17,6 +17,19 @@ pub(super) struct LedgerRequest {
     pub(super) is_csv: bool,
     /// Whether to read the local replica immediately, without catching up with the leader.
     pub(super) reads_replica: bool,
+}
+
+/// Why the parameters are not a ledger query.
+#[derive(Debug, thiserror::Error)]
+pub(super) enum RequestError {
+    #[error(transparent)]
+    Parameter(#[from] ParamError),
+    #[error("group_by: {0}")]
+    GroupBy(#[source] ParamError),
+    #[error("expected at most {MAX_FIELDS} filters and groups")]
+    TooManyFields,
+    #[error("{name}: expected a full hour, because the ledger has hourly rows; got `{value}`")]
+    PartialHour { name: String, value: String },
 }
 
 pub(crate) fn parameters() -> Vec<Parameter> {
@@ -42,7 +55,7 @@ pub(crate) fn parameters() -> Vec<Parameter> {
     Column::ALL.into_iter().map(|column| params::filter(column.name())).chain(others).collect()
 }
 
-pub(super) fn parse(query: Option<&str>) -> Result<LedgerRequest, String> {
+pub(super) fn parse(query: Option<&str>) -> Result<LedgerRequest, RequestError> {
     let pairs = pairs(query);
     let (now, mut request) = (params::now(&pairs)?, LedgerRequest::default());
     let query = &mut request.query;
@@ -51,7 +64,7 @@ pub(super) fn parse(query: Option<&str>) -> Result<LedgerRequest, String> {
         let either = |no: &str, yes: &str| {
             (value == no || value == yes)
                 .then_some(value == yes)
-                .ok_or_else(|| format!("{name}: expected {no} or {yes}, got `{value}`"))
+                .ok_or_else(|| ParamError::invalid_value(name, value, format!("{no} or {yes}")))
         };
         match name.as_str() {
             "since" => query.hours.0 = hour(name, value, &now)?,
@@ -70,18 +83,19 @@ pub(super) fn parse(query: Option<&str>) -> Result<LedgerRequest, String> {
         }
     }
     if query.filters.len() + query.group_by.len() > MAX_FIELDS {
-        return Err(format!("expected at most {MAX_FIELDS} filters and groups"));
+        return Err(RequestError::TooManyFields);
     }
     Ok(request)
 }
 
-fn field(name: &str, others: &str) -> Result<Field, String> {
+fn field(name: &str, others: &str) -> Result<Field, ParamError> {
     Field::parse(name).ok_or_else(|| {
-        format!("expected {}, tag:NAME, {others}, got `{name}`", Column::ALL.map(Column::name).join(", "))
+        let columns = Column::ALL.map(Column::name).join(", ");
+        ParamError::unknown_name(name, format!("{columns}, tag:NAME, {others}"))
     })
 }
 
-fn group(query: &mut Query, names: &str) -> Result<(), String> {
+fn group(query: &mut Query, names: &str) -> Result<(), RequestError> {
     let (mut fields, mut periods) = (Vec::new(), Vec::new());
     for name in names.split(',').map(str::trim).filter(|name| !name.is_empty()) {
         match name {
@@ -89,7 +103,7 @@ fn group(query: &mut Query, names: &str) -> Result<(), String> {
             "day" => periods.push(Period::Day),
             "month" => periods.push(Period::Month),
             _ => {
-                fields.push(field(name, "hour, day or month").map_err(|error| format!("group_by: {error}"))?);
+                fields.push(field(name, "hour, day or month").map_err(RequestError::GroupBy)?);
             }
         }
     }
@@ -105,13 +119,13 @@ fn group(query: &mut Query, names: &str) -> Result<(), String> {
 }
 
 /// Parses a time into a ledger hour, the finest resolution. A relative time such as `2h` is rounded down.
-fn hour(name: &str, value: &str, now: &Zoned) -> Result<u32, String> {
-    let at = time::parse_time(value, now).map_err(|error| format!("{name}: {error}"))?;
+fn hour(name: &str, value: &str, now: &Zoned) -> Result<u32, RequestError> {
+    let at = params::parse_time(name, value, now)?;
     let is_full = |offset_s: i32| (at.as_second() + i64::from(offset_s)) % 3_600 == 0;
     if is_full(0) || is_full(now.time_zone().to_offset(at).seconds()) {
         Ok(time::hour_from(at))
     } else if value.contains(':') {
-        Err(format!("{name}: expected a full hour, because the ledger has hourly rows; got `{value}`"))
+        Err(RequestError::PartialHour { name: name.to_owned(), value: value.to_owned() })
     } else {
         Ok(time::hour_from(at).saturating_sub(1))
     }
@@ -143,7 +157,7 @@ mod tests {
             ("freshness=old", "freshness"),
         ] {
             let error = parse(Some(query)).unwrap_err();
-            assert!(error.contains(field), "{query}: {error}");
+            assert!(error.to_string().contains(field), "{query}: {error}");
         }
     }
 }

@@ -72,7 +72,10 @@ pub(super) fn read(
         ));
     }
     if let Some(file) = entry.text("envFile")? {
-        entry.variables.load_env_file(&file).map_err(|expected| EntryError::new("envFile", expected))?;
+        entry
+            .variables
+            .load_env_file(&file)
+            .map_err(|error| EntryError::new("envFile", error.to_string()))?;
     }
     let transport = match entry.text("command")? {
         Some(command) => Transport::Stdio(entry.program(&name, command)?),
@@ -203,7 +206,7 @@ impl Entry<'_> {
     fn expand(&self, field: &str, value: &Value) -> Result<String, EntryError> {
         match value {
             Value::String(text) => {
-                self.variables.expand(text).map_err(|expected| EntryError::new(field, expected))
+                self.variables.expand(text).map_err(|error| EntryError::new(field, error.to_string()))
             }
             Value::Bool(_) | Value::Number(_) => Ok(value.to_string()),
             Value::Null | Value::Array(_) | Value::Object(_) => Err(EntryError::new(field, "a string")),

@@ -8,7 +8,7 @@ use serde_json::json;
 
 use super::*;
 
-fn read(text: &str) -> Option<Result<McpServersFile, String>> {
+fn read(text: &str) -> Option<Result<McpServersFile, McpServersError>> {
     let environment = |name: &str| ["A", "HOME", "API_KEY"].contains(&name).then(|| name.to_lowercase());
     parse_with(Path::new("/home/ann/app/.vscode/mcp.json"), text, &environment)
 }
@@ -91,7 +91,7 @@ fn other_files_are_ignored_and_invalid_json_is_reported() {
         (r#"{"mcpServers": [1]}"#,                            Some("expected `mcpServers`")),
     ];
     for (text, want) in rows {
-        let error = read(text).map(|file| file.err().unwrap());
+        let error = read(text).map(|file| file.err().unwrap().to_string());
         assert_eq!(error.is_some(), want.is_some(), "{text}");
         assert!(error.clone().unwrap_or_default().contains(want.unwrap_or_default()), "{text}: {error:?}");
     }

@@ -6,8 +6,10 @@ mod manifests;
 mod variables;
 
 use std::path::Path;
+use std::sync::Arc;
 
 use jsonc_parser::ParseOptions;
+use jsonc_parser::errors::ParseError;
 use serde_json::Value;
 use tollgate_crds::{Problem, Severity, SourceLocation};
 
@@ -21,6 +23,15 @@ pub(super) use manifests::Converter;
 pub struct McpServersFile {
     servers: Vec<Server>,
     problems: Vec<Problem>,
+}
+
+/// Why no server of an `mcpServers` file can be read.
+#[derive(Clone, Debug, thiserror::Error)]
+pub enum McpServersError {
+    #[error("invalid JSON: {0}")]
+    InvalidJson(#[source] Arc<ParseError>),
+    #[error("expected `mcpServers` or `servers`, with an object of servers by name")]
+    NoServers,
 }
 
 /// JSON with comments and trailing commas, as VS Code saves it. Other deviations are more likely mistakes.
@@ -38,7 +49,7 @@ const JSONC: ParseOptions = ParseOptions {
 };
 
 /// Returns `None` if `text` is not an `mcpServers` file.
-pub fn parse(path: &Path, text: &str) -> Option<Result<McpServersFile, String>> {
+pub fn parse(path: &Path, text: &str) -> Option<Result<McpServersFile, McpServersError>> {
     parse_with(path, text, &|name| std::env::var(name).ok())
 }
 
@@ -46,7 +57,7 @@ fn parse_with(
     path: &Path,
     text: &str,
     environment: &dyn Fn(&str) -> Option<String>,
-) -> Option<Result<McpServersFile, String>> {
+) -> Option<Result<McpServersFile, McpServersError>> {
     let text = text.trim_start_matches('\u{feff}');
     let is_candidate = text.trim_start().starts_with(['{', '/'])
         && (text.contains("\"mcpServers\"") || text.contains("\"servers\""));
@@ -54,7 +65,7 @@ fn parse_with(
         Ok(file) => file,
         // A manifest in YAML's flow style.
         Err(_) if text.contains("kind:") || text.contains("\"kind\"") => return None,
-        Err(error) => return Some(Err(format!("invalid JSON: {error}"))),
+        Err(error) => return Some(Err(McpServersError::InvalidJson(error.into()))),
     };
     if file.get("apiVersion").is_some() || file.get("kind").is_some() {
         return None;
@@ -63,7 +74,7 @@ fn parse_with(
     let section = file.get("mcp").filter(|section| section.get("servers").is_some()).unwrap_or(&file);
     let Some(entries) = section.get("mcpServers").or(section.get("servers")).and_then(Value::as_object)
     else {
-        return Some(Err("expected `mcpServers` or `servers`, with an object of servers by name".to_owned()));
+        return Some(Err(McpServersError::NoServers));
     };
     let variables = Variables::new(path, &section["inputs"], environment);
     let mut parsed = McpServersFile { servers: Vec::new(), problems: Vec::new() };

@@ -1,12 +1,12 @@
 //! The variables and `.env` files of an `mcpServers` file, as in VS Code's "Variables reference" and Cursor's "Config
-//! interpolation". Errors are phrases that follow "expected".
+//! interpolation".
 
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
 
 use serde_json::Value;
 
-use crate::files::read_text;
+use crate::files::{FileError, read_text};
 
 #[derive(Clone)]
 pub(super) struct Variables<'a> {
@@ -18,6 +18,21 @@ pub(super) struct Variables<'a> {
     environment: &'a dyn Fn(&str) -> Option<String>,
     /// The variables of the entry's `envFile`.
     pub(super) from_file: BTreeMap<String, String>,
+}
+
+/// Why a variable has no value. The messages are phrases that follow "expected".
+#[derive(Debug, thiserror::Error)]
+pub(super) enum VariableError {
+    #[error("a readable file at {}: {source}", path.display())]
+    UnreadableEnvFile { path: PathBuf, source: FileError },
+    #[error("NAME=value on line {line} of {}", path.display())]
+    InvalidEnvFile { path: PathBuf, line: usize },
+    #[error("a `}}` after `${{` (write `$${{` for a literal `${{`)")]
+    Unclosed,
+    #[error("the variable {name} to be set, for ${{input:{id}}}")]
+    UnsetInput { name: String, id: String },
+    #[error("the variable {0} to be set, or a default: ${{{0}:-…}}", name.escape_debug())]
+    Unset { name: String },
 }
 
 impl<'a> Variables<'a> {
@@ -46,17 +61,16 @@ impl<'a> Variables<'a> {
         }
     }
 
-    pub(super) fn load_env_file(&mut self, path: &str) -> Result<(), String> {
+    pub(super) fn load_env_file(&mut self, path: &str) -> Result<(), VariableError> {
         let path = self.workspace.join(path);
-        let text =
-            read_text(&path).map_err(|error| format!("a readable file at {}: {error}", path.display()))?;
-        self.from_file =
-            parse_env(&text).map_err(|line| format!("NAME=value on line {line} of {}", path.display()))?;
+        let text = read_text(&path)
+            .map_err(|source| VariableError::UnreadableEnvFile { path: path.clone(), source })?;
+        self.from_file = parse_env(&text).map_err(|line| VariableError::InvalidEnvFile { path, line })?;
         Ok(())
     }
 
     /// Expands every `${…}`. `$${` is a literal `${`.
-    pub(super) fn expand(&self, text: &str) -> Result<String, String> {
+    pub(super) fn expand(&self, text: &str) -> Result<String, VariableError> {
         let (mut out, mut rest) = (String::new(), text);
         while let Some((before, after)) = rest.split_once("${") {
             out.push_str(before);
@@ -65,15 +79,14 @@ impl<'a> Variables<'a> {
                 rest = after;
                 continue;
             }
-            let (name, tail) =
-                after.split_once('}').ok_or("a `}` after `${` (write `$${` for a literal `${`)")?;
+            let (name, tail) = after.split_once('}').ok_or(VariableError::Unclosed)?;
             out.push_str(&self.value(name)?);
             rest = tail;
         }
         Ok(out + rest)
     }
 
-    fn value(&self, inside: &str) -> Result<String, String> {
+    fn value(&self, inside: &str) -> Result<String, VariableError> {
         let lookup = |name: &str| self.from_file.get(name).cloned().or_else(|| (self.environment)(name));
         if let Some(id) = inside.strip_prefix("input:") {
             // Nobody can be prompted.
@@ -82,7 +95,7 @@ impl<'a> Variables<'a> {
             let default = || input?["default"].as_str().map(str::to_owned);
             return lookup(&name)
                 .or_else(default)
-                .ok_or_else(|| format!("the variable {name} to be set, for ${{{inside}}}"));
+                .ok_or_else(|| VariableError::UnsetInput { name, id: id.to_owned() });
         }
         let name = match inside {
             "workspaceFolder" | "workspaceRoot" => return Ok(self.workspace.display().to_string()),
@@ -97,10 +110,7 @@ impl<'a> Variables<'a> {
             Some((name, default)) => {
                 Ok(lookup(name).filter(|value| !value.is_empty()).unwrap_or_else(|| default.to_owned()))
             }
-            None => lookup(name).ok_or_else(|| {
-                let name = name.escape_debug();
-                format!("the variable {name} to be set, or a default: ${{{name}:-…}}")
-            }),
+            None => lookup(name).ok_or_else(|| VariableError::Unset { name: name.to_owned() }),
         }
     }
 }

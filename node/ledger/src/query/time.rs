@@ -17,6 +17,20 @@ pub enum Period {
     Month,
 }
 
+/// A name that is not in the time zone database.
+#[derive(Debug, PartialEq, Eq, thiserror::Error)]
+#[error("time_zone: expected a name such as Europe/Berlin or UTC, got `{name}`")]
+pub struct UnknownZone {
+    name: String,
+}
+
+/// A text that [`parse_time`] does not accept.
+#[derive(Debug, PartialEq, Eq, thiserror::Error)]
+#[error("expected a time such as 2026-11, 2026-11-23, 2026-11-23T14:00, yesterday or 7d, got `{text}`")]
+pub struct InvalidTime {
+    text: String,
+}
+
 impl Period {
     /// The start (inclusive) and end (exclusive) hour of the period that contains `hour`.
     pub(crate) fn bounds(self, hour: u32, zone: &TimeZone) -> (u32, u32) {
@@ -32,9 +46,9 @@ impl Period {
 }
 
 /// Looks up a time zone by its IANA name.
-pub fn zone(name: &str) -> Result<TimeZone, String> {
+pub fn zone(name: &str) -> Result<TimeZone, UnknownZone> {
     let known = TimeZoneDatabase::bundled().get(name).ok().filter(|zone| !zone.is_unknown());
-    known.ok_or_else(|| format!("time_zone: expected a name such as Europe/Berlin or UTC, got `{name}`"))
+    known.ok_or_else(|| UnknownZone { name: name.to_owned() })
 }
 
 /// The start of `hour` in `zone`.
@@ -51,7 +65,7 @@ pub fn hour_from(at: Timestamp) -> u32 {
 
 /// Parses a month, day or time, such as `2026-11`, `today`, `yesterday 14:00` or `7d` (7 days ago). Uses the time zone
 /// of `now` unless the text has an offset.
-pub fn parse_time(text: &str, now: &Zoned) -> Result<Timestamp, String> {
+pub fn parse_time(text: &str, now: &Zoned) -> Result<Timestamp, InvalidTime> {
     let yesterday = now.date().yesterday().unwrap_or(now.date());
     let dated =
         text.trim().replace("yesterday", &yesterday.to_string()).replace("today", &now.date().to_string());
@@ -64,11 +78,7 @@ pub fn parse_time(text: &str, now: &Zoned) -> Result<Timestamp, String> {
     };
     let ago = || now.checked_sub(dated.parse::<Span>().ok()?.abs()).ok();
     let at = dated.parse::<Timestamp>().ok().or_else(|| civil().or_else(ago).map(|at| at.timestamp()));
-    at.filter(|at| *at >= Timestamp::UNIX_EPOCH).ok_or_else(|| {
-        format!(
-            "expected a time such as 2026-11, 2026-11-23, 2026-11-23T14:00, yesterday or 7d, got `{text}`"
-        )
-    })
+    at.filter(|at| *at >= Timestamp::UNIX_EPOCH).ok_or_else(|| InvalidTime { text: text.to_owned() })
 }
 
 #[cfg(test)]

@@ -121,7 +121,10 @@ fn person_identity(
         tracing::debug!(?reason, "a token does not identify a person");
         "a claim that the SignIn needs is missing or invalid, or the e-mail address is not verified"
     })?;
-    person::consumer(&config.snapshot, sign_in, &person).map(keyless_identity).map(Some)
+    person::consumer(&config.snapshot, sign_in, &person)
+        .map_err(person::PersonError::reason)
+        .map(keyless_identity)
+        .map(Some)
 }
 
 /// Creates an identity for a JWT subject that matches no Consumer.

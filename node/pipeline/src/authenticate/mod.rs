@@ -214,7 +214,9 @@ fn authenticate_person(
 ) -> Result<KeyRecord, &'static str> {
     let sign_in = config.snapshot.sign_in.as_ref().ok_or("sign-in is not configured")?;
     match TokenCipher::new(&gateway.member, sign_in).decrypt(TokenKind::Model, token) {
-        Ok((_, person)) => person::consumer(&config.snapshot, sign_in, &person).map(keyless_identity),
+        Ok((_, person)) => person::consumer(&config.snapshot, sign_in, &person)
+            .map_err(person::PersonError::reason)
+            .map(keyless_identity),
         Err(InvalidToken::Expired) => Err("the token has expired; `tollgate token` prints a new one"),
         Err(InvalidToken::Unknown) => Err("this cluster has not issued the token"),
     }

@@ -4,6 +4,7 @@
 //! Source of the variables: OpenTelemetry specification, "OpenTelemetry Protocol Exporter". The crate itself
 //! reads those for compression and gRPC headers.
 
+use std::io;
 use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
 
@@ -12,9 +13,11 @@ use http::{HeaderName, HeaderValue, Request, Response, Uri};
 use opentelemetry::KeyValue;
 use opentelemetry_http::{HttpClient, HttpError};
 use opentelemetry_otlp::{
-    Protocol, RetryPolicy, SpanExporter, WithExportConfig as _, WithHttpConfig as _, WithTonicConfig as _,
+    ExporterBuildError, Protocol, RetryPolicy, SpanExporter, WithExportConfig as _, WithHttpConfig as _,
+    WithTonicConfig as _,
 };
 use opentelemetry_sdk::Resource;
+use opentelemetry_sdk::error::OTelSdkError;
 use opentelemetry_sdk::trace::{SpanData, SpanExporter as _};
 use percent_encoding::percent_decode_str;
 use tokio::runtime::Runtime;
@@ -48,9 +51,43 @@ pub(super) struct Collector {
     runtime: Runtime,
 }
 
+/// An invalid exporter variable. URLs and headers are left out, because they may contain credentials.
+#[derive(Debug, thiserror::Error)]
+pub(super) enum SettingsError {
+    #[error("OTEL_EXPORTER_OTLP_PROTOCOL: expected http/protobuf, http/json or grpc, got `{name}`")]
+    Protocol { name: String },
+    #[error("OTEL_EXPORTER_OTLP_ENDPOINT: expected an http:// or https:// URL without a user name")]
+    Endpoint,
+    #[error("OTEL_EXPORTER_OTLP_HEADERS: expected name=value")]
+    Headers,
+}
+
+/// Why no client for the collector can be created.
+#[derive(Debug, thiserror::Error)]
+pub(super) enum CollectorError {
+    #[error("cannot start the async runtime: {0}")]
+    Runtime(#[source] io::Error),
+    #[error("{reason}")]
+    Tls { reason: String },
+    #[error(transparent)]
+    Exporter(#[from] ExporterBuildError),
+}
+
+/// Why the collector has not accepted a batch.
+#[derive(Debug, thiserror::Error)]
+pub(super) enum ExportError {
+    #[error("the collector did not accept the spans within {timeout:?}")]
+    TimedOut { timeout: Duration },
+    /// See `NodeClient::last_error`.
+    #[error("{reason}")]
+    NoResponse { reason: String },
+    #[error(transparent)]
+    Exporter(OTelSdkError),
+}
+
 impl Settings {
     /// Returns `None` if no collector is configured.
-    pub(super) fn from_env(env: EnvLookup<'_>) -> Result<Option<Self>, String> {
+    pub(super) fn from_env(env: EnvLookup<'_>) -> Result<Option<Self>, SettingsError> {
         let is = |name, value| env(name).is_some_and(|actual| actual.eq_ignore_ascii_case(value));
         let otlp = |name: &str| {
             env(&format!("OTEL_EXPORTER_OTLP_TRACES_{name}"))
@@ -65,11 +102,7 @@ impl Settings {
             Some("grpc") => Protocol::Grpc,
             // Releases that had only JSON accepted any name with this prefix.
             Some(name) if name.starts_with("http/") => Protocol::HttpJson,
-            Some(name) => {
-                return Err(format!(
-                    "OTEL_EXPORTER_OTLP_PROTOCOL: expected http/protobuf, http/json or grpc, got `{name}`"
-                ));
-            }
+            Some(name) => return Err(SettingsError::Protocol { name: name.to_owned() }),
         };
         if protocol == Protocol::Grpc && !url.contains("://") {
             let is_insecure = otlp("INSECURE").is_some_and(|value| value.eq_ignore_ascii_case("true"));
@@ -79,14 +112,13 @@ impl Settings {
         }
         let uri = url.parse::<Uri>().ok().filter(|uri| matches!(uri.scheme_str(), Some("http" | "https")));
         let uri = uri.filter(|uri| uri.authority().is_some_and(|host| !host.as_str().contains('@')));
-        let uri = uri
-            .ok_or("OTEL_EXPORTER_OTLP_ENDPOINT: expected an http:// or https:// URL without a user name")?;
+        let uri = uri.ok_or(SettingsError::Endpoint)?;
         let headers = parse_pairs(otlp("HEADERS"));
         if headers
             .iter()
             .any(|(name, value)| name.parse::<HeaderName>().is_err() || value.parse::<HeaderValue>().is_err())
         {
-            return Err("OTEL_EXPORTER_OTLP_HEADERS: expected name=value".to_owned());
+            return Err(SettingsError::Headers);
         }
         for name in ["CERTIFICATE", "CLIENT_CERTIFICATE"].into_iter().filter(|name| otlp(name).is_some()) {
             tracing::warn!("OTEL_EXPORTER_OTLP_{name} is ignored: traces use the node's TLS settings");
@@ -106,7 +138,7 @@ impl Settings {
 }
 
 impl Collector {
-    pub(super) fn new(settings: Settings) -> Result<Self, String> {
+    pub(super) fn new(settings: Settings) -> Result<Self, CollectorError> {
         let Settings { protocol, uri, timeout, headers, resource } = settings;
         // A worker keeps the gRPC connection alive between exports.
         let runtime = tokio::runtime::Builder::new_multi_thread()
@@ -114,14 +146,15 @@ impl Collector {
             .thread_name("otlp")
             .enable_all()
             .build();
-        let runtime = runtime.map_err(|error| format!("cannot start the async runtime: {error}"))?;
+        let runtime = runtime.map_err(CollectorError::Runtime)?;
         let http = NodeClient { timeout, last_error: Arc::default() };
         let retries = RetryPolicy::default().with_max_retries(MAX_RETRIES);
         let exporter = if protocol == Protocol::Grpc {
             let _context = runtime.enter();
             let mut transport = TransportConfig::for_uri(&uri, Egress::Environment);
             transport.h2 = true;
-            let channel = Endpoint::from(uri).connect_with_connector_lazy(Connector::new(&transport)?);
+            let connector = Connector::new(&transport).map_err(|reason| CollectorError::Tls { reason })?;
+            let channel = Endpoint::from(uri).connect_with_connector_lazy(connector);
             let builder = SpanExporter::builder().with_tonic().with_channel(channel).with_timeout(timeout);
             builder.with_retry_policy(retries).build()
         } else {
@@ -130,21 +163,22 @@ impl Collector {
             let builder = builder.with_endpoint(uri.to_string()).with_headers(headers.into_iter().collect());
             builder.with_timeout(timeout).with_retry_policy(retries).build()
         };
-        let mut exporter = exporter.map_err(|error| error.to_string())?;
+        let mut exporter = exporter?;
         let attributes = resource.into_iter().map(|(name, value)| KeyValue::new(name, value));
         exporter.set_resource(&Resource::builder_empty().with_attributes(attributes).build());
         Ok(Self { exporter, timeout, http, runtime })
     }
 
     /// Blocks until the collector has accepted the spans, or the retries have ended.
-    pub(super) fn export(&self, spans: Vec<SpanData>) -> Result<(), String> {
+    pub(super) fn export(&self, spans: Vec<SpanData>) -> Result<(), ExportError> {
         let result = self
             .runtime
             .block_on(async { tokio::time::timeout(self.timeout, self.exporter.export(spans)).await });
         let cause = self.http.last_error.lock().unwrap_or_else(PoisonError::into_inner).take();
-        let result = result
-            .map_err(|_| format!("the collector did not accept the spans within {:?}", self.timeout))?;
-        result.map_err(|error| cause.unwrap_or_else(|| error.to_string()))
+        let result = result.map_err(|_| ExportError::TimedOut { timeout: self.timeout })?;
+        result.map_err(|error| {
+            cause.map_or(ExportError::Exporter(error), |reason| ExportError::NoResponse { reason })
+        })
     }
 }
 
@@ -202,7 +236,7 @@ mod tests {
             let got = match Settings::from_env(&env) {
                 Ok(Some(Settings { protocol, uri, .. })) => format!("{protocol:?} {uri}"),
                 Ok(None) => "off".to_owned(),
-                Err(error) => error.split(':').next().unwrap().to_owned(),
+                Err(error) => error.to_string().split(':').next().unwrap().to_owned(),
             };
             assert_eq!(got, want, "{variables}");
         }
