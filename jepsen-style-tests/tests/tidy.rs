@@ -1,5 +1,5 @@
-//! The house rules that a machine can check: file length, module docs, no dead files, and that the pure crates stay
-//! pure. What is not checked decays.
+//! The house rules that a machine can check: file length, module docs, no dead files, typed errors, and that the pure
+//! crates stay pure. What is not checked decays.
 //!
 //! This file uses only `std`, so it also runs without building the workspace. From the repository root:
 //!
@@ -46,6 +46,9 @@ const STEPS: [&str; 10] = [
     "relay",
     "settle",
 ];
+/// The crates in `node/` whose functions return typed errors.
+const TYPED_ERRORS: [&str; 9] =
+    ["admin", "config", "identity", "import", "kubernetes", "mcp", "member", "protocols", "telemetry"];
 
 fn root() -> PathBuf {
     Path::new(env!("CARGO_MANIFEST_DIR")).parent().expect("the crate lies in the workspace").to_owned()
@@ -248,6 +251,82 @@ fn cycle_check_finds_imports_in_non_test_code_only() {
         let found: Vec<&str> = scan(source, 2).imports.into_iter().map(|(name, _)| name).collect();
         assert_eq!(found.join(" "), expected, "{source}");
     }
+}
+
+#[test]
+fn errors_are_not_strings() {
+    let folders = TYPED_ERRORS.map(|name| root().join("node").join(name).join("src"));
+    assert!(folders.iter().all(|folder| folder.is_dir()), "a crate has moved: {folders:?}");
+    let mut offenders = Vec::new();
+    for (path, text) in sources() {
+        if !is_test(&path) && folders.iter().any(|folder| path.starts_with(folder)) {
+            offenders.extend(string_errors(&text).iter().map(|line| format!("{}:{line}", path.display())));
+        }
+    }
+    check("a function returns a typed error, not a string", &offenders);
+}
+
+#[test]
+fn string_error_check_reads_return_types_and_aliases_only() {
+    #[rustfmt::skip]
+    let cases = [
+        // source                                                       offenders
+        ("fn f() -> Result<(), String> {}",                             1),
+        ("fn f() -> Result<Map<A, B>, &'static str>;",                  1),
+        ("fn f() -> Option<Result<\n(A, [u8; 4]),\nString,\n>> {}",     1),
+        ("fn f() -> Result<Box<dyn Fn() -> A>, &str> {}",               1),
+        ("fn f() -> impl Future<Output = Result<A, String>> {}",        1),
+        ("type Outcome<T> = Result<T, String>;",                        1),
+        ("fn f() -> Result<Map<String, String>, E> {}",                 0),
+        ("fn f() -> io::Result<(A, String)> {}",                        0),
+        ("fn f() -> A { decode::<Result<A, String>>() }",               0),
+        ("fn f(g: fn() -> A, wire: Result<A, String>) {}",              0),
+        ("#[cfg(test)] mod tests { fn f() -> Result<(), String> {} }",  0),
+    ];
+    for (source, expected) in cases {
+        assert_eq!(string_errors(source).len(), expected, "{source}");
+    }
+}
+
+/// The lines on which a return type or a type alias in non-test code has a `Result` with a string as its error.
+fn string_errors(text: &str) -> BTreeSet<usize> {
+    let text = text.replace("->", "→");
+    let (tokens, lines): (Vec<&str>, Vec<usize>) = tokenize(&text).into_iter().unzip();
+    let (mut found, mut at) = (BTreeSet::new(), 0);
+    while at < tokens.len() {
+        match &tokens[at..] {
+            rest @ ["#", "[", "cfg", "(", "test", ")", "]", ..] => at += item_length(rest) - 1,
+            ["→" | "type", rest @ ..] => {
+                let written = first_type(rest);
+                if (0..written.len()).any(|start| is_string_result(&written[start..])) {
+                    found.insert(lines[at]);
+                }
+            }
+            _ => {}
+        }
+        at += 1;
+    }
+    found
+}
+
+fn is_string_result(tokens: &[&str]) -> bool {
+    let ["Result", "<", arguments @ ..] = tokens else { return false };
+    let [",", error @ ..] = &arguments[first_type(arguments).len()..] else { return false };
+    matches!(first_type(error), [.., "String"] | ["&", .., "str"])
+}
+
+/// The tokens of the type that starts here.
+fn first_type<'t, 'a>(tokens: &'t [&'a str]) -> &'t [&'a str] {
+    let mut depth = 0;
+    for (index, token) in tokens.iter().enumerate() {
+        match (*token, depth) {
+            ("," | ";" | "{" | "where" | ">" | ")" | "]", 0) => return &tokens[..index],
+            ("<" | "(" | "[", _) => depth += 1,
+            (">" | ")" | "]", _) => depth -= 1,
+            _ => {}
+        }
+    }
+    tokens
 }
 
 /// For each top-level module, the modules that it imports, each with the `file:line` of one import.
