@@ -26,6 +26,7 @@ use crate::cursor::JsonCursor;
 use crate::edit::Draft;
 use crate::endpoint::Endpoint;
 use crate::peek::Peek;
+use crate::scan::index::LongValue;
 use crate::slice;
 use crate::tokenizer;
 pub use attachments::{Attachments, ImageRule};
@@ -105,13 +106,13 @@ pub fn previous_response(body: &[u8]) -> Option<String> {
 pub fn bound_peeked(endpoint: Endpoint, peek: &Peek, body: &[u8], images: ImageRule) -> Bound {
     match &peek.form {
         Some(form) => MediaRequest::from_form(endpoint, form, body).bound(),
-        None => bound(endpoint, body, images),
+        None => bound_with(endpoint, body, peek.index.values(body), TextCounter::new(Measure::Bytes, images)),
     }
 }
 
 /// Bounds a JSON body that [`peek`](crate::peek::peek) has validated.
 pub fn bound(endpoint: Endpoint, body: &[u8], images: ImageRule) -> Bound {
-    bound_with(endpoint, body, TextCounter::new(Measure::Bytes, images))
+    bound_with(endpoint, body, &[], TextCounter::new(Measure::Bytes, images))
 }
 
 /// Like [`bound`], but runs the tokenizer and counts the pages of documents. Text counts are exact for OpenAI models
@@ -131,7 +132,7 @@ pub fn count_cached(
     if endpoint == Endpoint::ChatCompletions && is_exact(model) {
         counter.template = Template::OPENAI_CHAT;
     }
-    bound_with(endpoint, body, counter)
+    bound_with(endpoint, body, &[], counter)
 }
 
 /// Converts a request to one for the provider's token counting endpoint. Unknown fields are kept, so that the provider
@@ -179,14 +180,19 @@ pub fn is_exact(model: &str) -> bool {
     tokenizer::is_openai_model(model)
 }
 
-fn bound_with(endpoint: Endpoint, body: &[u8], mut counter: TextCounter<'_>) -> Bound {
+fn bound_with(
+    endpoint: Endpoint,
+    body: &[u8],
+    long_values: &[LongValue],
+    mut counter: TextCounter<'_>,
+) -> Bound {
     if endpoint.only_counts() || endpoint == Endpoint::Moderations {
         return Bound::from_input(0);
     }
     if let Some(contents) = MediaRequest::from_json(endpoint, body) {
         return contents.bound();
     }
-    let mut cursor = JsonCursor::new(simdutf8::basic::from_utf8(body).unwrap_or_default());
+    let mut cursor = JsonCursor::indexed(simdutf8::basic::from_utf8(body).unwrap_or_default(), long_values);
     if cursor.peek_byte() != Some(b'{') {
         return Bound::from_input(REQUEST_TOKENS + length(body));
     }
@@ -284,6 +290,8 @@ fn length(bytes: &[u8]) -> u64 {
     bytes.len() as u64
 }
 
+#[cfg(test)]
+mod index_test;
 #[cfg(test)]
 #[path = "bound_test.rs"]
 mod tests;

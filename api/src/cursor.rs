@@ -1,10 +1,11 @@
-//! A forward-only cursor over JSON text that builds no index. The text should already be validated. On invalid JSON the
-//! cursor stops early, and never panics.
+//! A forward-only cursor over JSON text. The text should already be validated. On invalid JSON the cursor stops early, and
+//! never panics.
 
 use std::borrow::Cow;
 
 use memchr::memchr2;
 
+use crate::scan::index::LongValue;
 use crate::scan::{skip_space, string_end, value_end, visited};
 use crate::slice::string;
 
@@ -13,12 +14,40 @@ use crate::slice::string;
 pub(crate) struct JsonCursor<'a> {
     text: &'a str,
     at: usize,
+    /// The values whose ends are known, in order. Those before `at` are removed when they are passed.
+    long_values: &'a [LongValue],
 }
 
 impl<'a> JsonCursor<'a> {
     /// Creates a cursor at the start of `text`.
     pub(crate) fn new(text: &'a str) -> Self {
-        Self { text, at: skip_space(text.as_bytes(), 0) }
+        Self::indexed(text, &[])
+    }
+
+    /// Creates a cursor that skips `long_values` without scanning them.
+    pub(crate) fn indexed(text: &'a str, long_values: &'a [LongValue]) -> Self {
+        Self { text, at: skip_space(text.as_bytes(), 0), long_values }
+    }
+
+    /// The next value, if it is in the index.
+    fn long_value(&mut self) -> Option<LongValue> {
+        if (self.long_values.first()?.start as usize) < self.at {
+            // Usually one value was passed.
+            self.long_values = &self.long_values[1..];
+            if (self.long_values.first()?.start as usize) < self.at {
+                let passed = self.long_values.partition_point(|value| (value.start as usize) < self.at);
+                self.long_values = &self.long_values[passed..];
+            }
+        }
+        self.long_values.first().copied().filter(|value| value.start as usize == self.at)
+    }
+
+    /// Consumes a string whose decoded length is in the index, and returns that. For other values the cursor does not
+    /// move.
+    pub(crate) fn take_measured_string(&mut self) -> Option<u64> {
+        let LongValue { end, text_bytes, .. } = self.long_value()?;
+        self.at = text_bytes.map(|_| end as usize)?;
+        text_bytes.map(u64::from)
     }
 
     /// The first byte of the next value.
@@ -29,7 +58,8 @@ impl<'a> JsonCursor<'a> {
     /// Consumes the next value and returns its raw JSON.
     pub(crate) fn take_raw(&mut self) -> &'a str {
         let start = self.at;
-        self.at = value_end(self.text.as_bytes(), start).unwrap_or(self.text.len());
+        let known_end = self.long_value().map(|value| value.end as usize);
+        self.at = known_end.or_else(|| value_end(self.text.as_bytes(), start)).unwrap_or(self.text.len());
         &self.text[start..self.at]
     }
 

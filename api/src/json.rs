@@ -8,6 +8,7 @@ use serde::de::{Deserializer, IgnoredAny, MapAccess, Visitor};
 
 use crate::borrowed::Text;
 use crate::error::Malformed;
+pub use crate::scan::index::BodyIndex;
 use crate::{scan, slice};
 pub use memory::{forwarded_message_bytes, parsed_bytes};
 
@@ -39,11 +40,20 @@ pub(crate) fn too_deep() -> Malformed {
 
 /// Validates that `body` is one JSON object within the nesting limit, and passes each member's name and raw value to
 /// `each`.
-pub(crate) fn object<'a>(body: &'a [u8], mut each: impl FnMut(&str, &'a str)) -> Result<(), Malformed> {
+pub(crate) fn object<'a>(body: &'a [u8], each: impl FnMut(&str, &'a str)) -> Result<(), Malformed> {
+    indexed_object(body, &mut BodyIndex::default(), each)
+}
+
+/// Like [`object`], and fills the index of `body`.
+pub(crate) fn indexed_object<'a>(
+    body: &'a [u8],
+    index: &mut BodyIndex,
+    mut each: impl FnMut(&str, &'a str),
+) -> Result<(), Malformed> {
     let text = simdutf8::compat::from_utf8(body).map_err(|error| {
         Malformed::new(format!("the body must be JSON in UTF-8; byte {} is not UTF-8", error.valid_up_to()))
     })?;
-    let valid = scan::validate::object(text, |key, value| {
+    let valid = scan::validate::object(text, index, |key, value| {
         if key.contains('\\') {
             each(&slice::string(key)?, value);
         } else {

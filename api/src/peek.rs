@@ -16,7 +16,7 @@ use crate::dropped::Dropped;
 use crate::endpoint::Endpoint;
 use crate::error::Malformed;
 use crate::form::{self, Form};
-use crate::json::{self, excerpt};
+use crate::json::{self, BodyIndex, excerpt};
 use crate::terms::{BillingTerms, TermValue};
 use crate::{scan, slice};
 
@@ -58,6 +58,8 @@ pub struct Peek {
     pub end_user: Option<Range<usize>>,
     /// The layout of the body, if it is a multipart form.
     pub form: Option<Form>,
+    /// Where the long values of a JSON body are.
+    pub index: BodyIndex,
 }
 
 /// Request parameters that come from the URL path instead of the body.
@@ -114,8 +116,8 @@ fn peek_form(endpoint: Endpoint, form: Form, body: &[u8]) -> Result<Peek, Malfor
 
 /// Validates that `body` is one complete JSON object and extracts the fields. Duplicates of these fields are refused.
 pub fn peek(endpoint: Endpoint, body: &[u8]) -> Result<Peek, Malformed> {
-    let mut fields = Fields::default();
-    json::object(body, |name, value| fields.insert(name, value))?;
+    let (mut fields, mut index) = (Fields::default(), BodyIndex::new(body));
+    json::indexed_object(body, &mut index, |name, value| fields.insert(name, value))?;
     if let Some((param, message)) = fields.ambiguous {
         return Err(Malformed::at(param, message));
     }
@@ -162,6 +164,7 @@ pub fn peek(endpoint: Endpoint, body: &[u8]) -> Result<Peek, Malformed> {
         has_modalities: fields.has_modalities,
         terms,
         end_user,
+        index,
         ..Peek::default()
     })
 }

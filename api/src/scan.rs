@@ -1,6 +1,7 @@
 //! Iterates over the members of a JSON object and the elements of an array, without allocating. The text should already
 //! be validated. On invalid JSON the scan stops, and never panics.
 
+pub(crate) mod index;
 mod string;
 pub(crate) mod validate;
 

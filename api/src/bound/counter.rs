@@ -67,6 +67,11 @@ impl<'a> TextCounter<'a> {
 
     /// Measures the decoded text of the next string, or its raw JSON if it cannot be decoded.
     pub(super) fn decoded_string(&self, string: &mut JsonCursor<'_>) -> u64 {
+        if matches!(self.measure, Measure::Bytes)
+            && let Some(bytes) = string.take_measured_string()
+        {
+            return bytes;
+        }
         if let Some(text) = string.take_plain_string() {
             return self.text(text);
         }

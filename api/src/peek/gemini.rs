@@ -27,7 +27,8 @@ pub(super) fn peek(PathParams { model, stream }: &PathParams, body: &[u8]) -> Re
         return Err(Malformed::at("model", "the path must name a model"));
     }
     let (mut config, mut is_duplicate, mut camel_tier, mut snake_tier) = (None, false, None, None);
-    json::object(body, |name, value| match name {
+    let mut index = json::BodyIndex::new(body);
+    json::indexed_object(body, &mut index, |name, value| match name {
         "serviceTier" => camel_tier = Some(value),
         "service_tier" => snake_tier = Some(value),
         _ if CONFIG.contains(&name) => is_duplicate |= config.replace(value).is_some(),
@@ -42,7 +43,7 @@ pub(super) fn peek(PathParams { model, stream }: &PathParams, body: &[u8]) -> Re
         tier: tier.map(|tier| TermValue::from_gemini(&tier)).unwrap_or_default(),
         ..BillingTerms::default()
     };
-    Ok(Peek { model: model.clone(), stream: *stream, output_cap, terms, ..Peek::default() })
+    Ok(Peek { model: model.clone(), stream: *stream, output_cap, terms, index, ..Peek::default() })
 }
 
 fn output_cap(config: &str) -> Result<Option<u64>, Malformed> {

@@ -31,16 +31,38 @@ pub(crate) fn string_end(text: &[u8], start: usize) -> Option<usize> {
 
 /// Like [`string_end`], but returns `None` if the string has a control character or an invalid escape.
 pub(super) fn valid_string_end(text: &[u8], start: usize) -> Option<usize> {
-    find_end(text, start, |block| {
-        let mut unchecked = block.escaped & block.inside;
-        if unchecked != 0 {
-            unchecked &= !(equal(block.bytes, b'n') | equal(block.bytes, b'"'));
-        }
-        while unchecked != 0 && is_escape(text, block.start + unchecked.trailing_zeros() as usize) {
-            unchecked &= unchecked - 1;
-        }
-        (unchecked | (controls(block.bytes) & block.inside)) == 0
-    })
+    find_end(text, start, |block| is_valid(text, block, |_| {}))
+}
+
+/// Like [`valid_string_end`], and also returns the decoded length, unless the string has escaped surrogates.
+pub(super) fn measure_string(text: &[u8], start: usize) -> Option<(usize, Option<usize>)> {
+    // Each escape is one byte longer than its character, and a `\u` escape has up to four more.
+    let (mut excess, mut has_surrogates) = (0, false);
+    let end = find_end(text, start, |block| {
+        excess += (block.escaped & block.inside).count_ones() as usize;
+        is_valid(text, block, |digits| match [digits[0] | 0x20, digits[1] | 0x20, digits[2] | 0x20] {
+            [b'0', b'0', b'0'..=b'7'] => excess += 4,
+            [b'0', b'0'..=b'7', _] => excess += 3,
+            [b'd', b'8'..=b'f', _] => has_surrogates = true,
+            _ => excess += 2,
+        })
+    })?;
+    Some((end, (!has_surrogates).then(|| end - start - 2 - excess)))
+}
+
+/// Whether a block has no control characters and invalid escapes. `on_unicode` gets the digits of each `\u` escape.
+#[inline]
+fn is_valid(text: &[u8], block: &Block, mut on_unicode: impl FnMut(&[u8])) -> bool {
+    let mut unchecked = block.escaped & block.inside;
+    if unchecked != 0 {
+        unchecked &= !(equal(block.bytes, b'n') | equal(block.bytes, b'"'));
+    }
+    while unchecked != 0
+        && is_escape(text, block.start + unchecked.trailing_zeros() as usize, &mut on_unicode)
+    {
+        unchecked &= unchecked - 1;
+    }
+    (unchecked | (controls(block.bytes) & block.inside)) == 0
 }
 
 /// The offsets of the backslashes in `text`.
@@ -66,7 +88,7 @@ fn positions(text: &[u8], mask: impl Fn(u8x32) -> u32) -> impl Iterator<Item = u
     })
 }
 
-fn find_end(text: &[u8], quote: usize, is_valid: impl Fn(&Block) -> bool) -> Option<usize> {
+fn find_end(text: &[u8], quote: usize, mut is_valid: impl FnMut(&Block) -> bool) -> Option<usize> {
     let mut start = after(text, quote, b'"')?;
     // Whether the previous block ended with the backslash of an escape.
     let mut carry = false;
@@ -131,10 +153,14 @@ fn controls(bytes: u8x32) -> u32 {
 }
 
 /// Whether the text at `at` may follow a backslash (RFC 8259, section 7).
-fn is_escape(text: &[u8], at: usize) -> bool {
+fn is_escape(text: &[u8], at: usize, on_unicode: impl FnMut(&[u8])) -> bool {
     match text.get(at) {
         Some(b'"' | b'\\' | b'/' | b'b' | b'f' | b'n' | b'r' | b't') => true,
-        Some(b'u') => text.get(at + 1..at + 5).is_some_and(|digits| digits.iter().all(u8::is_ascii_hexdigit)),
+        Some(b'u') => text
+            .get(at + 1..at + 5)
+            .filter(|digits| digits.iter().all(u8::is_ascii_hexdigit))
+            .map(on_unicode)
+            .is_some(),
         Some(_) | None => false,
     }
 }

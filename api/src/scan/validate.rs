@@ -1,32 +1,50 @@
 //! Validates a request body faster than `serde_json`, which branches on every escape. It accepts what `serde_json`
 //! accepts, up to the nesting limit, which bounds the recursion. It gives no reasons.
 
-use super::string::valid_string_end;
+use super::index::BodyIndex;
+use super::string::{measure_string, valid_string_end};
 use super::{after, skip_space};
 use crate::json::MAX_DEPTH;
 
 /// Checks that `text` is exactly one JSON object, and passes each member's raw name and value to `each`. Returns `None`
-/// if the check fails or `each` does.
-pub(crate) fn object<'a>(text: &'a str, mut each: impl FnMut(&'a str, &'a str) -> Option<()>) -> Option<()> {
+/// if the check fails or `each` does. Long values are added to `index`.
+pub(crate) fn object<'a>(
+    text: &'a str,
+    index: &mut BodyIndex,
+    mut each: impl FnMut(&'a str, &'a str) -> Option<()>,
+) -> Option<()> {
     let bytes = text.as_bytes();
     let start = after(bytes, skip_space(bytes, 0), b'{')?;
     let end = items_end(bytes, start, b'}', |name| {
         let (name_end, value) = member_value(bytes, name)?;
-        let end = value_end(bytes, value, MAX_DEPTH - 1)?;
+        let end = value_end(bytes, value, MAX_DEPTH - 1, index)?;
+
         each(&text[name..name_end], &text[value..end]).map(|()| end)
     })?;
     (skip_space(bytes, end) == bytes.len()).then_some(())
 }
 
 /// `depth` more arrays and objects may be opened.
-fn value_end(text: &[u8], start: usize, depth: usize) -> Option<usize> {
+fn value_end(text: &[u8], start: usize, depth: usize, index: &mut BodyIndex) -> Option<usize> {
     let literal = |word: &[u8]| text[start..].starts_with(word).then_some(start + word.len());
-    let nested = |value| value_end(text, value, depth - 1);
     match text.get(start)? {
+        b'"' if index.is_used() => {
+            let (end, text_bytes) = measure_string(text, start)?;
+            index.add(start..end, text_bytes);
+            Some(end)
+        }
         b'"' => valid_string_end(text, start),
         b'{' | b'[' if depth == 0 => None,
-        b'{' => items_end(text, start + 1, b'}', |name| nested(member_value(text, name)?.1)),
-        b'[' => items_end(text, start + 1, b']', nested),
+        open @ (b'{' | b'[') => {
+            let end = if *open == b'{' {
+                items_end(text, start + 1, b'}', |name| {
+                    value_end(text, member_value(text, name)?.1, depth - 1, index)
+                })
+            } else {
+                items_end(text, start + 1, b']', |value| value_end(text, value, depth - 1, index))
+            };
+            end.inspect(|end| index.add(start..*end, None))
+        }
         b't' => literal(b"true"),
         b'f' => literal(b"false"),
         b'n' => literal(b"null"),
@@ -132,10 +150,26 @@ mod tests {
             damage(rng, &mut text);
             let expected =
                 text.trim_start().starts_with('{') && serde_json::from_str::<IgnoredAny>(&text).is_ok();
-            assert_eq!(object(&text, |_, _| Some(())).is_some(), expected, "seed {seed}: {text}");
+            assert_eq!(
+                object(&text, &mut BodyIndex::default(), |_, _| Some(())).is_some(),
+                expected,
+                "seed {seed}: {text}"
+            );
             valid += usize::from(expected);
         }
         assert!((5_000..15_000).contains(&valid), "{valid} texts were valid");
+    }
+
+    #[test]
+    fn a_string_is_measured_as_it_is_decoded() {
+        for seed in 0..5_000 {
+            let rng = &mut SeededRng::new(seed);
+            let units = (0..rng.below(4)).map(|_| (1_u64 << rng.below(16)) + rng.below(2) - 1);
+            let escapes = units.map(|unit| format!("\\u{unit:04X}")).collect::<Vec<_>>().concat();
+            let text = string(rng).replacen('"', &format!("\"{escapes}"), 1);
+            let expected = serde_json::from_str::<String>(&text).ok().map(|decoded| decoded.len());
+            assert_eq!(measure_string(text.as_bytes(), 0), Some((text.len(), expected)), "{text}");
+        }
     }
 
     #[test]
@@ -155,7 +189,11 @@ mod tests {
             if before % 64 == 7 || matches!(byte, '"' | '\\' | '\0' | '\u{1f}' | ' ') {
                 let text = format!("{{\"a\":\"{}{byte}{}\"}}", "x".repeat(before), "é".repeat(70));
                 let expected = serde_json::from_str::<IgnoredAny>(&text).is_ok();
-                assert_eq!(object(&text, |_, _| Some(())).is_some(), expected, "{text:?}");
+                assert_eq!(
+                    object(&text, &mut BodyIndex::default(), |_, _| Some(())).is_some(),
+                    expected,
+                    "{text:?}"
+                );
             }
         }
     }
@@ -163,6 +201,6 @@ mod tests {
     #[test]
     fn deep_nesting_is_rejected() {
         let text = format!("{{\"a\":{}{}}}", "[".repeat(100_000), "]".repeat(100_000));
-        assert_eq!(object(&text, |_, _| Some(())), None);
+        assert_eq!(object(&text, &mut BodyIndex::default(), |_, _| Some(())), None);
     }
 }

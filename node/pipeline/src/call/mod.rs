@@ -166,6 +166,12 @@ impl Call {
         self.set_peek(peek)
     }
 
+    /// Replaces the body with an edited one that has the same model.
+    pub(crate) fn rewrite_body(&mut self, body: Bytes) {
+        self.peek.index.keep_only_for(&body);
+        self.body = body;
+    }
+
     /// Routes the call by the model in its body. A name that is not a valid header value cannot match any rule.
     pub fn set_peek(&mut self, peek: Peek) -> Result<(), Refusal> {
         let model = &peek.model;

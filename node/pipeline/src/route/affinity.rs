@@ -44,7 +44,7 @@ pub(super) fn resolve_objects(
     let (rule, consumer) = (&plan.rule, &plan.caller.consumer);
     let Some(involvement) = Involvement::of(endpoint, &call.body, rule.objects) else { return Ok(()) };
     let mut scope = Scope::new(gateway.cipher(), consumer, rule.objects);
-    call.body = scope.resolve(&call.body)?;
+    call.rewrite_body(scope.resolve(&call.body)?);
     // A cache can be listed, so its name must tell its account before it is sent.
     if endpoint == Endpoint::CreateCache
         && rule.objects.ids != ObjectIds::Provider
@@ -53,7 +53,7 @@ pub(super) fn resolve_objects(
     {
         let origin = scope.new_origin(&rule.candidates[index], key);
         scope.pin = Some(Pin { account: origin.account, need: Need::Object });
-        call.body = names::mark_display_name(call.body.clone(), &gateway.cipher().name_prefix(origin));
+        call.rewrite_body(names::mark_display_name(call.body.clone(), &gateway.cipher().name_prefix(origin)));
     }
     // If the rule lacks the backend, another one may have the same account. Otherwise the provider refuses the ID.
     plan.affinity.pinned = scope.pin.and_then(|pin| {

@@ -1,0 +1,66 @@
+//! Remembers where the long values of a body end, so that later steps skip them instead of scanning them again.
+
+use std::ops::Range;
+
+/// A shorter body is scanned faster than it is indexed.
+const MIN_BODY_BYTES: usize = 4 << 10;
+const MIN_VALUE_BYTES: usize = 128;
+/// Keeps the index below 1/8 of the body's size. Values that it has no room for are scanned again.
+const BODY_BYTES_PER_VALUE: usize = 8 * size_of::<LongValue>();
+
+/// The long strings, arrays and objects of one validated body.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct BodyIndex {
+    /// The address and length of the body.
+    body: (usize, usize),
+    /// In the order of their starts.
+    values: Vec<LongValue>,
+}
+
+/// The offsets of a value.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) struct LongValue {
+    pub(crate) start: u32,
+    pub(crate) end: u32,
+    /// The decoded length of a string, unless it has escaped surrogates, which may be unpaired.
+    pub(crate) text_bytes: Option<u32>,
+}
+
+impl BodyIndex {
+    pub(crate) fn new(body: &[u8]) -> Self {
+        let is_indexed = body.len() >= MIN_BODY_BYTES && u32::try_from(body.len()).is_ok();
+        Self { body: if is_indexed { identity(body) } else { (0, 0) }, values: Vec::new() }
+    }
+
+    /// Whether the body is long enough to be indexed.
+    pub(super) const fn is_used(&self) -> bool {
+        self.body.1 > 0
+    }
+
+    /// Adds a value if it is long. An array or object is added after its contents.
+    #[expect(clippy::cast_possible_truncation, reason = "only bodies below 4 GiB are indexed")]
+    pub(super) fn add(&mut self, Range { start, end }: Range<usize>, text_bytes: Option<usize>) {
+        if end - start >= MIN_VALUE_BYTES && self.values.len() < self.body.1 / BODY_BYTES_PER_VALUE {
+            let (start, end, text_bytes) = (start as u32, end as u32, text_bytes.map(|bytes| bytes as u32));
+            let contents = self.values.iter().rev().take_while(|value| value.start > start).count();
+            self.values.insert(self.values.len() - contents, LongValue { start, end, text_bytes });
+        }
+    }
+
+    /// The long values of `body`, or none if it is not the body that was indexed.
+    pub(crate) fn values(&self, body: &[u8]) -> &[LongValue] {
+        if self.body == identity(body) { &self.values } else { &[] }
+    }
+
+    /// Empties the index unless it is that of `body`. Call this before the indexed body is freed, because another one
+    /// may get its address.
+    pub fn keep_only_for(&mut self, body: &[u8]) {
+        if self.body != identity(body) {
+            *self = Self::default();
+        }
+    }
+}
+
+fn identity(body: &[u8]) -> (usize, usize) {
+    (body.as_ptr().addr(), body.len())
+}
