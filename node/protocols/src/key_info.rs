@@ -23,7 +23,8 @@ use super::json;
 use tollgate_pipeline::call::kind::Kind;
 use tollgate_pipeline::call::{Call, Incoming, Ingress, MAX_MODEL_BYTES};
 use tollgate_pipeline::driver::{Authorized, Wanted, named_model};
-use tollgate_pipeline::refusal::{Refusal, budget_headers};
+use tollgate_pipeline::quota::budget_headers;
+use tollgate_pipeline::refusal::Refusal;
 use tollgate_pipeline::{ResponseBody, quota};
 
 /// Stands for the models that a rule matches by a pattern.

@@ -11,9 +11,7 @@ use tollgate_ratelimit::window::Refill;
 use tollgate_runtime::clock;
 
 use crate::quota::{self, Shares};
-use crate::refusal::budget_state::Limit;
-use crate::refusal::budget_state::Reader;
-use crate::refusal::{budget_headers, budget_state};
+use crate::refusal::budget_state::{self, Limit, Reader};
 
 /// The budgets that a request is charged to.
 pub(crate) struct BudgetReport {
@@ -34,7 +32,7 @@ impl BudgetReport {
     pub(crate) fn write(&self, dialect: Dialect, charged: Charged, headers: &mut HeaderMap) {
         let (member, now_ms, mut closest) = (&*self.member, clock::unix_ms(), None);
         for (index, mut standing) in quota::reported_budgets(member, &self.shares) {
-            let budget @ Budget { name, unit, limit, .. } = &self.shares[index].budget.budget;
+            let budget @ Budget { unit, limit, .. } = &self.shares[index].budget.budget;
             // A running request is certain to count. The standing of a fast bucket already lacks its reservation.
             if charged == Charged::No
                 && *unit == Unit::Requests
@@ -48,10 +46,10 @@ impl BudgetReport {
                 Reader { dialect, now_ms },
                 headers,
             );
-            closest = Some((name, unit, standing));
+            closest = Some((&self.shares[index], standing));
         }
-        if let Some((name, unit, standing)) = closest {
-            budget_headers::write(name, unit, standing, headers);
+        if let Some((share, standing)) = closest {
+            share.write_headers(standing, headers);
         }
     }
 }

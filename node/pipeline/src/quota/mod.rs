@@ -5,6 +5,7 @@ mod account;
 mod account_cache;
 mod allotments;
 mod bucket_balance;
+pub mod budget_headers;
 pub mod large_reservations;
 mod reporting;
 mod shares;

@@ -2,8 +2,9 @@
 //! that pays for the request.
 
 use std::ops::Deref;
-use std::sync::{Arc, Mutex};
+use std::sync::{Arc, Mutex, PoisonError};
 
+use http::HeaderMap;
 use tollgate_cluster::wallet::NodeWallet;
 use tollgate_crds::CompiledBudget;
 use tollgate_member::Member;
@@ -12,6 +13,7 @@ use tollgate_ratelimit::unit::{Amount, Unit};
 use tollgate_ratelimit::wallet::Allotment;
 
 use super::allotments::Remaining;
+use super::budget_headers::BudgetHeaders;
 use super::reporting::Scarcest;
 use super::standing::{CachedStanding, Standing, standing};
 
@@ -29,6 +31,7 @@ pub struct Share {
 pub(super) struct BucketCache {
     pub(super) balance: Mutex<Option<CachedBalance>>,
     pub(super) standing: Mutex<Option<CachedStanding>>,
+    headers: Mutex<BudgetHeaders>,
 }
 
 /// A cached read of a bucket's unleased amount. It is stale once this node's lease differs from `leased`.
@@ -47,6 +50,14 @@ pub(crate) struct Shares {
     /// The wallet that owns the allotments and records the request. `None` only in tests.
     wallet: Option<NodeWallet>,
     pub(super) scarcest: Mutex<Option<Scarcest>>,
+}
+
+impl Share {
+    /// Writes Tollgate's own budget headers.
+    pub(crate) fn write_headers(&self, standing: Standing, headers: &mut HeaderMap) {
+        let (budget, cached) = (&self.budget.budget, self.cache.headers.lock());
+        cached.unwrap_or_else(PoisonError::into_inner).write(&budget.name, &budget.unit, standing, headers);
+    }
 }
 
 impl Shares {

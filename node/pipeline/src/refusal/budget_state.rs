@@ -13,7 +13,7 @@ use tollgate_ratelimit::budget::Budget;
 use tollgate_ratelimit::money::format_usd;
 use tollgate_ratelimit::unit::{Amount, Unit};
 
-use super::budget_headers;
+use crate::quota::budget_headers::BudgetHeaders;
 use crate::quota::{Remaining, Standing};
 
 /// A reset later than this (100 years) means never. The ledger uses such times for budgets that do not reset.
@@ -145,7 +145,7 @@ impl BudgetState {
             headers,
         );
         if !self.is_concurrency_limit {
-            budget_headers::write(&self.name, &self.unit, self.standing, headers);
+            BudgetHeaders::default().write(&self.name, &self.unit, self.standing, headers);
         }
     }
 }

@@ -4,7 +4,7 @@
 //! upstream address or details of this machine.
 
 pub mod budget;
-pub mod budget_headers;
+
 pub(crate) mod budget_state;
 
 use std::time::{Duration, Instant};
