@@ -195,7 +195,7 @@ async fn lost_session_is_replaced() {
             match member.wallet.reserve(request, &intent("someone"), MAX_WAIT).await {
                 Ok(reservation) => {
                     let (key, row) = row("someone", amount);
-                    return reservation.settle(&[amount], key.into(), row);
+                    return drop(reservation.settle(&[amount], key.into(), row));
                 }
                 Err(refused) => {
                     assert!(tokio::time::Instant::now() < until, "still refused: {}", refused.reason);

@@ -4,6 +4,7 @@ use std::task::{Context, Poll};
 use std::time::Instant;
 
 use tollgate_api::exchange::ResponseStats;
+use tollgate_cluster::wallet::PendingWrite;
 use tollgate_crds::CostInputs;
 use tollgate_ratelimit::Certainty;
 use tollgate_telemetry::context::{EndReason, RequestContext};
@@ -80,21 +81,29 @@ impl SettlementGuard {
         funds
     }
 
-    /// Settles the reservation with the metered usage. Later calls do nothing.
-    pub(crate) fn finish(&mut self, metered: &Metered) {
-        self.finish_with(metered.response.processor.stats(), metered.timing);
+    /// Settles the reservation with the metered usage. Later calls do nothing. The response should not end before the
+    /// result is written.
+    pub(crate) fn finish(&mut self, metered: &Metered) -> Option<PendingWrite> {
+        self.finish_with(metered.response.processor.stats(), metered.timing)
     }
 
     /// Like `finish`, for a response that is not an HTTP body.
-    pub(crate) fn finish_with(&mut self, stats: &ResponseStats, timing: OutputTiming) {
-        let Some(mut admission) = self.admission.take() else { return };
+    pub(crate) fn finish_with(
+        &mut self,
+        stats: &ResponseStats,
+        timing: OutputTiming,
+    ) -> Option<PendingWrite> {
+        let mut admission = self.admission.take()?;
         if let Some(handover) = self.handover.take().filter(|_| stats.in_background) {
             self.context.cost_nano_usd = admission.take_cost();
-            return handover(admission, stats.clone(), &self.context);
+            handover(admission, stats.clone(), &self.context);
+            return None;
         }
         let mut counted = admission.count(stats);
         let capped_by = admission.capped_by(&counted).filter(|_| self.context.end == EndReason::Complete);
-        self.context.cost_nano_usd = admission.settle(&mut counted, stats, timing);
+        let write;
+        (self.context.cost_nano_usd, write) =
+            admission.settle(&mut counted, stats, timing).unwrap_or_default();
         drop(admission);
         if let Some(exhausted) = capped_by {
             self.context.record_truncation(exhausted);
@@ -112,6 +121,7 @@ impl SettlementGuard {
         if stats.complete && !stats.failed && counted.certainty == Certainty::Reported {
             self.context.costs = costs(stats, &self.context);
         }
+        write
     }
 }
 

@@ -77,6 +77,19 @@ impl Writer {
         Ok(())
     }
 
+    /// Appends the records of `frames`, which another writer has encoded.
+    pub fn append_frames(&mut self, mut frames: &[u8], out: &mut Vec<u8>) {
+        while let Some((header, rest)) = frames.split_first_chunk::<FRAME_HEADER_BYTES>() {
+            let length = [header[0], header[1], header[2], header[3]];
+            let body;
+            (body, frames) = rest.split_at(u32::from_le_bytes(length) as usize);
+            self.chain = checksum(self.chain, &[&length, body]);
+            for part in [&length, &self.chain.to_le_bytes(), body] {
+                out.extend_from_slice(part);
+            }
+        }
+    }
+
     /// Appends the checkpoint that starts a new file. After an error, the old file stays in use.
     pub fn checkpoint(&mut self, state: &JournalState, out: &mut Vec<u8>) -> Result<(), TooLong> {
         let entries = state.entries();

@@ -6,8 +6,8 @@
 //! ```
 //!
 //! Replay is only correct if the writer follows these rules:
-//! 1. Write a record before it takes effect: `Reserved` and `Extended` before bytes go upstream, `Settled` before
-//!    `PendingSettlement::record`. A write survives a killed process; a flush survives a power loss. Resolve a
+//! 1. Write `Reserved` and `Extended` before bytes go upstream, and append `Settled` before `PendingSettlement::record`.
+//!    Records may be buffered, in order. A write survives a killed process; a flush survives a power loss. Resolve a
 //!    record's sources when writing it: the first lease may arrive between `WalletReservation::spend` and `Settled`,
 //!    and an amount recorded under the bucket's name after `Leased` is misattributed.
 //! 2. Flush `Sent` n, with all rows of batch n, before the batch leaves the node, so that the ledger never receives

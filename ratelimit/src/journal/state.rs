@@ -172,6 +172,11 @@ impl JournalState {
         Self { opened, phase: Phase::Open, spent, open, unleased, rows, ..Self::default() }
     }
 
+    /// The number of open reservations.
+    pub fn open_reservations(&self) -> usize {
+        self.open.len()
+    }
+
     /// The state as checkpoint entries.
     pub fn entries(&self) -> Vec<CheckpointEntry> {
         let first = [

@@ -3,6 +3,7 @@
 
 use std::borrow::Cow;
 use std::path::Path;
+use std::pin::pin;
 use std::sync::atomic::Ordering;
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
@@ -10,6 +11,7 @@ use std::{future, io};
 
 use futures_util::{StreamExt, stream};
 use metrics::{counter, histogram};
+use tokio::runtime::Handle;
 use tokio::sync::{mpsc, oneshot};
 use tokio::task::{JoinHandle, spawn_blocking};
 use tokio::time::{Instant, MissedTickBehavior, interval};
@@ -23,7 +25,8 @@ use tollgate_ratelimit::ledger::outcome::{
 use tollgate_ratelimit::wallet::{Settings, Wallet};
 
 use super::batcher::Batcher;
-use super::journal::{Journal, PreviousJournals};
+use super::journal::{Flush, Journal, JournalFailed, PendingWrite, PreviousJournals};
+use super::maintenance::maintain;
 use super::metric_names;
 use super::recover::{recover, write_until_applied};
 use super::{Shared, WalletCounters, clock};
@@ -36,10 +39,6 @@ use crate::transport::{Lane, Peers, Target};
 
 /// The poll interval, which bounds how late a deadline is noticed.
 const POLL_INTERVAL: Duration = Duration::from_millis(10);
-/// Maximum time between two flushes of the journal.
-const FLUSH_INTERVAL: Duration = Duration::from_millis(50);
-/// Time between two checks whether the journal needs a checkpoint.
-const CHECKPOINT_CHECK_INTERVAL: Duration = Duration::from_secs(1);
 /// Timeout for opening the stream to the leader.
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(2);
 /// Minimum time between two attempts to open a new session.
@@ -65,8 +64,12 @@ pub(super) struct Driver {
     reopened_at: Option<Instant>,
     /// The last session whose leases were forfeited.
     forfeited: Option<SessionId>,
-    flushed_at: Instant,
-    checkpoint_checked_at: Instant,
+    /// The flush after which `in_flight` is sent. It returns the sequence number that it has made durable.
+    flush: Option<JoinHandle<Result<u64, JournalFailed>>>,
+    /// The sequence number of the last batch whose record is durable.
+    flushed_sequence: u64,
+    /// How long the previous batch took.
+    last_latency_ms: u64,
 }
 
 /// A task that opens a session and also returns the node's unfinished earlier sessions.
@@ -103,13 +106,15 @@ impl Driver {
             .await
             .map_err(io::Error::other)??;
         let (opened, earlier) = cluster.open_session().await?;
-        let journal = Journal::create(folder, previous_runs.next_number(), opened)?;
+        let (folder, number, runtime) = (folder.to_owned(), previous_runs.next_number(), Handle::current());
+        let create = move || Journal::create(&folder, number, opened, runtime).map(Arc::new);
+        let journal = spawn_blocking(create).await.map_err(io::Error::other)??;
         tokio::spawn(recover(cluster.forward.clone(), earlier, previous_runs));
         let shared = Arc::new(Shared {
             wallet: Wallet::new(opened.session, Settings::default()),
             journal,
             waiting: Mutex::default(),
-            unsettled: Mutex::default(),
+
             wake: tokio::sync::Notify::new(),
             counters: WalletCounters::default(),
         });
@@ -126,8 +131,9 @@ impl Driver {
             reopening: None,
             reopened_at: None,
             forfeited: None,
-            flushed_at: now,
-            checkpoint_checked_at: now,
+            flush: None,
+            flushed_sequence: 0,
+            last_latency_ms: 0,
         })
     }
 
@@ -135,44 +141,33 @@ impl Driver {
     pub(super) async fn run(mut self, mut stopped: oneshot::Receiver<()>) {
         let mut ticker = interval(POLL_INTERVAL);
         ticker.set_missed_tick_behavior(MissedTickBehavior::Skip);
+        let mut maintenance = pin!(maintain(Arc::clone(&self.shared.journal)));
         loop {
             let shared = Arc::clone(&self.shared);
             tokio::select! {
                 _ = ticker.tick() => {}
                 () = shared.wake.notified() => {}
-                reply = self.link.next() => self.handle_message(reply).await,
-                opened = reopened(&mut self.reopening) => self.switch_session(opened).await,
+                reply = self.link.next() => self.handle_message(reply),
+                flushed = joined(&mut self.flush) => self.handle_flush(flushed.ok().and_then(Result::ok)),
+                opened = joined(&mut self.reopening) => self.switch_session(opened.flatten()).await,
+                never = &mut maintenance => match never {},
                 _ = &mut stopped => break,
             }
             self.maintain_link();
-            self.tick().await;
+            self.tick();
         }
         self.finish().await;
     }
 
-    /// Advances the wallet's time, maintains the journal, and sends a batch if one is due.
-    async fn tick(&mut self) {
+    /// Advances the wallet's time, and sends a batch if one is due.
+    fn tick(&mut self) {
         let shared = Arc::clone(&self.shared);
         shared.dispatch(shared.wallet.tick(clock::now()));
         if shared.wallet.session_is_lost() {
             self.reopen();
         }
-        if self.flushed_at.elapsed() >= FLUSH_INTERVAL {
-            self.flushed_at = Instant::now();
-            if !shared.journal.is_flushed() {
-                let _already_logged = blocking(&self.shared, Journal::flush).await;
-            }
-        }
         if shared.journal.may_have_lost_records.swap(false, Ordering::Relaxed) {
             self.forfeit();
-        }
-        if self.checkpoint_checked_at.elapsed() >= CHECKPOINT_CHECK_INTERVAL {
-            self.checkpoint_checked_at = Instant::now();
-            let _already_logged = blocking(&self.shared, Journal::checkpoint_if_needed).await;
-            let ended = std::mem::take(&mut *lock(&shared.unsettled));
-            for settlement in ended {
-                shared.settle(shared.journal.lock(), settlement);
-            }
         }
         if self.reopening.is_some() {
             return;
@@ -183,7 +178,7 @@ impl Driver {
         }
         self.in_flight = Some(batch);
         self.sent_at = Instant::now();
-        self.send().await;
+        self.send();
     }
 
     /// Closes the session, so that all its leases count as spent. Otherwise a later run could return quota that was
@@ -203,25 +198,26 @@ impl Driver {
     }
 
     /// Sends the in-flight batch once it is durable in the journal.
-    async fn send(&mut self) {
-        let Some(batch) = self.in_flight.clone() else { return };
-        if batch.sequence > self.journaled_sequence {
-            let rows = Cow::Borrowed(batch.rows.as_slice());
-            let record = Record::Sent { sequence: batch.sequence, rows };
-            let appended = self.shared.journal.append(&mut self.shared.journal.lock(), record);
-            if appended.is_err() {
+    fn send(&mut self) {
+        let Some(batch) = &self.in_flight else { return };
+        let (sequence, journal) = (batch.sequence, Arc::clone(&self.shared.journal));
+        if sequence > self.journaled_sequence {
+            let record = Record::Sent { sequence, rows: Cow::Borrowed(batch.rows.as_slice()) };
+            if journal.append(&mut journal.lock(), record).is_err() {
                 return; // The wallet retries the batch.
             }
-            self.journaled_sequence = batch.sequence;
+            self.journaled_sequence = sequence;
             self.send_count = 0;
             self.shared.counters.batches.fetch_add(1, Ordering::Relaxed);
             self.shared.counters.items.fetch_add(batch.items.len() as u64, Ordering::Relaxed);
         }
-        if blocking(&self.shared, Journal::flush).await.is_err() {
+        if sequence > self.flushed_sequence {
+            let flush = move || journal.flush(Flush::BeforeBatch).map(|()| sequence);
+            self.flush.get_or_insert_with(|| spawn_blocking(flush));
             return;
         }
         let Link::Open(open) = &self.link else { return };
-        if open.requests.try_send(WalletMessage { group: ADDRESSED_GROUP, batch }).is_ok() {
+        if open.requests.try_send(WalletMessage { group: ADDRESSED_GROUP, batch: batch.clone() }).is_ok() {
             self.send_count += 1;
             if self.send_count > 1 {
                 self.shared.counters.resends.fetch_add(1, Ordering::Relaxed);
@@ -229,7 +225,15 @@ impl Driver {
         }
     }
 
-    async fn handle_message(&mut self, reply: Option<LeaderMessage>) {
+    /// After a failed flush, the wallet retries the batch.
+    fn handle_flush(&mut self, flushed_sequence: Option<u64>) {
+        if let Some(sequence) = flushed_sequence {
+            self.flushed_sequence = sequence;
+            self.send();
+        }
+    }
+
+    fn handle_message(&mut self, reply: Option<LeaderMessage>) {
         match reply {
             Some(LeaderMessage::Response { group: _, response }) if response.session == self.session => {
                 self.handle_response(&response);
@@ -245,16 +249,16 @@ impl Driver {
             None if matches!(self.link, Link::Open(_)) => {
                 // Resend the in-flight batch. The ledger applies each sequence number only once.
                 self.shared.counters.reconnects.fetch_add(1, Ordering::Relaxed);
-                self.send().await;
+                self.send();
             }
             Some(LeaderMessage::Response { .. } | LeaderMessage::Notification { .. }) | None => {}
         }
     }
 
-    /// Writes a response to the journal before any request can spend the leases that it grants.
+    /// Appends a response to the journal before any request can spend the leases that it grants.
     fn handle_response(&mut self, response: &BatchResponse) {
         let woken = {
-            let mut file = self.shared.journal.lock();
+            let mut log = self.shared.journal.lock();
             let is_ours = self.in_flight.as_ref().is_some_and(|batch| batch.sequence == response.sequence);
             if is_ours && response.verdict == BatchVerdict::Applied {
                 let Some(batch) = &self.in_flight else { return };
@@ -269,20 +273,26 @@ impl Driver {
                         ) => Record::Ended { lease: *lease },
                         _ => continue,
                     };
-                    if self.shared.journal.append(&mut file, record).is_err() {
+                    if self.shared.journal.append(&mut log, record).is_err() {
                         return; // The batch is resent and gets the same response.
                     }
                 }
                 let reported = Record::Reported { sequence: response.sequence };
-                if self.shared.journal.append(&mut file, reported).is_err() {
+                if self.shared.journal.append(&mut log, reported).is_err() {
                     return;
                 }
                 self.in_flight = None;
-                self.shared.counters.pending_since.store(0, Ordering::Relaxed);
+                let counters = &self.shared.counters;
+                let latency_ms =
+                    clock::now().0.saturating_sub(counters.pending_since.swap(0, Ordering::Relaxed));
+                counters.latency_ms.store(latency_ms.min(self.last_latency_ms), Ordering::Relaxed);
+                self.last_latency_ms = latency_ms;
                 histogram!(metric_names::ROUND_TRIP).record(self.sent_at.elapsed());
                 record_verdicts(&response.items);
             }
-            self.shared.wallet.handle(response, clock::now())
+            let woken = self.shared.wallet.handle(response, clock::now());
+            drop(PendingWrite::new(&self.shared.journal, log));
+            woken
         };
         self.shared.dispatch(woken);
     }
@@ -312,12 +322,9 @@ impl Driver {
         };
         let last = if self.send_count <= 1 { LastBatch::Refused } else { LastBatch::Unknown };
         let shared = Arc::clone(&self.shared);
-        let resumed = spawn_blocking(move || shared.journal.resume(opened, last)).await;
-        if let Err(error) = resumed.map_err(io::Error::other).flatten() {
-            return tracing::error!("cannot create the journal for a new session: {error}");
-        }
-        (self.session, self.in_flight, self.send_count, self.journaled_sequence) =
-            (opened.session, None, 0, 0);
+        let _panic_is_logged = spawn_blocking(move || shared.journal.resume(opened, last)).await;
+        (self.session, self.in_flight, self.flush) = (opened.session, None, None);
+        (self.send_count, self.journaled_sequence, self.flushed_sequence) = (0, 0, 0);
         self.shared.counters.pending_since.store(0, Ordering::Relaxed);
         self.shared.wallet.resume(opened.session, clock::now());
         for unfinished in earlier {
@@ -342,12 +349,12 @@ impl Driver {
     /// If everything has been reported, closes the session and removes the journal. Otherwise flushes the journal for
     /// the next run.
     async fn finish(&mut self) {
-        if !self.shared.wallet.drained() || self.in_flight.is_some() {
-            let _already_logged = blocking(&self.shared, Journal::flush).await;
-            return;
-        }
-        let clean = self.shared.journal.append(&mut self.shared.journal.lock(), Record::Clean);
-        if clean.is_ok() && blocking(&self.shared, Journal::flush).await.is_ok() {
+        let journal = Arc::clone(&self.shared.journal);
+        let is_clean = self.shared.wallet.drained()
+            && self.in_flight.is_none()
+            && journal.append(&mut journal.lock(), Record::Clean).is_ok();
+        let flushed = spawn_blocking(move || journal.flush(Flush::BeforeBatch)).await;
+        if is_clean && matches!(flushed, Ok(Ok(()))) {
             write_until_applied(&self.cluster.forward, Command::CloseSession { session: self.session }).await;
             self.shared.journal.remove();
         }
@@ -429,12 +436,12 @@ impl ClusterHandles {
     }
 }
 
-/// Waits for the task that opens a session. Never completes if there is no such task.
-async fn reopened(reopening: &mut Option<Reopening>) -> io::Result<(Opened, Vec<UnfinishedSession>)> {
-    let Some(task) = reopening else { return future::pending().await };
-    let opened = task.await;
-    *reopening = None;
-    opened.map_err(io::Error::other)?
+/// Waits for a task. Never completes if there is none.
+async fn joined<T>(task: &mut Option<JoinHandle<T>>) -> io::Result<T> {
+    let Some(running) = task else { return future::pending().await };
+    let output = running.await;
+    *task = None;
+    output.map_err(io::Error::other)
 }
 
 /// Updates the metrics for granted and denied leases.
@@ -455,13 +462,4 @@ fn record_verdicts(responses: &[ItemResponse]) {
         };
         counter!(metric_names::DENIED, "reason" => reason).increment(1);
     }
-}
-
-/// Runs a journal operation on the blocking thread pool.
-async fn blocking(
-    shared: &Arc<Shared>,
-    call: impl FnOnce(&Journal) -> io::Result<()> + Send + 'static,
-) -> io::Result<()> {
-    let shared = Arc::clone(shared);
-    spawn_blocking(move || call(&shared.journal)).await.map_err(io::Error::other)?
 }

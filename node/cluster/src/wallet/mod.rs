@@ -11,6 +11,7 @@
 mod batcher;
 mod driver;
 mod journal;
+mod maintenance;
 pub(crate) mod metric_names;
 mod recover;
 mod reservation;
@@ -37,6 +38,7 @@ use tollgate_ratelimit::wallet::{
 };
 
 pub use self::batcher::{Batcher, BatcherStats};
+pub use self::journal::{JournalFailed, PendingWrite};
 pub use self::reservation::Reservation;
 pub use crate::clock;
 
@@ -44,7 +46,6 @@ pub(crate) use self::driver::ClusterHandles;
 use self::driver::Driver;
 use self::journal::Journal;
 pub(crate) use self::recover::{unreported_rows, write_until_applied};
-use self::reservation::Unsettled;
 
 use crate::sync::lock;
 
@@ -53,6 +54,8 @@ const JOURNAL: &str = "journal";
 const INLINE_BUDGETS: usize = 8;
 /// Time between two checks whether draining has finished.
 const DRAIN_POLL_INTERVAL: Duration = Duration::from_millis(20);
+/// Timeouts follow the latency of batches up to this. A node that is slower is reported as not ready.
+const MAX_LATENCY: Duration = Duration::from_secs(2);
 const JOURNAL_FAILED: Refused = Refused { part: 0, reason: RefusalReason::Unreachable };
 const DRAINING: Refused = Refused { part: 0, reason: RefusalReason::Draining };
 
@@ -75,11 +78,10 @@ type ReserveResult = Result<WalletReservation, Refused>;
 /// The state that requests and the driver share.
 pub(super) struct Shared {
     wallet: Arc<Wallet>,
-    journal: Journal,
+    journal: Arc<Journal>,
     /// The requests that wait for a lease.
     waiting: Mutex<HashMap<Ticket, oneshot::Sender<ReserveResult>>>,
-    /// Settlements that could not be written to the journal, and are retried.
-    unsettled: Mutex<Vec<Unsettled>>,
+
     /// Wakes the driver, so that it sends a batch immediately.
     wake: Notify,
     counters: WalletCounters,
@@ -96,6 +98,8 @@ pub(super) struct WalletCounters {
     pub(super) reconnects: AtomicU64,
     /// When the batch that awaits a response was first sent, in `NodeTime` milliseconds. 0 if there is none.
     pub(super) pending_since: AtomicU64,
+    /// See [`NodeWallet::latency`].
+    pub(super) latency_ms: AtomicU64,
 }
 
 /// The metrics of a wallet.
@@ -175,7 +179,12 @@ impl NodeWallet {
         };
         shared.wake_if_urgent();
         match reserved {
-            Ok(granted) => Reservation::new(shared, allotments, granted, intent),
+            Ok(granted) => {
+                let failed = |JournalFailed| JOURNAL_FAILED;
+                let (reservation, write) =
+                    Reservation::new(shared, allotments, granted, intent).map_err(failed)?;
+                write.grouped().await.map(|()| reservation).map_err(failed)
+            }
             Err(refused) => {
                 shared.counters.refused.fetch_add(1, Ordering::Relaxed);
                 Err(refused)
@@ -200,6 +209,17 @@ impl NodeWallet {
         }
     }
 
+    /// Returns how long a batch takes, including the flushes here and in the cluster. This is the shorter time of the
+    /// last two batches, so that one election does not count.
+    pub fn latency(&self) -> Duration {
+        Duration::from_millis(self.shared.counters.latency_ms.load(Ordering::Relaxed)).min(MAX_LATENCY)
+    }
+
+    /// Returns how long the journal has been waiting for a flush, or zero if it is not.
+    pub fn flushing_for(&self) -> Duration {
+        self.shared.journal.flushing_for()
+    }
+
     /// Returns the error that prevents this node from admitting requests, if any.
     pub fn failure(&self) -> Option<String> {
         self.shared.journal.failure().map(|error| format!("the journal failed: {error}"))
@@ -219,7 +239,7 @@ impl NodeWallet {
             reconnects: load(&counters.reconnects),
             journal_bytes: journal.bytes(),
             journal_flushes: load(&journal.flushes),
-            journal_records: load(&journal.records),
+            journal_records: journal.records(),
         }
     }
 

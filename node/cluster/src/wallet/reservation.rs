@@ -2,8 +2,8 @@
 
 use std::borrow::Cow;
 use std::pin::Pin;
-use std::sync::{Arc, MutexGuard};
-use std::task::{Context, Poll};
+use std::sync::Arc;
+use std::task::{Context, Poll, ready};
 
 use smallvec::SmallVec;
 use tokio::sync::oneshot;
@@ -13,14 +13,11 @@ use tollgate_ratelimit::journal::{
 use tollgate_ratelimit::ledger::command::LeaseId;
 use tollgate_ratelimit::time::NodeTime;
 use tollgate_ratelimit::unit::Amount;
-use tollgate_ratelimit::wallet::{
-    Allotment, Part, PendingSettlement, Refused, ReservedPart, Ticket, WalletReservation,
-};
+use tollgate_ratelimit::wallet::{Allotment, Part, Refused, ReservedPart, Ticket, WalletReservation};
 use tollgate_ratelimit::{Row, RowKey, Usage};
 
-use super::journal::JournalFile;
+use super::journal::{JournalFailed, PendingWrite};
 use super::{DRAINING, INLINE_BUDGETS, JOURNAL_FAILED, ReserveResult, Shared, clock};
-use crate::sync::lock;
 
 /// Maximum time that a streaming request waits for more quota. After that, its response is truncated.
 const EXTEND_TIMEOUT_MS: u64 = 250;
@@ -34,6 +31,8 @@ pub struct Reservation {
     /// `None` once the reservation is settled or released.
     hold: Option<WalletReservation>,
     pending: Option<PendingExtension>,
+    /// The record of an extension that is granted, but must not be spent yet.
+    unwritten_extension: Option<PendingWrite>,
 }
 
 /// A pending request to extend the reservation.
@@ -43,33 +42,21 @@ struct PendingExtension {
     receiver: oneshot::Receiver<ReserveResult>,
 }
 
-/// A settlement that is not in the journal yet. It is queued while the disk fails.
-#[derive(Debug)]
-pub(super) struct Unsettled {
-    spending: PendingSettlement,
-    allotments: Arc<[Arc<Allotment>]>,
-    key: Arc<RowKey>,
-    row: Row,
-}
-
 impl Reservation {
-    /// Writes the reservation to the journal, which must happen before any of it is spent.
+    /// Appends the reservation to the journal. None of it may be spent before the record is written.
     pub(super) fn new(
         shared: &Arc<Shared>,
         allotments: &Arc<[Arc<Allotment>]>,
         hold: WalletReservation,
         intent: &Intent,
-    ) -> Result<Self, Refused> {
-        let appended = {
-            let mut file = shared.journal.lock();
-            let parts: Vec<JournalPart> =
-                hold.reserved_parts().map(|part| to_journal_part(&part, allotments)).collect();
-            let (parts, intent) = (Cow::Owned(parts), Cow::Borrowed(intent));
-            shared.journal.append(&mut file, Record::Reserved { hold: hold.id(), parts, intent })
-        };
-        appended.map_err(|_already_logged| JOURNAL_FAILED)?;
+    ) -> Result<(Self, PendingWrite), JournalFailed> {
+        let log = shared.journal.lock();
+        let parts = hold.reserved_parts().map(|part| to_journal_part(&part, allotments)).collect();
+        let record =
+            Record::Reserved { hold: hold.id(), parts: Cow::Owned(parts), intent: Cow::Borrowed(intent) };
+        let write = shared.journal.append_and_write(log, record)?;
         let (shared, allotments) = (Arc::clone(shared), Arc::clone(allotments));
-        Ok(Self { shared, allotments, hold: Some(hold), pending: None })
+        Ok((Self { shared, allotments, hold: Some(hold), pending: None, unwritten_extension: None }, write))
     }
 
     /// Returns the current time on the monotonic clock that reservations use.
@@ -83,7 +70,7 @@ impl Reservation {
     }
 
     /// Increases each part by the amount in `more`, all or nothing, without waiting.
-    pub fn extend(&mut self, more: &[Amount], usage: Usage, cost_nano_usd: Amount) -> Result<(), Refused> {
+    fn extend(&mut self, more: &[Amount], usage: Usage, cost_nano_usd: Amount) -> Result<(), Refused> {
         let Some(hold) = &mut self.hold else { return Err(DRAINING) };
         let before: Vec<ReservedPart> = hold.reserved_parts().collect();
         hold.extend(more, clock::now())?;
@@ -91,8 +78,25 @@ impl Reservation {
         self.journal_extension(&before, usage, cost_nano_usd)
     }
 
-    /// Like [`Self::extend`], but waits for a lease if necessary.
+    /// Increases each part by the amount in `more`, all or nothing. Waits for a lease if necessary.
     pub fn poll_extend(
+        &mut self,
+        context: &mut Context<'_>,
+        more: &[Amount],
+        intent: (Usage, Amount),
+    ) -> Poll<Result<(), Refused>> {
+        if self.unwritten_extension.is_none() {
+            ready!(self.poll_quota(context, more, intent))?;
+        }
+        let written = ready!(
+            self.unwritten_extension.as_ref().map_or(Poll::Ready(Ok(())), |write| write.poll(context))
+        );
+        self.unwritten_extension = None;
+        // After an error, the extension is released with the rest of the reservation and must not be spent.
+        Poll::Ready(written.map_err(|JournalFailed| JOURNAL_FAILED))
+    }
+
+    fn poll_quota(
         &mut self,
         context: &mut Context<'_>,
         more: &[Amount],
@@ -112,7 +116,7 @@ impl Reservation {
             }
         }
         let Some(pending) = &mut self.pending else { return Poll::Pending };
-        let receiver = std::task::ready!(Pin::new(&mut pending.receiver).poll(context));
+        let receiver = ready!(Pin::new(&mut pending.receiver).poll(context));
         self.pending = None;
         let result = receiver.unwrap_or(Err(DRAINING));
         Poll::Ready(self.absorb(result, usage, cost_nano_usd))
@@ -120,7 +124,8 @@ impl Reservation {
 
     /// Whether the pending extension has been granted or refused, and `poll_extend` is about to get the result.
     pub fn is_extension_decided(&self) -> bool {
-        self.pending.as_ref().is_some_and(|pending| !self.shared.wallet.is_queued(pending.ticket))
+        self.unwritten_extension.is_some()
+            || self.pending.as_ref().is_some_and(|pending| !self.shared.wallet.is_queued(pending.ticket))
     }
 
     /// Adds the quota that was granted for an extension to this reservation.
@@ -133,33 +138,42 @@ impl Reservation {
     }
 
     fn journal_extension(
-        &self,
+        &mut self,
         before: &[ReservedPart],
         usage: Usage,
         cost_nano_usd: Amount,
     ) -> Result<(), Refused> {
         let Some(hold) = &self.hold else { return Ok(()) };
         let journal = &self.shared.journal;
-        let mut file = journal.lock();
+        let log = journal.lock();
         let parts: Vec<JournalPart> = difference(before, hold.reserved_parts())
             .map(|part| to_journal_part(&part, &self.allotments))
             .collect();
         let record = Record::Extended { hold: hold.id(), parts: Cow::Owned(parts), usage, cost_nano_usd };
-        // If the append fails, the extension is released with the rest of the reservation and must not be spent.
-        journal.append(&mut file, record).map_err(|_already_logged| JOURNAL_FAILED)
+        let write = journal.append_and_write(log, record).map_err(|JournalFailed| JOURNAL_FAILED)?;
+        self.unwritten_extension = Some(write);
+        Ok(())
     }
 
     /// Settles the reservation with the `actual` amount of each part, and records `row` under `key`, which must be the
-    /// intent's key.
-    pub fn settle(mut self, actual: &[Amount], key: Arc<RowKey>, row: Row) {
+    /// intent's key. Until the result is written, a restart would count the whole reservation as spent.
+    pub fn settle(mut self, actual: &[Amount], key: Arc<RowKey>, row: Row) -> Option<PendingWrite> {
         self.cancel_extension();
-        let Some(hold) = self.hold.take() else { return };
-        let allotments = Arc::clone(&self.allotments);
-        // Spending frees the unused amount. The lock keeps other requests and batches from using it until the
-        // settlement is in the journal. Otherwise a restart could charge that amount twice, beyond the lease.
-        let file = self.shared.journal.lock();
+        let (hold, journal) = (self.hold.take()?, &self.shared.journal);
+        // Spending frees the unused amount. The lock puts the settlement before the record of any request or batch that
+        // takes it. Otherwise a restart could charge that amount twice, beyond the lease.
+        let log = journal.lock();
         let spending = hold.spend(actual);
-        self.shared.settle(file, Unsettled { spending, allotments, key, row });
+        let parts = spending.parts().map(|part| JournalPart {
+            source: funding_source(part.lease, part.part, &self.allotments),
+            spent: JournalSpent { leased: part.paid.leased, overrun: part.paid.overrun },
+        });
+        let parts: SmallVec<[JournalPart; INLINE_BUDGETS]> = parts.collect();
+        let record = Record::Settled { hold: spending.id(), parts: Cow::Borrowed(&parts), key: None, row };
+        let write = journal.append_and_write(log, record);
+        spending.record((key, row));
+        self.shared.wake_if_urgent();
+        write.ok()
     }
 
     /// Settles one part now at a cost of `actual`, so that its rolling bucket refills while the request runs.
@@ -188,38 +202,9 @@ impl Drop for Reservation {
         if let Some(hold) = self.hold.take() {
             let journal = &self.shared.journal;
             let released = Record::Released { hold: hold.id() };
-            // If the append fails, the only effect is that a restart would count the reservation as spent.
-            let _already_logged = journal.append(&mut journal.lock(), released);
+            drop(journal.append_and_write(journal.lock(), released));
             hold.release();
             self.shared.wake_if_urgent();
-        }
-    }
-}
-
-impl Shared {
-    /// Writes a settlement to the journal, unlocks the journal, and records the settlement's row.
-    pub(super) fn settle(&self, mut file: MutexGuard<'_, JournalFile>, ended: Unsettled) {
-        let appended = {
-            let parts = ended.spending.parts().map(|part| JournalPart {
-                source: funding_source(part.lease, part.part, &ended.allotments),
-                spent: JournalSpent { leased: part.paid.leased, overrun: part.paid.overrun },
-            });
-            let parts: SmallVec<[JournalPart; INLINE_BUDGETS]> = parts.collect();
-            let record = Record::Settled {
-                hold: ended.spending.id(),
-                parts: Cow::Borrowed(&parts),
-                key: None, // The intent's key applies.
-                row: ended.row,
-            };
-            self.journal.append(&mut file, record)
-        };
-        drop(file);
-        match appended {
-            Ok(()) => {
-                ended.spending.record((ended.key, ended.row));
-                self.wake_if_urgent();
-            }
-            Err(_already_logged) => lock(&self.unsettled).push(ended),
         }
     }
 }
@@ -257,6 +242,7 @@ mod tests {
     use std::thread;
     use std::time::Duration;
 
+    use tokio::runtime::Handle;
     use tokio::sync::Notify;
     use tollgate_ratelimit::budget::{BucketName, BudgetId, Enforcement, Key};
     use tollgate_ratelimit::journal::Opened;
@@ -268,14 +254,14 @@ mod tests {
     use super::super::journal::Journal;
     use super::*;
 
-    #[test]
-    fn the_unused_amount_stays_reserved_until_the_settlement_is_in_the_journal() {
+    #[tokio::test]
+    async fn the_unused_amount_stays_reserved_until_the_settlement_is_in_the_journal() {
         let (folder, opened) = (tempfile::tempdir().unwrap(), Opened::default());
         let shared = Arc::new(Shared {
             wallet: Wallet::new(opened.session, Settings::default()),
-            journal: Journal::create(folder.path(), 1, opened).unwrap(),
+            journal: Arc::new(Journal::create(folder.path(), 1, opened, Handle::current()).unwrap()),
             waiting: Mutex::default(),
-            unsettled: Mutex::default(),
+
             wake: Notify::new(),
             counters: WalletCounters::default(),
         });
@@ -288,7 +274,8 @@ mod tests {
             |amount| shared.wallet.reserve(&[Part { allotment: &allotments[0], amount }], clock::now());
         let key = Arc::new(RowKey { consumer: "c".into(), model: "m".into(), backend: "b".into(), hour: 0 });
         let intent = Intent { key: Arc::clone(&key), usage: Usage::default(), cost_nano_usd: 0, prices: 0 };
-        let reservation = Reservation::new(&shared, &allotments, reserve(100).unwrap(), &intent).unwrap();
+        let (reservation, _) =
+            Reservation::new(&shared, &allotments, reserve(100).unwrap(), &intent).unwrap();
 
         let file = shared.journal.lock();
         let settling = thread::spawn(move || reservation.settle(&[40], key, Row::default()));

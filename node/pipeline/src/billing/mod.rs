@@ -20,6 +20,7 @@ use tollgate_api::endpoint::Schema;
 use tollgate_api::exchange::ResponseStats;
 use tollgate_api::terms::BillingTerms;
 use tollgate_api::usage_details::UsageDetails;
+use tollgate_cluster::wallet::PendingWrite;
 use tollgate_config::ActiveConfig;
 use tollgate_crds::catalog::OnDisconnect;
 use tollgate_crds::{CompiledBudget, Price, ReservationMode, Rule};
@@ -285,13 +286,13 @@ impl Admission {
     }
 
     /// Settles the request, and updates `counted` to what was charged. Returns the cost of all its attempts in
-    /// nano-dollars, if a price is known.
+    /// nano-dollars, if a price is known, and the journal record that the end of the response must wait for.
     pub(crate) fn settle(
         &mut self,
         counted: &mut MeteredUsage,
         stats: &ResponseStats,
         timing: OutputTiming,
-    ) -> Option<Amount> {
+    ) -> Option<(Option<Amount>, Option<PendingWrite>)> {
         if let Some(model) = &stats.response_model {
             self.set_response_model(model);
         }
@@ -307,9 +308,9 @@ impl Admission {
         }
         active.record_stats(counted, stats, self.request_bytes);
         self.terms = self.terms.billed(stats.terms);
-        let row = self.charge(*counted, &stats.details, FinalAttempt::Yes)?;
+        let (row, write) = self.charge(*counted, &stats.details, FinalAttempt::Yes)?;
         counted.usage = row.usage;
-        self.take_cost()
+        Some((self.take_cost(), write))
     }
 
     /// Takes the cost of the attempts that have ended.
@@ -319,7 +320,7 @@ impl Admission {
 
     /// Settles a request whose usage does not come from a response.
     pub(crate) fn settle_with(&mut self, mut counted: MeteredUsage) -> Option<Amount> {
-        self.settle(&mut counted, &ResponseStats::default(), OutputTiming::default())
+        self.settle(&mut counted, &ResponseStats::default(), OutputTiming::default())?.0
     }
 
     /// Settles a request without tokens. It costs nothing unless the upstream received it.
@@ -342,7 +343,7 @@ impl Admission {
         counted: MeteredUsage,
         details: &UsageDetails,
         final_attempt: FinalAttempt,
-    ) -> Option<Row> {
+    ) -> Option<(Row, Option<PendingWrite>)> {
         let ActiveReservation { reservation, account, features, .. } = *self.active.take()?;
         let bill = Bill::new(
             RuleCandidate { rule: &self.rule, candidate: self.candidate },
@@ -373,14 +374,14 @@ impl Admission {
         if account.price.is_some() || row.cost_nano_usd > 0 {
             self.cost_nano_usd = Some(self.cost_nano_usd.unwrap_or(0).saturating_add(row.cost_nano_usd));
         }
-        post_charge::settle(
+        let write = post_charge::settle(
             Payer { member: &self.member, slot: self.slot.as_ref() },
             reservation,
             actual,
             &account,
             row,
         );
-        Some(row)
+        Some((row, write))
     }
 
     /// Ends an attempt that has no final usage. If the provider started on it, an estimate is charged.

@@ -7,7 +7,7 @@ use std::future::poll_fn;
 use std::sync::Arc;
 
 use smallvec::SmallVec;
-use tollgate_cluster::wallet::Reservation;
+use tollgate_cluster::wallet::{PendingWrite, Reservation};
 use tollgate_crds::ReservationMode;
 use tollgate_member::Member;
 use tollgate_ratelimit::unit::Amount;
@@ -43,7 +43,7 @@ pub(crate) fn settle(
     mut actual: Charges,
     account: &Arc<Account>,
     row: Row,
-) {
+) -> Option<PendingWrite> {
     let key = Arc::clone(&account.key);
     let shortfall = |(index, share): (usize, &quota::Share)| {
         let extra = actual[index].saturating_sub(reservation.amount(index));
@@ -64,6 +64,7 @@ pub(crate) fn settle(
         reservation.settle(&actual, key, row);
         drop(slot); // A draining node waits until all slots are free.
     });
+    None
 }
 
 /// Extends the reservation for one budget by `shortfall`, or by as much as is available.

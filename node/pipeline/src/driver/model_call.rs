@@ -25,6 +25,7 @@ use crate::objects::recorder::Recorder;
 use crate::objects::scope::Involvement;
 use crate::refusal::Refusal;
 use crate::relay::forwarding::Forwarding;
+use crate::relay::respond::Relayed;
 use crate::relay::{ResponseBody, filter, respond, waiting};
 use crate::retry::{Cause, Next};
 use crate::send::account::AccountClient;
@@ -72,7 +73,11 @@ impl Admitted {
                 let output = attempts::run(&mut call, failover).await.map_err(|error| error.refusal);
                 drop(call);
                 context.is_abandoned = client.is_gone.load(Ordering::Relaxed);
-                (Self { state, admission }.relay(output, &mut context), context)
+                let mut relayed = Self { state, admission }.relay(output, &mut context);
+                if let Some(write) = relayed.as_mut().ok().and_then(|relayed| relayed.unwritten.take()) {
+                    let _stored_by_the_next_checkpoint = write.grouped().await;
+                }
+                (relayed.map(|relayed| relayed.response), context)
             }
         });
         let forwarding = Forwarding { future: Some(future), client, was_sent };
@@ -89,7 +94,7 @@ impl Admitted {
         self,
         output: Result<ModelResponse, Refusal>,
         context: &mut RequestContext,
-    ) -> Result<Response<ResponseBody>, Refusal> {
+    ) -> Result<Relayed, Refusal> {
         let Self { mut state, admission } = self;
         let Some(objects) = state.plan.objects.take() else {
             return Ok(respond::when_done(output?, admission, None, context));
@@ -109,12 +114,13 @@ impl Admitted {
             }
             _ => None,
         };
-        let response = respond::when_done(output, admission, handover, context);
-        Ok(match (rewriter, recorder) {
+        let Relayed { response, unwritten } = respond::when_done(output, admission, handover, context);
+        let response = match (rewriter, recorder) {
             (Some(rewriter), _) => filter::with_ids(response, rewriter),
             (None, Some(recorder)) => filter::with_stored_items(response, recorder),
             (None, None) => response,
-        })
+        };
+        Ok(Relayed { response, unwritten })
     }
 }
 

@@ -24,6 +24,7 @@ use http_body_util::BodyExt as _;
 use hyper::body::{Body, Frame, SizeHint};
 use tollgate_api::error::{ApiError, ErrorKind};
 use tollgate_api::exchange::{ClientStream, Mode};
+use tollgate_cluster::wallet::PendingWrite;
 use tollgate_telemetry::context::EndReason;
 use tollgate_upstream::response::UpstreamResponse;
 
@@ -59,6 +60,8 @@ pub struct ModelStream {
     upstream: UpstreamResponse,
     metered: Metered,
     settlement: SettlementGuard,
+    /// The journal record of the settlement, which the last chunks wait for.
+    unwritten: Option<PendingWrite>,
     state: State,
     timeouts: Timeouts,
     keep_alive: Option<KeepAlive>,
@@ -118,6 +121,7 @@ impl ModelStream {
             upstream,
             metered,
             settlement,
+            unwritten: None,
             state: State::Streaming,
             timeouts,
             scratch: Vec::new(),
@@ -135,6 +139,10 @@ impl ModelStream {
 
     fn poll_chunk(&mut self, cx: &mut Context<'_>) -> Poll<Option<Result<Frame<Bytes>, ResponseAborted>>> {
         loop {
+            if let Some(write) = &self.unwritten {
+                let _stored_by_the_next_checkpoint = ready!(write.poll(cx));
+                self.unwritten = None;
+            }
             if let Some(chunk) = self.buffer.pop() {
                 self.settlement.context().reply_bytes += chunk.len() as u64;
                 return Poll::Ready(Some(Ok(Frame::data(chunk))));
@@ -222,7 +230,7 @@ impl ModelStream {
     fn complete(&mut self) {
         self.state = State::Ended;
         self.settlement.context().end = EndReason::Complete;
-        self.settlement.finish(&self.metered);
+        self.unwritten = self.settlement.finish(&self.metered);
         if self.settlement.context().end == EndReason::Truncated {
             self.write_truncation_comment();
             self.buffer.extend(self.scratch.drain(..));
@@ -256,7 +264,7 @@ impl ModelStream {
             Mode::Pass | Mode::Collect | Mode::Gather => State::Aborting,
         };
         self.buffer.close();
-        self.settlement.finish(&self.metered);
+        self.unwritten = self.settlement.finish(&self.metered);
     }
 
     /// Ends a failed response with an error event if the client's protocol has one, and aborts it otherwise.
@@ -272,7 +280,7 @@ impl ModelStream {
         };
         self.buffer.close();
         self.settlement.context().end = end;
-        self.settlement.finish(&self.metered);
+        self.unwritten = self.settlement.finish(&self.metered);
     }
 }
 
@@ -330,7 +338,9 @@ impl Body for ResponseBody {
         match self {
             Self::Complete { chunks, .. } => chunks.is_empty(),
             Self::Waiting(_) | Self::Filtered(_) => false,
-            Self::Streaming(stream) => stream.state == State::Ended && stream.buffer.is_empty(),
+            Self::Streaming(stream) => {
+                stream.state == State::Ended && stream.buffer.is_empty() && stream.unwritten.is_none()
+            }
             Self::Relay(relay) => relay.is_end_stream(),
         }
     }

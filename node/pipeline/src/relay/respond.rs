@@ -1,6 +1,7 @@
 //! Builds the client's response. Its body owns the settlement.
 
 use http::{HeaderMap, HeaderName, HeaderValue, Response};
+use tollgate_cluster::wallet::PendingWrite;
 use tollgate_ratelimit::money::format_dollars;
 use tollgate_telemetry::context::{EndReason, RequestContext};
 
@@ -18,13 +19,20 @@ const COST_HEADER: HeaderName = HeaderName::from_static("x-tollgate-cost-usd");
 /// The budget that truncated the response.
 const ENDED_BY_HEADER: HeaderName = HeaderName::from_static("x-tollgate-ended-by");
 
-/// Builds the client's response to a model call. The request is settled when the body is complete.
+/// A response, and the journal record of its settlement.
+pub(crate) struct Relayed {
+    pub(crate) response: Response<ResponseBody>,
+    pub(crate) unwritten: Option<PendingWrite>,
+}
+
+/// Builds the client's response to a model call. The request is settled when the body is complete. If it already is,
+/// the response must wait for `unwritten`.
 pub(crate) fn when_done(
     response: ModelResponse,
     admission: Admission,
     handover: Option<Handover>,
     context: &mut RequestContext,
-) -> Response<ResponseBody> {
+) -> Relayed {
     let mut metered = settle::observe(response);
     let status = metered.response.status;
     // Drop the upstream's headers early: each value keeps the whole read buffer alive.
@@ -35,6 +43,7 @@ pub(crate) fn when_done(
     context.status = status;
     let mut settlement = SettlementGuard::new(admission, handover, context.take());
 
+    let mut unwritten = None;
     let body = match std::mem::replace(&mut metered.response.content, Content::Complete(Vec::new())) {
         Content::Complete(chunks) => {
             settlement.context.end = EndReason::Complete;
@@ -42,7 +51,7 @@ pub(crate) fn when_done(
                 settlement.context.record_truncation(exhausted);
             }
             settlement.context.reply_bytes = chunks.iter().map(|chunk| chunk.len() as u64).sum();
-            settlement.finish(&metered);
+            unwritten = settlement.finish(&metered);
             write_cost_headers(&settlement.context, &mut headers);
             charged = Charged::Yes;
             ResponseBody::from_chunks(chunks)
@@ -57,7 +66,7 @@ pub(crate) fn when_done(
     let mut response = Response::new(body);
     *response.status_mut() = status;
     *response.headers_mut() = headers;
-    response
+    Relayed { response, unwritten }
 }
 
 /// Like `when_done`, for an HTTPRoute request or an MCP message, which counts as one request without tokens.

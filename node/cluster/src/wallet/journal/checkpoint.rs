@@ -1,0 +1,100 @@
+//! Replaces the journal's file with one that starts from a copy of the state. Requests continue meanwhile: their records
+//! go to the old file, and are copied to the new one just before it takes over.
+
+use std::io;
+use std::sync::PoisonError;
+use std::sync::atomic::Ordering;
+
+use tollgate_ratelimit::journal::{JournalState, LastBatch, Opened, Writer};
+
+use super::file::{self, Draft};
+use super::{Flush, Journal, Log};
+use crate::sync::lock;
+
+/// A file is replaced by a checkpoint once it exceeds both this size and twice its initial size.
+const THRESHOLD_BYTES: u64 = 16 << 20;
+
+impl Journal {
+    /// Replaces the file if it is too large or had a disk error. Blocks.
+    pub(in crate::wallet) fn checkpoint_if_needed(&self) {
+        let is_long = lock(&self.file)
+            .as_ref()
+            .is_some_and(|file| file.bytes > THRESHOLD_BYTES.max(2 * file.initial_bytes));
+        if is_long || self.is_broken() {
+            self.checkpoint(|| self.lock().start_checkpoint());
+        }
+    }
+
+    /// Continues under a new session; see `JournalState::resumed`. If the new file cannot be written, the journal is
+    /// broken until a later checkpoint succeeds. Blocks.
+    pub(in crate::wallet) fn resume(&self, opened: Opened, last: LastBatch) {
+        self.checkpoint(|| {
+            let (mut file, mut log) = (lock(&self.file), self.lock());
+            // Nobody settles the old session, so a record in its file would not count as written.
+            let _closed_without_the_log = file.take();
+            log.state = log.state.resumed(opened, last);
+            let state = log.start_checkpoint();
+            drop(log);
+            state
+        });
+    }
+
+    /// Writes a file from the state that `start` returns.
+    pub(super) fn checkpoint(&self, start: impl FnOnce() -> JournalState) {
+        let _alone = self.flushing.write().unwrap_or_else(PoisonError::into_inner);
+        if let Err(error) = self.while_flushing(Flush::Periodic, || self.replace_file(&start())) {
+            self.set_failure(&error);
+            let mut log = self.lock();
+            log.since_checkpoint = None;
+            log.unwritten.clear();
+        }
+        self.wake_waiters();
+    }
+
+    fn replace_file(&self, state: &JournalState) -> io::Result<()> {
+        let old = self.number.load(Ordering::Relaxed);
+        let mut frames = Vec::new();
+        let mut writer = Writer::begin(old + 1, &mut frames);
+        writer.checkpoint(state, &mut frames).map_err(io::Error::other)?;
+        let draft = Draft::create(&self.folder, old + 1, &frames)?;
+
+        let mut file = lock(&self.file);
+        let appended = self.lock().switch_writer(writer, &mut frames)?;
+        // The log's checksums now continue those of the new file.
+        let _old_file = file.take();
+        let new = file.insert(draft.publish(&frames)?);
+        self.number.store(old + 1, Ordering::Relaxed);
+        self.record_written(appended, new);
+        let log = self.lock();
+        // An invalid record since the switch must leave the journal broken.
+        if log.since_checkpoint.is_some() {
+            self.clear_failure();
+        }
+        drop((log, file));
+        self.lock().since_checkpoint = None;
+        self.write();
+
+        file::sync_folder(&self.folder)?;
+        // If the removal fails, replay uses the file with the higher number.
+        file::remove_or_warn(&file::path(&self.folder, old));
+        Ok(())
+    }
+}
+
+impl Log {
+    pub(super) fn start_checkpoint(&mut self) -> JournalState {
+        self.since_checkpoint = Some(Vec::new());
+        self.state.clone()
+    }
+
+    /// Continues with the writer of a checkpoint. Sets `frames` to the records that the checkpoint lacks, and returns
+    /// the number of appended records.
+    fn switch_writer(&mut self, mut writer: Writer, frames: &mut Vec<u8>) -> io::Result<u64> {
+        let invalid = || io::Error::other("internal error: an invalid record interrupted a checkpoint");
+        frames.clear();
+        writer.append_frames(self.since_checkpoint.as_ref().ok_or_else(invalid)?, frames);
+        self.writer = writer;
+        self.unwritten.clear();
+        Ok(self.appended)
+    }
+}

@@ -1,0 +1,291 @@
+//! Stores the records of `tollgate_ratelimit::journal` in files in this node's data folder.
+//!
+//! ```text
+//!  append ─▶ Log (memory) ── write ──▶ <data>/journal/<number> ── flush ──▶ disk
+//!               └─────── checkpoint ─▶ <data>/journal/<number + 1>.new, then renamed
+//! ```
+//!
+//! A written record survives a process crash, and a flushed record survives a power loss. Records are written in the
+//! order of their appends, so a crash loses only the newest, and nothing that depends on them has happened.
+//!
+//! Workers share the lock of the [`Log`], which is never held during a system call. While the disk fails, the node
+//! admits no requests. The log still takes the records of running requests, and the next checkpoint stores them.
+
+mod checkpoint;
+mod file;
+mod pending_write;
+mod previous;
+
+use std::io;
+use std::mem;
+use std::path::{Path, PathBuf};
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError, RwLock};
+use std::task::Waker;
+use std::time::{Duration, Instant};
+
+use metrics::histogram;
+use tokio::runtime::Handle;
+use tollgate_ratelimit::journal::{JournalState, Opened, Record, Writer};
+
+use self::file::{Draft, JournalFile};
+pub use self::pending_write::{JournalFailed, PendingWrite};
+pub(super) use self::previous::PreviousJournals;
+use super::metric_names;
+use crate::sync::lock;
+
+/// A disk on which a flush takes longer than this is slow.
+const SLOW_FLUSH: Duration = Duration::from_millis(50);
+
+/// The journal of the current session. Its locks are taken in the order of the fields.
+#[derive(Debug)]
+pub(super) struct Journal {
+    folder: PathBuf,
+    /// Runs the writes that a worker must not wait for.
+    runtime: Handle,
+    /// Flushes share this lock, and a checkpoint takes it alone. Otherwise a checkpoint could supersede a file with
+    /// flushed records that it has not flushed itself.
+    flushing: RwLock<()>,
+    /// `None` from the end of one session until the file of the next is complete.
+    file: Mutex<Option<JournalFile>>,
+    log: Mutex<Log>,
+    /// The number of the newest file.
+    number: AtomicU64,
+    /// How many of the appended records are written, and how many are flushed.
+    written: AtomicU64,
+    flushed: AtomicU64,
+    bytes: AtomicU64,
+    is_broken: AtomicBool,
+    /// Set if a flush failed for a reason other than a full disk. Written records may then be lost without the next run
+    /// noticing.
+    pub(super) may_have_lost_records: AtomicBool,
+    failure: Mutex<Option<String>>,
+    pub(super) flushes: AtomicU64,
+}
+
+/// The part of the journal that is in memory.
+#[derive(Debug)]
+pub(super) struct Log {
+    writer: Writer,
+    state: JournalState,
+    /// The number of records since the journal was created.
+    appended: u64,
+    /// The frames that are not written yet.
+    unwritten: Vec<u8>,
+    /// While a checkpoint is being written, the frames since its state was copied.
+    since_checkpoint: Option<Vec<u8>>,
+    /// When each kind of flush started, if it is running.
+    flush_started: [Option<Instant>; 2],
+    was_slow: bool,
+    /// The tasks that wait for a write in the background.
+    waiters: Vec<Waker>,
+    is_write_scheduled: bool,
+}
+
+/// Why the file is flushed. One flush of each kind may run at the same time, so that a batch waits only for its own.
+#[derive(Clone, Copy, Debug)]
+pub(super) enum Flush {
+    Periodic,
+    BeforeBatch,
+}
+
+impl Journal {
+    /// Creates the journal of a new session. Blocks.
+    pub(super) fn create(folder: &Path, number: u64, opened: Opened, runtime: Handle) -> io::Result<Self> {
+        let (mut state, mut bytes) = (JournalState::default(), Vec::new());
+        let mut writer = Writer::begin(number, &mut bytes);
+        writer.append(&Record::Opened(opened), &mut bytes).map_err(io::Error::other)?;
+        state.apply(Record::Opened(opened)).map_err(order_error)?;
+        let file = Draft::create(folder, number, &bytes)?.publish(&[])?;
+        file::sync_folder(folder)?;
+        let log = Log {
+            writer,
+            state,
+            appended: 0,
+            unwritten: Vec::new(),
+            since_checkpoint: None,
+            flush_started: [None; 2],
+            was_slow: false,
+            waiters: Vec::new(),
+            is_write_scheduled: false,
+        };
+        Ok(Self {
+            folder: folder.to_owned(),
+            runtime,
+            flushing: RwLock::new(()),
+            bytes: AtomicU64::new(file.bytes),
+            file: Mutex::new(Some(file)),
+            log: Mutex::new(log),
+            number: AtomicU64::new(number),
+            written: AtomicU64::new(0),
+            flushed: AtomicU64::new(0),
+            is_broken: AtomicBool::new(false),
+            may_have_lost_records: AtomicBool::new(false),
+            failure: Mutex::default(),
+            flushes: AtomicU64::new(0),
+        })
+    }
+
+    /// Locks the log, to append records.
+    pub(super) fn lock(&self) -> MutexGuard<'_, Log> {
+        lock(&self.log)
+    }
+
+    /// Appends a record in memory. Fails only if the record is invalid, which breaks the journal.
+    pub(super) fn append(&self, log: &mut Log, record: Record<'_>) -> Result<(), JournalFailed> {
+        log.append(record).map_err(|error| {
+            // The frames no longer match the state, so only a checkpoint that starts later can repair the journal.
+            log.since_checkpoint = None;
+            self.set_failure(&error);
+            JournalFailed
+        })
+    }
+
+    /// Appends a record, which is written by the time that the result is awaited or dropped.
+    pub(super) fn append_and_write(
+        self: &Arc<Self>,
+        mut log: MutexGuard<'_, Log>,
+        record: Record<'_>,
+    ) -> Result<PendingWrite, JournalFailed> {
+        self.append(&mut log, record)?;
+        Ok(PendingWrite::new(self, log))
+    }
+
+    /// Writes all appended records, and wakes the tasks that wait for them. Blocks.
+    fn write(&self) {
+        let mut file = lock(&self.file);
+        let Some(file) = file.as_mut() else { return };
+        let appended = {
+            let mut log = self.lock();
+            mem::swap(&mut log.unwritten, &mut file.buffer);
+            log.appended
+        };
+        if self.is_broken() {
+            file.buffer.clear();
+        } else if let Err(error) = file.write_buffer() {
+            self.set_failure(&error);
+        } else {
+            self.record_written(appended, file);
+        }
+        self.wake_waiters();
+    }
+
+    fn record_written(&self, records: u64, file: &JournalFile) {
+        self.written.store(records, Ordering::Release);
+        self.bytes.store(file.bytes, Ordering::Relaxed);
+    }
+
+    fn wake_waiters(&self) {
+        let waiters = mem::take(&mut self.lock().waiters);
+        waiters.into_iter().for_each(Waker::wake);
+    }
+
+    /// Whether all appended records are durable.
+    pub(super) fn is_flushed(&self) -> bool {
+        self.flushed.load(Ordering::Acquire) >= self.records()
+    }
+
+    /// Makes all appended records durable. Blocks.
+    pub(super) fn flush(&self, kind: Flush) -> Result<(), JournalFailed> {
+        let _shared = self.flushing.read().unwrap_or_else(PoisonError::into_inner);
+        self.write();
+        let (records, descriptor) = {
+            let file = lock(&self.file);
+            let file = file.as_ref().filter(|_| !self.is_broken()).ok_or(JournalFailed)?;
+            (self.written.load(Ordering::Acquire), file.descriptor(kind))
+        };
+        if self.flushed.load(Ordering::Acquire) >= records {
+            return Ok(());
+        }
+        let started = Instant::now();
+        self.while_flushing(kind, || descriptor.sync_data()).map_err(|error| {
+            self.may_have_lost_records
+                .fetch_or(error.kind() != io::ErrorKind::StorageFull, Ordering::Relaxed);
+            self.set_failure(&error);
+            JournalFailed
+        })?;
+        histogram!(metric_names::FLUSH).record(started.elapsed());
+        self.flushes.fetch_add(1, Ordering::Relaxed);
+        self.flushed.fetch_max(records, Ordering::Release);
+        Ok(())
+    }
+
+    /// Runs `work`, during which workers do not write.
+    fn while_flushing<T>(&self, kind: Flush, work: impl FnOnce() -> T) -> T {
+        let started = Instant::now();
+        self.lock().flush_started[kind as usize] = Some(started);
+        let result = work();
+        let mut log = self.lock();
+        (log.flush_started[kind as usize], log.was_slow) = (None, started.elapsed() > SLOW_FLUSH);
+        result
+    }
+
+    /// How long the oldest running flush has taken so far.
+    pub(super) fn flushing_for(&self) -> Duration {
+        self.lock().flushing_for().unwrap_or_default()
+    }
+
+    /// Removes the file after the session was closed.
+    pub(super) fn remove(&self) {
+        file::remove_or_warn(&file::path(&self.folder, self.number.load(Ordering::Relaxed)));
+    }
+
+    /// Returns the file size in bytes.
+    pub(super) fn bytes(&self) -> u64 {
+        self.bytes.load(Ordering::Relaxed)
+    }
+
+    /// Returns the number of appended records.
+    pub(super) fn records(&self) -> u64 {
+        self.lock().appended
+    }
+
+    /// Whether nothing is written after a disk error. Costs one atomic load.
+    pub(super) fn is_broken(&self) -> bool {
+        self.is_broken.load(Ordering::Acquire)
+    }
+
+    /// Returns the disk error, if the journal is broken.
+    pub(super) fn failure(&self) -> Option<String> {
+        lock(&self.failure).clone()
+    }
+
+    fn set_failure(&self, error: &io::Error) {
+        if !self.is_broken.swap(true, Ordering::AcqRel) {
+            tracing::error!("the journal in {} failed: {error}; refusing requests", self.folder.display());
+        }
+        *lock(&self.failure) = Some(error.to_string());
+    }
+
+    fn clear_failure(&self) {
+        if self.is_broken.swap(false, Ordering::AcqRel) {
+            tracing::info!("the journal in {} is writable again", self.folder.display());
+        }
+        *lock(&self.failure) = None;
+    }
+}
+
+impl Log {
+    fn append(&mut self, record: Record<'_>) -> io::Result<()> {
+        let start = self.unwritten.len();
+        let encoded = self.writer.append(&record, &mut self.unwritten);
+        self.appended += 1;
+        if let Some(frames) = &mut self.since_checkpoint {
+            frames.extend_from_slice(&self.unwritten[start..]);
+        }
+        self.state.apply(record).map_err(order_error)?;
+        encoded.map_err(io::Error::other)
+    }
+
+    fn flushing_for(&self) -> Option<Duration> {
+        self.flush_started.iter().flatten().min().map(Instant::elapsed)
+    }
+}
+
+fn order_error(error: tollgate_ratelimit::journal::RecordOrderError) -> io::Error {
+    io::Error::other(format!("internal error: a journal record is out of order: {error:?}"))
+}
+
+#[cfg(test)]
+#[path = "journal_test.rs"]
+mod tests;

@@ -1,0 +1,100 @@
+//! Reads the journals that earlier runs of this node left behind.
+
+use std::collections::BTreeMap;
+use std::fs::{self, DirBuilder, File};
+use std::io;
+use std::os::unix::fs::DirBuilderExt;
+use std::path::{Path, PathBuf};
+
+use tollgate_ratelimit::journal::{BootId, Replayed, replay};
+use tollgate_ratelimit::ledger::command::SessionId;
+
+use super::file::remove_or_warn;
+
+/// The journals that earlier runs left behind.
+#[derive(Debug, Default)]
+pub(in crate::wallet) struct PreviousJournals {
+    sessions: BTreeMap<SessionId, PreviousJournal>,
+    next_number: u64,
+}
+
+/// The journal of one earlier session.
+#[derive(Debug)]
+struct PreviousJournal {
+    replayed: Replayed,
+    paths: Vec<PathBuf>,
+}
+
+impl PreviousJournals {
+    /// Reads all journal files, and creates the folder if it is missing. An unreadable file is set aside, and its
+    /// leases are forfeited.
+    pub(in crate::wallet) fn read(folder: &Path, boot: BootId) -> io::Result<Self> {
+        DirBuilder::new().recursive(true).mode(0o700).create(folder)?;
+        let mut found = Self { sessions: BTreeMap::new(), next_number: 1 };
+        let mut numbered = BTreeMap::new();
+        for entry in fs::read_dir(folder)? {
+            let entry = entry?;
+            let name = entry.file_name().to_string_lossy().into_owned();
+            if let Ok(number) = name.parse::<u64>() {
+                numbered.insert(number, entry.path());
+            } else if entry.path().extension().is_some_and(|extension| extension == "new") {
+                fs::remove_file(entry.path())?; // An incomplete checkpoint.
+            }
+        }
+        for (number, path) in numbered {
+            found.next_number = number + 1;
+            // Flush before reporting anything from the file, so that the next run would read the same content.
+            File::open(&path)?.sync_all()?;
+            match replay(&fs::read(&path)?, boot) {
+                Ok(replayed) => found.add(replayed, path),
+                Err(error) => {
+                    let aside = path.with_extension("damaged");
+                    tracing::error!(
+                        "cannot read the journal {} (kept as {}): {error}; its leases count as spent",
+                        path.display(),
+                        aside.display()
+                    );
+                    fs::rename(&path, &aside)?;
+                }
+            }
+        }
+        Ok(found)
+    }
+
+    fn add(&mut self, replayed: Replayed, path: PathBuf) {
+        if let Some(truncation) = &replayed.truncation {
+            let (path, at_byte) = (path.display(), truncation.at_byte);
+            tracing::warn!("ignoring the journal {path} from byte {at_byte} on: {}", truncation.reason);
+        }
+        let session = replayed.opened().session;
+        match self.sessions.get_mut(&session) {
+            Some(known) => {
+                known.replayed = replayed; // Files are read in ascending order, and the later one wins.
+                known.paths.push(path);
+            }
+            None => _ = self.sessions.insert(session, PreviousJournal { replayed, paths: vec![path] }),
+        }
+    }
+
+    /// Returns a file number that is higher than all existing ones.
+    pub(in crate::wallet) const fn next_number(&self) -> u64 {
+        self.next_number
+    }
+
+    /// Returns the replayed journal of a session.
+    pub(in crate::wallet) fn replayed(&self, session: SessionId) -> Option<&Replayed> {
+        self.sessions.get(&session).map(|journal| &journal.replayed)
+    }
+
+    /// Removes a session's files once the ledger has all its records.
+    pub(in crate::wallet) fn remove(&mut self, session: SessionId) {
+        for path in self.sessions.remove(&session).into_iter().flat_map(|journal| journal.paths) {
+            remove_or_warn(&path);
+        }
+    }
+
+    /// Returns the sessions that still have files.
+    pub(in crate::wallet) fn sessions(&self) -> Vec<SessionId> {
+        self.sessions.keys().copied().collect()
+    }
+}
