@@ -184,7 +184,10 @@ impl Node {
             gauges: gauges.clone(),
             upstreams,
         };
-        let history = Arc::new(History::start(settings.history_setup()?, &member, config.clone())?);
+        let history = Arc::new(
+            History::start(settings.history_setup()?, &member, config.clone())
+                .map_err(|error| error.to_string())?,
+        );
         let telemetry =
             Telemetry::new(metrics, access_log(settings, &gauges)?, Arc::clone(&history.incidents))?;
         let (limits, mcp) = (limits(settings)?, McpState::new(&member, settings.files()));

@@ -44,9 +44,9 @@ pub struct CostInputs<'a> {
 }
 
 impl Cost {
-    /// Calculates the cost, once, after a successful response. The error is a readable message. Evaluation is
+    /// Calculates the cost, once, after a successful response. Evaluation is
     /// recursive: call this on a thread with 8 MiB of stack.
-    pub fn evaluate(&self, inputs: &CostInputs<'_>) -> Result<u64, String> {
+    pub fn evaluate(&self, inputs: &CostInputs<'_>) -> Result<u64, EvalError> {
         match &self.measure {
             Measure::Input => Ok(inputs.usage.input),
             Measure::Output => Ok(inputs.usage.output),
@@ -54,9 +54,7 @@ impl Cost {
             Measure::CachedInput => Ok(inputs.usage.cached_input),
             Measure::CacheCreationInput => Ok(inputs.usage.cache_creation_input),
             Measure::Reasoning => Ok(inputs.usage.reasoning),
-            Measure::Cel(expression) => {
-                expression.evaluate(inputs).map_err(|(EvalError::Type(text) | EvalError::Value(text))| text)
-            }
+            Measure::Cel(expression) => expression.evaluate(inputs),
         }
     }
 }
@@ -69,7 +67,9 @@ pub(crate) struct Expression {
 }
 
 /// The reason why an expression did not produce a cost.
-enum EvalError {
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+#[error("{0}")]
+pub enum EvalError {
     /// The expression fails for all inputs.
     Type(String),
     /// The expression fails for these inputs.

@@ -97,5 +97,5 @@ fn overflow_is_an_evaluation_error() {
     let expression =
         Expression::compile("cached_input_tokens - reasoning_tokens * (model == 'gpt' ? 1u : 0u)");
     let cost = Cost { metadata_key: "k".into(), measure: Measure::Cel(Arc::new(expression.unwrap())) };
-    assert!(cost.evaluate(&inputs()).unwrap_err().contains("Overflow"));
+    assert!(cost.evaluate(&inputs()).unwrap_err().to_string().contains("Overflow"));
 }

@@ -42,7 +42,7 @@ pub use clouds::{
     Aws, AwsFederation, AwsKeys, AwsSource, AzureApp, AzureAppCredential, Google, GoogleAccount,
     GoogleFederation, OidcClient, OpenAiFederation, ServiceAccount,
 };
-pub use cost::{Cost, CostInputs};
+pub use cost::{Cost, CostInputs, EvalError};
 pub use egress::{Egress, Proxy, ProxyCredentials};
 pub use host::HostPattern;
 pub use http_table::{

@@ -137,7 +137,10 @@ fn change_files(
     let request = LedgerRequest::Pseudonymize(person.person.clone());
     let others = history.cluster.broadcast::<Result<u64, String>>(&request).map_err(ApiError::unavailable)?;
     let others = others.into_iter().map(|PeerResponse { name, response, .. }| (name, response.flatten()));
-    let local = (history.cluster.node().member().name.clone(), history.pseudonymize_files(person));
+    let local = (
+        history.cluster.node().member().name.clone(),
+        history.pseudonymize_files(person).map_err(|error| error.to_string()),
+    );
     let mut incidents = 0;
     for (name, response) in others.chain([local]) {
         match response {

@@ -39,8 +39,18 @@ pub struct HistorySetup {
     pub is_learner: bool,
 }
 
+/// The part of the history that failed, with its own message.
+#[derive(Debug, thiserror::Error)]
+#[error("{0}")]
+pub enum HistoryError {
+    Archive(String),
+    Export(String),
+    Incidents(String),
+    Warnings(String),
+}
+
 impl History {
-    pub fn start(setup: HistorySetup, member: &Arc<Member>, config: Config) -> Result<Self, String> {
+    pub fn start(setup: HistorySetup, member: &Arc<Member>, config: Config) -> Result<Self, HistoryError> {
         let HistorySetup { data, export, webhook, is_learner } = setup;
         let cluster = Cluster { member: member.clone(), runtime: member.runtime().clone() };
         let archiver = Archiver::start(ArchiverSetup {
@@ -51,11 +61,15 @@ impl History {
                 let config = config.latest();
                 (config.revision > 0).then(|| Consumers::new(config.snapshot.quota.consumers.all()))
             }),
-        })?;
+        })
+        .map_err(HistoryError::Archive)?;
         Ok(Self {
-            exported: export.map(|export| export.start(Arc::clone(&archiver))).transpose()?,
-            incidents: Incidents::start(&data)?,
-            exhausted: warn::start(cluster.clone(), webhook)?,
+            exported: export
+                .map(|export| export.start(Arc::clone(&archiver)))
+                .transpose()
+                .map_err(HistoryError::Export)?,
+            incidents: Incidents::start(&data).map_err(HistoryError::Incidents)?,
+            exhausted: warn::start(cluster.clone(), webhook).map_err(HistoryError::Warnings)?,
             is_detailed: follow_format(member),
             archiver,
             cluster,
@@ -73,9 +87,9 @@ impl History {
     }
 
     /// Removes a person from this node's files, after the volumes were replaced. Returns the number of their incidents.
-    pub fn pseudonymize_files(&self, names: &Pseudonymizer) -> Result<u64, String> {
-        let changed = self.incidents.pseudonymize(names)?;
-        self.archiver.wait_for_deletion().map(|()| changed)
+    pub fn pseudonymize_files(&self, names: &Pseudonymizer) -> Result<u64, HistoryError> {
+        let changed = self.incidents.pseudonymize(names).map_err(HistoryError::Incidents)?;
+        self.archiver.wait_for_deletion().map(|()| changed).map_err(HistoryError::Archive)
     }
 
     /// Responds to another node's ledger query.
@@ -86,7 +100,7 @@ impl History {
             LedgerRequest::Holds => json!(self.archiver.local_volume_count()),
             LedgerRequest::Incidents(search) => json!(self.incidents.search(&search)),
             LedgerRequest::Pseudonymize(person) => {
-                json!(self.pseudonymize_files(&self.pseudonymizer(person)))
+                json!(self.pseudonymize_files(&self.pseudonymizer(person)).map_err(|error| error.to_string()))
             }
         };
         response.to_string().into_bytes()

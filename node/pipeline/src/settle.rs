@@ -5,7 +5,7 @@ use std::time::Instant;
 
 use tollgate_api::exchange::ResponseStats;
 use tollgate_cluster::wallet::PendingWrite;
-use tollgate_crds::CostInputs;
+use tollgate_crds::{CostInputs, EvalError};
 use tollgate_ratelimit::Certainty;
 use tollgate_telemetry::context::{EndReason, RequestContext};
 use tollgate_telemetry::timing::OutputTiming;
@@ -126,7 +126,7 @@ impl SettlementGuard {
 }
 
 /// Evaluates `llmRequestCosts`, once, at the end of a successful response.
-fn costs(stats: &ResponseStats, context: &RequestContext) -> Vec<(String, Result<u64, String>)> {
+fn costs(stats: &ResponseStats, context: &RequestContext) -> Vec<(String, Result<u64, EvalError>)> {
     let Some(rule) = context.rule.as_ref().filter(|rule| !rule.costs.is_empty()) else { return Vec::new() };
     let backend = &rule.candidates[context.candidate].backend.name;
     let backend = format!("{}.{}", backend.name, backend.namespace);

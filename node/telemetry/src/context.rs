@@ -123,7 +123,7 @@ pub struct RequestContext {
     /// The budget that refused the request or truncated its response.
     pub budget: Option<String>,
     /// The key and the result of each of the rule's `llmRequestCosts`.
-    pub costs: Vec<(String, Result<u64, String>)>,
+    pub costs: Vec<(String, Result<u64, tollgate_crds::EvalError>)>,
     /// Set if the request is an MCP message.
     pub mcp: Option<Box<McpMessageInfo>>,
 }

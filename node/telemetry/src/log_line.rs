@@ -38,7 +38,7 @@ pub(super) fn write(buffer: &mut Vec<u8>, context: &RequestContext) {
     for (key, cost) in &context.costs {
         match cost {
             Ok(cost) => line.custom("cost.", key, cost),
-            Err(reason) => line.custom("cost_error.", key, reason),
+            Err(reason) => line.custom("cost_error.", key, &reason.to_string()),
         }
     }
     line.buffer.extend_from_slice(b"}\n");

@@ -102,27 +102,31 @@ fn identity(
     if let Some(known) = consumer.map(Arc::clone).map(keyless_identity).or(of_key) {
         return Ok(known);
     }
-    let person = person_identity(config, issuer, token).map_err(|reason| Refusal::BadToken { reason })?;
+    let person = person_identity(config, issuer, token)?;
     Ok(person.unwrap_or_else(|| subject_identity(config, issuer, subject)))
 }
 
-/// Applies the SignIn's rules to a token from its provider. An error is the reason to refuse the token.
+/// Applies the SignIn's rules to a token from its provider.
 fn person_identity(
     config: &ActiveConfig,
     issuer: &Issuer,
     token: &Token<'_>,
-) -> Result<Option<KeyRecord>, &'static str> {
+) -> Result<Option<KeyRecord>, Refusal> {
     if config.snapshot.tenants.has_issuer(issuer) {
         return Ok(None);
     }
     // The token's own claim decides, because a policy need not name the issuer.
-    let Some(sign_in) = config.snapshot.sign_in_for(token.issuer())? else { return Ok(None) };
+    let sign_in =
+        config.snapshot.sign_in_for(token.issuer()).map_err(|reason| Refusal::BadToken { reason })?;
+    let Some(sign_in) = sign_in else { return Ok(None) };
     let person = sign_in.person(token.claims(), None).map_err(|reason| {
         tracing::debug!(?reason, "a token does not identify a person");
-        "a claim that the SignIn needs is missing or invalid, or the e-mail address is not verified"
+        let reason =
+            "a claim that the SignIn needs is missing or invalid, or the e-mail address is not verified";
+        Refusal::BadToken { reason }
     })?;
     person::consumer(&config.snapshot, sign_in, &person)
-        .map_err(person::PersonError::reason)
+        .map_err(|error| Refusal::BadToken { reason: error.reason() })
         .map(keyless_identity)
         .map(Some)
 }

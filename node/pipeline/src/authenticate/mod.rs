@@ -181,8 +181,7 @@ async fn authenticate_consumer(
     };
     for source in default_sources() {
         if let Some(token) = finder.find(source).filter(|text| text.starts_with(TokenKind::Model.prefix())) {
-            let identity = authenticate_person(gateway, config, &token);
-            return Ok((identity.map_err(|reason| Refusal::BadToken { reason })?, source.clone()));
+            return Ok((authenticate_person(gateway, config, &token)?, source.clone()));
         }
     }
     let (name, prefix) = (header::AUTHORIZATION, "Bearer ");
@@ -206,19 +205,18 @@ async fn authenticate_consumer(
     Err(refusal)
 }
 
-/// Authenticates with a token from `tollgate token`. An error is the reason why it is invalid.
-fn authenticate_person(
-    gateway: &Gateway,
-    config: &ActiveConfig,
-    token: &str,
-) -> Result<KeyRecord, &'static str> {
-    let sign_in = config.snapshot.sign_in.as_ref().ok_or("sign-in is not configured")?;
+/// Authenticates with a token from `tollgate token`.
+fn authenticate_person(gateway: &Gateway, config: &ActiveConfig, token: &str) -> Result<KeyRecord, Refusal> {
+    let refusal = |reason| Refusal::BadToken { reason };
+    let sign_in = config.snapshot.sign_in.as_ref().ok_or(refusal("sign-in is not configured"))?;
     match TokenCipher::new(&gateway.member, sign_in).decrypt(TokenKind::Model, token) {
         Ok((_, person)) => person::consumer(&config.snapshot, sign_in, &person)
-            .map_err(person::PersonError::reason)
+            .map_err(|error| refusal(error.reason()))
             .map(keyless_identity),
-        Err(InvalidToken::Expired) => Err("the token has expired; `tollgate token` prints a new one"),
-        Err(InvalidToken::Unknown) => Err("this cluster has not issued the token"),
+        Err(InvalidToken::Expired) => {
+            Err(refusal("the token has expired; `tollgate token` prints a new one"))
+        }
+        Err(InvalidToken::Unknown) => Err(refusal("this cluster has not issued the token")),
     }
 }
 

@@ -255,7 +255,7 @@ impl<'a> Bill<'a> {
             route_name: &self.rule.route.name,
             usage: meter::to_api_usage(*usage),
         };
-        expression.evaluate(&facts).map_err(AmountError::ExpressionFailed)
+        expression.evaluate(&facts).map_err(|error| AmountError::ExpressionFailed(error.to_string()))
     }
 }
 

@@ -53,7 +53,9 @@ impl Poller {
             let stats = self.final_stats(stats.response_id.as_deref()).await.unwrap_or(stats);
             (context.status, context.end) = (StatusCode::OK, EndReason::Complete);
             let mut counted = admission.count(&stats);
-            context.cost_nano_usd = admission.settle(&mut counted, &stats, OutputTiming::default()).and_then(|(cost, _written_on_drop)| cost);
+            context.cost_nano_usd = admission
+                .settle(&mut counted, &stats, OutputTiming::default())
+                .and_then(|(cost, _written_on_drop)| cost);
             context.record_usage(counted.usage, counted.certainty, OutputTiming::default());
         });
     }
