@@ -39,6 +39,12 @@ pub trait LogEngine: Send + 'static {
     /// Makes all changes durable. If nothing has changed since the last call, the engine does its periodic housekeeping
     /// instead.
     fn sync(&mut self) -> io::Result<()>;
+
+    /// Like `sync` without changes, but the housekeeping may continue in the background, so that appends do not wait for
+    /// it. A later call returns its error.
+    fn start_housekeeping(&mut self) -> io::Result<()> {
+        self.sync()
+    }
 }
 
 /// A serialized log entry.

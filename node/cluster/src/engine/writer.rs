@@ -121,6 +121,7 @@ impl Writer {
                 }
             }
             if closed {
+                drop(self.guarded(|writer| writer.engine.sync())); // Finishes the housekeeping.
                 return;
             }
         }
@@ -154,7 +155,7 @@ impl Writer {
 
     fn run_housekeeping(&mut self) {
         if !self.unsynced {
-            drop(self.guarded(|writer| writer.engine.sync()));
+            drop(self.guarded(|writer| writer.engine.start_housekeeping()));
         }
     }
 

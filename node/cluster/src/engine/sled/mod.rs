@@ -36,6 +36,7 @@ use std::fs::File;
 use std::io;
 use std::ops::RangeInclusive;
 use std::path::PathBuf;
+use std::thread::{self, JoinHandle};
 
 use ::sled::{Batch, Db};
 
@@ -59,6 +60,8 @@ pub struct SledEngine {
     summary: StoreSummary,
     /// The progress recorded in the marker.
     marked: LogProgress,
+    /// Writes a higher progress to the marker, and returns it.
+    marking: Option<JoinHandle<io::Result<LogProgress>>>,
     unsynced: bool,
     failure: Option<(io::ErrorKind, String)>,
 }
@@ -157,6 +160,28 @@ impl LogEngine for SledEngine {
             Ok(())
         })
     }
+
+    fn start_housekeeping(&mut self) -> io::Result<()> {
+        self.guarded(|engine| {
+            if engine.unsynced || engine.marking.as_ref().is_some_and(|marking| !marking.is_finished()) {
+                return Ok(());
+            }
+            engine.finish_marking()?;
+            let (path, owner, progress) = (engine.marker.clone(), engine.owner, engine.summary.progress());
+            if progress != engine.marked {
+                let store = move || marker::store(&path, owner, progress).map(|()| progress);
+                engine.marking = Some(thread::Builder::new().name("raft-marker".to_owned()).spawn(store)?);
+            }
+            Ok(())
+        })
+    }
+}
+
+impl Drop for SledEngine {
+    /// The next engine for this folder must be the marker's only writer.
+    fn drop(&mut self) {
+        let _only_detects_loss = self.finish_marking();
+    }
 }
 
 impl SledEngine {
@@ -190,6 +215,7 @@ impl SledEngine {
         let kept = last.filter(|last| *last >= first);
         let anchored = self.summary.anchor.map(|anchor| anchor.index);
         // Lower the marker first. Otherwise a crash between the two steps would look like data loss.
+        self.finish_marking()?;
         if self.marked.index > kept.max(anchored) {
             self.update_marker(LogProgress { index: kept.max(anchored), ..self.marked })?;
         }
@@ -266,7 +292,15 @@ impl SledEngine {
         EntryAssembler::begin(index, &header).map(|parts| parts.chain()).map_err(corruption_error)
     }
 
+    fn finish_marking(&mut self) -> io::Result<()> {
+        if let Some(marking) = self.marking.take() {
+            self.marked = marking.join().map_err(|_| io::Error::other("writing the marker panicked"))??;
+        }
+        Ok(())
+    }
+
     fn update_marker(&mut self, progress: LogProgress) -> io::Result<()> {
+        self.finish_marking()?;
         if progress != self.marked {
             marker::store(&self.marker, self.owner, progress)?;
             self.marked = progress;

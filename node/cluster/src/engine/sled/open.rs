@@ -130,6 +130,7 @@ fn open_engine(folder: &Path, owner: Owner) -> Result<SledEngine, OpenError> {
         owner,
         summary,
         marked: LogProgress::default(),
+        marking: None,
         unsynced: true,
         failure: None,
     })
