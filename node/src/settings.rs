@@ -283,8 +283,8 @@ pub(crate) struct Run {
 
     /// Maximum time that a request waits for budget before it is refused. A bare number is in milliseconds.
     ///
-    /// By default, there are two limits. A request waits up to 250ms plus ten network round trips for a lease from the
-    /// cluster, and up to 5s more for a leader election or for budget that in-flight requests have reserved.
+    /// By default, there are two limits. A request waits up to 250ms plus five times the measured latency of a lease for
+    /// one from the cluster, and up to 5s more for a leader election or for budget that in-flight requests have reserved.
     #[arg(long, value_name = "DURATION", value_parser = clock::milliseconds)]
     pub(crate) admission_wait: Option<Duration>,
 

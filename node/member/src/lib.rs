@@ -83,8 +83,14 @@ impl Member {
         self.node.quorum_problem().or_else(|| {
             // Gossip does not see a partition that is one-way or blocks only TCP.
             let silence = self.wallet.leader_silence().saturating_sub(elapsed);
-            let is_long = silence > LEADER_TIMEOUT.0 + LEADER_TIMEOUT.1 * self.node.round_trip();
-            is_long.then(|| format!("the leader has not responded for {} s", silence.as_secs()))
+            let is_long = silence
+                > LEADER_TIMEOUT.0 + (LEADER_TIMEOUT.1 * self.node.round_trip()).max(self.wallet.latency());
+            is_long.then(|| match self.wallet.current().flushing_for() {
+                flush if flush > silence / 2 => {
+                    format!("the disk is too slow: a flush has taken {} s", flush.as_secs())
+                }
+                _ => format!("the leader has not responded for {} s", silence.as_secs()),
+            })
         })
     }
 

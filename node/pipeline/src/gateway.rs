@@ -68,9 +68,9 @@ pub struct Gateway {
 /// One in this many in-flight requests may wait a long time for quota.
 const LONG_WAIT_DIVISOR: usize = 4;
 
-/// The default admission wait: a fixed time plus a number of round trips. A lease batch takes two round trips, and a
-/// request may have to wait for a batch in flight, a lease recall and a retry.
-const ADMISSION_WAIT: (Duration, u32) = (Duration::from_millis(250), 10);
+/// The default admission wait: a fixed time plus a number of lease batches, each of which takes two round trips and two
+/// flushes. A request may have to wait for a batch in flight, a lease recall and a retry.
+const ADMISSION_WAIT: (Duration, u32) = (Duration::from_millis(250), 5);
 
 impl Gateway {
     pub fn new(GatewaySetup { config, member, history, telemetry, limits, started }: GatewaySetup) -> Self {
@@ -100,7 +100,10 @@ impl Gateway {
 
     /// How long a request waits for the cluster to grant a lease.
     pub fn admission_wait(&self) -> Duration {
-        let measured = || ADMISSION_WAIT.0 + ADMISSION_WAIT.1 * self.member.node.round_trip();
+        let measured = || {
+            let batch = (2 * self.member.node.round_trip()).max(self.member.wallet.latency());
+            ADMISSION_WAIT.0 + ADMISSION_WAIT.1 * batch
+        };
         self.limits.admission_wait.unwrap_or_else(measured)
     }
 

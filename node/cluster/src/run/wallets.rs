@@ -45,6 +45,8 @@ pub struct Wallets {
     current: Mutex<NodeWallet>,
     /// How many times `current` has changed.
     changes: AtomicU64,
+    /// The latency of the current wallet, so that requests need not lock it.
+    latency_ms: AtomicU64,
     /// The number of requests that were refused because no ledger could be reached.
     unreachable: AtomicU64,
     refusals: Mutex<RecentRefusals>,
@@ -92,6 +94,7 @@ impl Wallets {
             groups,
             current: Mutex::new(first),
             changes: AtomicU64::new(0),
+            latency_ms: AtomicU64::new(0),
             unreachable: AtomicU64::new(0),
             refusals: Mutex::default(),
             global_progress: Mutex::new((None, Instant::now())),
@@ -113,6 +116,11 @@ impl Wallets {
     /// Returns how many times the current wallet has changed. Costs one atomic load.
     pub fn changes(&self) -> u64 {
         self.changes.load(Ordering::Acquire)
+    }
+
+    /// See [`NodeWallet::latency`]. Costs one atomic load.
+    pub fn latency(&self) -> Duration {
+        Duration::from_millis(self.latency_ms.load(Ordering::Relaxed))
     }
 
     /// Whether the current wallet is regional and its group is responsive.
@@ -245,6 +253,8 @@ async fn run(wallets: Weak<Wallets>) {
     let mut used_at = Instant::now();
     while let Some(wallets) = wallets.upgrade() {
         wallets.select_current();
+        let latency_ms = wallets.current().latency().as_millis().try_into().unwrap_or(u64::MAX);
+        wallets.latency_ms.store(latency_ms, Ordering::Relaxed);
         wallets.update_sharing();
         wallets.record_global_progress();
         wallets.record_refusals();
