@@ -72,6 +72,9 @@ const LONG_WAIT_DIVISOR: usize = 4;
 /// flushes. A request may have to wait for a batch in flight, a lease recall and a retry.
 const ADMISSION_WAIT: (Duration, u32) = (Duration::from_millis(250), 5);
 
+/// An extension may wait for the batch in flight and then for its own, and has a lead of at least a second.
+const MAX_LATENCY_TO_GROW: Duration = Duration::from_millis(400);
+
 impl Gateway {
     pub fn new(GatewaySetup { config, member, history, telemetry, limits, started }: GatewaySetup) -> Self {
         Self {
@@ -105,6 +108,11 @@ impl Gateway {
             ADMISSION_WAIT.0 + ADMISSION_WAIT.1 * batch
         };
         self.limits.admission_wait.unwrap_or_else(measured)
+    }
+
+    /// Whether leases arrive fast enough to extend a reservation while its response streams.
+    pub(crate) fn can_grow_reservations(&self) -> bool {
+        self.member.wallet.latency() <= MAX_LATENCY_TO_GROW
     }
 
     /// Whether a request that got no response from the cluster for `waited` should keep waiting. Unless this node had

@@ -69,6 +69,8 @@ pub struct ExhaustedBudget {
     pub budget: Option<String>,
     /// The time until the budget refills. `None` if it does not refill automatically.
     pub refills_in: Option<Duration>,
+    /// Whether the budget may have had enough, but the cluster did not respond in time.
+    pub has_timed_out: bool,
 }
 
 /// A candidate backend that failed, or that a budget could not pay for.
@@ -211,11 +213,17 @@ impl RequestContext {
     }
 
     /// Records that the response was truncated because a budget could not pay for more output.
-    pub fn record_truncation(&mut self, ExhaustedBudget { budget, refills_in }: ExhaustedBudget) {
+    pub fn record_truncation(
+        &mut self,
+        ExhaustedBudget { budget, refills_in, has_timed_out }: ExhaustedBudget,
+    ) {
         self.end = EndReason::Truncated;
         let name = budget.as_deref().unwrap_or("a budget");
         self.client_message = format!("response truncated: {name} cannot pay for more output");
-        if let Some(refills_in) = refills_in {
+        if has_timed_out {
+            self.client_message =
+                format!("response truncated: the cluster did not renew the lease for {name} in time");
+        } else if let Some(refills_in) = refills_in {
             let _infallible =
                 write!(self.client_message, "; more is available in {}", format_duration(refills_in));
         }

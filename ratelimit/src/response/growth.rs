@@ -24,7 +24,15 @@ pub fn tokens_in_flight(tokens_per_second: u64, chunk_tokens: u64) -> u64 {
 }
 /// How early an extension is requested, so that other requests can release their reservations and new leases can
 /// arrive.
-const LEAD_MS: u64 = 1_000;
+const MIN_LEAD_MS: u64 = 1_000;
+/// The lead of a response whose budget can afford it. The cluster may stall for this long without truncating it.
+const MAX_LEAD_MS: u64 = 3_000;
+
+/// The tokens that a first reservation should cover beyond the typical length, if the budget can spare them.
+pub const fn lead_tokens(tokens_per_second: u64) -> u64 {
+    tokens_per_second.saturating_mul(MAX_LEAD_MS) / 1_000
+}
+
 /// Delay before a refused extension is retried.
 const RETRY_MS: u64 = 50;
 
@@ -62,27 +70,33 @@ pub struct Growth {
     retry_at: NodeTime,
     /// How far ahead of the stream the next extension reaches.
     lead_ms: u64,
+    /// The lead while nothing is refused.
+    full_lead_ms: u64,
     /// The provider received an output limit.
     has_output_limit: bool,
 }
 
 impl Growth {
-    /// Starts with `reserved` output tokens of a response that may reach `max_tokens`.
-    pub const fn new(reserved: u64, max_tokens: u64, tokens_per_second: u64) -> Self {
+    /// Starts with `reserved` output tokens of a response that may reach `max_tokens`. The time that they last is the
+    /// lead, within its limits.
+    pub fn new(reserved: u64, max_tokens: u64, tokens_per_second: u64) -> Self {
+        let lead_ms =
+            (reserved.saturating_mul(1_000) / tokens_per_second.max(1)).clamp(MIN_LEAD_MS, MAX_LEAD_MS);
         Self {
             reserved,
             max_tokens,
             tokens_per_second,
             is_pending: false,
             retry_at: NodeTime(0),
-            lead_ms: LEAD_MS,
+            lead_ms,
+            full_lead_ms: lead_ms,
             has_output_limit: false,
         }
     }
 
     /// For a provider that received `reserved` as its output limit. If it exceeds the limit, the excess is reserved
     /// while the budget lasts.
-    pub const fn with_output_limit(reserved: u64, tokens_per_second: u64) -> Self {
+    pub fn with_output_limit(reserved: u64, tokens_per_second: u64) -> Self {
         Self { has_output_limit: true, ..Self::new(reserved, u64::MAX, tokens_per_second) }
     }
 
@@ -138,14 +152,14 @@ impl Growth {
         self.is_pending = true;
         // Extensions grow so that a long response needs few of them. After a refusal they shrink, down to the immediate
         // need.
-        let more = if self.lead_ms == LEAD_MS { lead.max(progress.tokens / 4) } else { lead };
+        let more = if self.lead_ms == self.full_lead_ms { lead.max(progress.tokens / 4) } else { lead };
         GrowthAction::Reserve((generated + lead + more).min(self.max_tokens))
     }
 
     /// Records that the reservation was extended to `to` tokens.
     pub fn grown(&mut self, to: u64) {
         self.is_pending = false;
-        self.lead_ms = (2 * self.lead_ms + 1).min(LEAD_MS);
+        self.lead_ms = (2 * self.lead_ms + 1).min(self.full_lead_ms);
         self.reserved = self.reserved.max(to);
     }
 
@@ -154,6 +168,16 @@ impl Growth {
         self.is_pending = false;
         self.lead_ms /= 2;
         self.retry_at = now.plus(RETRY_MS);
+    }
+
+    /// Records that the cluster did not respond in time. That says nothing about the budget, so the lead is kept while the
+    /// reservation covers the response.
+    pub fn timed_out(&mut self, progress: StreamProgress, now: NodeTime) {
+        let lead_ms = self.lead_ms;
+        self.refused(now);
+        if progress.tokens + self.ahead(progress) <= self.reserved {
+            self.lead_ms = lead_ms;
+        }
     }
 
     fn tokens_in_ms(&self, ms: u64) -> u64 {
@@ -226,6 +250,27 @@ mod tests {
         let mut poll = |tokens| growth.poll(StreamProgress { tokens, largest_chunk: 1 }, NodeTime(1));
         assert!(matches!(poll(300), Reserve(_)));
         assert_eq!((poll(450), poll(451)), (Continue, GrowthAction::Wait));
+    }
+
+    #[test]
+    fn a_stall_within_the_lead_truncates_nothing() {
+        let mut growth = Growth::new(lead_tokens(1_000), 100_000, 1_000);
+        // One token per millisecond, and every extension times out after 250 ms.
+        let mut asked_at = None;
+        let truncated_at = (0..10_000).find(|ms| {
+            let (progress, now) = (StreamProgress { tokens: *ms, largest_chunk: 1 }, NodeTime(*ms));
+            if asked_at.take_if(|at| *ms >= *at + 250).is_some() {
+                growth.timed_out(progress, now);
+            }
+            let action = growth.poll(progress, now);
+            if let Reserve(to) = action {
+                assert!(*ms > 2_850 || to >= ms + 6_000, "the lead shrank at {ms} ms");
+                asked_at = Some(*ms);
+            }
+            assert!(*ms > 2_900 || matches!(action, Continue | Reserve(_)), "{action:?} at {ms} ms");
+            action == Truncate
+        });
+        assert!(truncated_at.is_some_and(|ms| ms <= 3_500), "{truncated_at:?}");
     }
 
     #[test]

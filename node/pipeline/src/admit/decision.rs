@@ -3,7 +3,7 @@
 //! | budgets | response | first choice | fallbacks |
 //! | --- | --- | --- | --- |
 //! | ample | any | the max length | |
-//! | scarce | can be stopped | the p90 length, extended while it streams | the median; finally all that is left, as a cap |
+//! | scarce | can be stopped | the p90 length and a lead, extended while it streams | the p90; the median; finally all that is left, as a cap |
 //! | scarce, with large reservations | can be stopped | a safe length, extended while it streams | all that is left, as a cap |
 //! | scarce | cannot be stopped | a share of what is left, as a cap | a safe length, or all that is left if that is less |
 //!
@@ -29,6 +29,8 @@ const MIN_CAP: u64 = 16;
 const SHARE: u64 = 8;
 /// Replaces `SHARE` when no other request is using the budget.
 const SHARE_ALONE: u64 = 2;
+/// A growing reservation starts with a lead if the whole costs at most 1/N of the remaining budget.
+const LEAD_SHARE: u64 = 64;
 /// A request keeps its own max length if that costs at most 1/N of the remaining budget.
 const UNCHANGED_SHARE: u64 = 4;
 /// The safe length while response lengths are unknown. OpenAI advises to leave this much for reasoning and output.
@@ -41,7 +43,7 @@ const MIN_SAFE_LENGTH: u64 = 8_192;
 /// One amount for each budget that covers the request.
 pub(super) type Amounts = SmallVec<[Amount; 8]>;
 /// Reservation sizes to try, longest first.
-pub(super) type ReservationSizes = SmallVec<[ReservationSize; 3]>;
+pub(super) type ReservationSizes = SmallVec<[ReservationSize; 4]>;
 
 /// The size of a reservation, and how it is enforced.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -95,6 +97,8 @@ pub(super) struct History {
     pub(super) ceiling: u64,
     /// Tokens that the provider generates before it reacts to a disconnect.
     pub(super) tokens_in_flight: u64,
+    /// Tokens that let a response continue while the cluster stalls.
+    pub(super) lead_tokens: u64,
     /// Whether the gateway sees all billed output and can stop it.
     pub(super) is_stoppable: bool,
     /// Whether recent requests have reserved far more of these budgets than they used. Such a request can take the quota
@@ -155,7 +159,12 @@ fn growing(max_length: u64, history: &History, budgets: &Budgets<'_>) -> Reserva
     let [p90, median] = [0, 1].map(|index| {
         history.typical_lengths[index].unwrap_or(DEFAULT_LENGTHS[index]) + history.tokens_in_flight
     });
-    let mut sizes = descending([p90, median], max_length, OutputControl::Growing);
+    let with_lead =
+        longest_affordable(p90..=p90.saturating_add(history.lead_tokens).saturating_add(1), |length| {
+            budgets.fits_share(length, LEAD_SHARE)
+        });
+    let mut sizes = descending([with_lead, p90, median], max_length, OutputControl::Growing);
+    sizes[0].is_generous = sizes[0].length > p90;
     // The last choice takes all that is unspent, including other nodes' leases, but no less than the median. It is tried
     // even if it seems unaffordable, because only the leader's refusal is final.
     let min = history.typical_lengths[1].unwrap_or(0).max(MIN_CAP);
@@ -323,6 +332,7 @@ mod tests {
             has_uniform_lengths: false,
             ceiling: u64::MAX,
             tokens_in_flight: 10,
+            lead_tokens: 0,
             is_stoppable: false,
             has_large_reservations: false,
             has_loose_input: false,
@@ -380,6 +390,15 @@ mod tests {
             let history = Some(History { is_stoppable: true, has_large_reservations: true, ..history(true) });
             let demand = Demand { max_length: 64_000, is_streamed: true, limits: Limited::Output, history };
             assert_eq!(decided(&demand, 0, Some(left)), [expected]);
+        }
+    }
+
+    #[test]
+    fn a_stream_starts_with_the_lead_that_the_budget_can_spare() {
+        for (left, expected) in [(500_000, 3_410), (64_000, 1_000), (6_400, 410)] {
+            let history = Some(History { is_stoppable: true, lead_tokens: 3_000, ..history(true) });
+            let demand = Demand { max_length: 64_000, is_streamed: true, limits: Limited::Output, history };
+            assert_eq!(decided(&demand, 0, Some(left))[0], (expected, Growing));
         }
     }
 

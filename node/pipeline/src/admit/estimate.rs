@@ -10,7 +10,7 @@ use tollgate_api::exchange::{self, Target};
 use tollgate_cluster::wallet::Reservation;
 use tollgate_crds::CompiledBudget;
 use tollgate_ratelimit::journal::Intent;
-use tollgate_ratelimit::response::tokens_in_flight;
+use tollgate_ratelimit::response::{lead_tokens, tokens_in_flight};
 use tollgate_ratelimit::unit::{Amount, Unit};
 use tollgate_upstream::StreamingSupport;
 
@@ -322,6 +322,7 @@ impl<'a> CostEstimate<'a> {
                 usage_stats.model.rate(),
                 usage_stats.model.chunk_tokens() + 1,
             ),
+            lead_tokens: lead_tokens(usage_stats.model.rate()),
             is_stoppable,
             has_large_reservations: self.has_large_reservations(),
             is_alone: self.is_alone(),
@@ -346,11 +347,15 @@ impl<'a> CostEstimate<'a> {
         !self.account.shares.iter().any(|share| share.allotment.is_held() || share.allotment.wanted() > 0)
     }
 
-    /// Whether the gateway will see all billed output as it is generated, and can stop it.
+    /// Whether the gateway will see all billed output as it is generated, can extend its reservation in time, and can stop it.
     fn is_stoppable(&self) -> bool {
         let peek = &self.routed.call.peek;
         let is_visible = self.account.facts.is_stoppable() && !self.prompt.request.has_hidden_output;
-        is_visible && !self.is_full && !peek.background && (peek.stream || self.can_force_stream())
+        is_visible
+            && self.routed.gateway.can_grow_reservations()
+            && !self.is_full
+            && !peek.background
+            && (peek.stream || self.can_force_stream())
     }
 
     fn can_force_stream(&self) -> bool {

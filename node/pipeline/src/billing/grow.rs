@@ -13,6 +13,7 @@ use tollgate_ratelimit::Usage;
 use tollgate_ratelimit::response::{Growth, GrowthAction, StreamProgress};
 use tollgate_ratelimit::time::NodeTime;
 use tollgate_ratelimit::unit::Amount;
+use tollgate_ratelimit::wallet::{RefusalReason, Refused};
 
 use super::active::ActiveReservation;
 use super::bill::{self, Bill};
@@ -48,6 +49,8 @@ pub(crate) struct ReservationGrowth {
     member: Arc<Member>,
     /// The index of the exhausted budget among those that cover the request.
     pub(crate) exhausted_budget: Option<usize>,
+    /// Whether the last extension failed because the cluster did not respond.
+    pub(crate) has_timed_out: bool,
 }
 
 /// A requested extension of the reservation that has not been granted yet.
@@ -91,6 +94,7 @@ impl ReservationGrowth {
             grace: None,
             member,
             exhausted_budget: None,
+            has_timed_out: false,
         }
     }
 
@@ -122,6 +126,18 @@ impl ReservationGrowth {
             !bill::is_enforced(&share.budget)
                 || *needed <= quota::available(&self.member, share, *requested) / self.member.node_count()
         })
+    }
+
+    /// Ends the pending extension, with the new number of reserved tokens or a refusal.
+    fn record_extension(&mut self, result: Result<u64, Refused>, now: NodeTime) {
+        self.pending = None;
+        self.has_timed_out = result.is_err_and(|refused| refused.reason == RefusalReason::Unreachable);
+        match result {
+            Ok(tokens) => return self.growth.grown(tokens),
+            Err(_) if self.has_timed_out => self.growth.timed_out(self.progress, now),
+            Err(_) => self.growth.refused(now),
+        }
+        self.exhausted_budget = result.err().map(|refused| refused.part);
     }
 
     /// Allows reading the output that arrived during the last extension request, because it may complete the response.
@@ -181,19 +197,9 @@ impl ActiveReservation {
             }
             let now = reservation.now();
             if let Some(PendingExtension { target_tokens, amounts, usage, cost_nano_usd }) = &growing.pending
+                && let Poll::Ready(result) = reservation.poll_extend(cx, amounts, (*usage, *cost_nano_usd))
             {
-                match reservation.poll_extend(cx, amounts, (*usage, *cost_nano_usd)) {
-                    Poll::Ready(Ok(())) => {
-                        growing.growth.grown(*target_tokens);
-                        growing.pending = None;
-                    }
-                    Poll::Ready(Err(refused)) => {
-                        growing.growth.refused(now);
-                        growing.exhausted_budget = Some(refused.part);
-                        growing.pending = None;
-                    }
-                    Poll::Pending => {}
-                }
+                growing.record_extension(result.map(|()| *target_tokens), now);
             }
             match growing.growth.poll(growing.progress, now) {
                 GrowthAction::Continue => return Poll::Ready(Funds::Available),

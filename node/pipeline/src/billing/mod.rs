@@ -244,7 +244,11 @@ impl Admission {
         let now = Timestamp(clock::unix_ms());
         let ends = budget.window.span_at(now).map(|span| span.end).filter(|end| *end < Span::ALWAYS.end);
         let refills_in = ends.map(|end| Duration::from_millis(end.0.saturating_sub(now.0)));
-        Some(ExhaustedBudget { budget: Some(resource.clone()), refills_in })
+        Some(ExhaustedBudget {
+            budget: Some(resource.clone()),
+            refills_in,
+            has_timed_out: growing.as_ref()?.has_timed_out,
+        })
     }
 
     /// The budget that set the output cap, if the response reached that cap.
