@@ -80,6 +80,7 @@ mod sdk_types;
 mod searches;
 mod shutdown;
 mod simulator;
+mod slow_disk;
 mod strict_providers;
 mod teams;
 mod telemetry;

@@ -420,7 +420,7 @@ async fn a_request_waits_through_an_election_but_not_for_a_lost_quorum() {
         + &openai("provider", &simulator.address())
         + &route("all", "", &rule("sim", "{name: provider}", ""))
         + budget;
-    let mut cluster = Cluster::with(&manifest, &[tollgate_harness::gateway::DEFAULT_WAITS]).await;
+    let mut cluster = Cluster::start(3, &manifest).await;
     // Each user's first request needs a lease.
     let first_of = |user| TestRequest::chat("sim").header("x-user", user);
     let leader = cluster.leader().await;

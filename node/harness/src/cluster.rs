@@ -118,7 +118,7 @@ impl Cluster {
 
     /// Adds a node with a new data directory.
     pub async fn add(&mut self) {
-        self.data.push(crate::data_folder());
+        self.data.push(tempfile::tempdir().unwrap());
         let node = self.start_node(self.nodes.len()).await;
         self.nodes.push(Some(node));
     }

@@ -30,9 +30,6 @@ pub struct Settings<'a> {
     pub variables: &'a [(&'a str, &'a str)],
 }
 
-/// An entry of `Settings::variables` that keeps the default admission timeouts.
-pub const DEFAULT_WAITS: (&str, &str) = ("TOLLGATE_TEST_DEFAULT_WAITS", "1");
-
 impl Gateway {
     /// Starts a gateway with this manifest.
     pub async fn start(manifest: &str) -> Self {
@@ -53,11 +50,7 @@ impl Gateway {
         if !settings.arguments.contains(&"--access-log") {
             arguments.extend(["--access-log", log.to_str().unwrap()]);
         }
-        // The default wait for a lease is too short for a busy machine. The separate wait for budget that other
-        // requests have reserved keeps its default.
-        if !settings.arguments.contains(&"--admission-wait") && !settings.variables.contains(&DEFAULT_WAITS) {
-            arguments.extend(["--admission-wait", "5000"]);
-        }
+
         if !settings.manifest.is_empty() {
             fs::write(&file, settings.manifest).unwrap();
             arguments.extend(["-f", file.to_str().unwrap()]);

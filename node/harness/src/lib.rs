@@ -41,6 +41,7 @@ pub mod request;
 pub mod schemas;
 pub mod simulator;
 pub mod skip;
+pub mod slow_disk;
 pub mod strict_upstream;
 pub mod stub;
 pub mod tls;
@@ -84,15 +85,4 @@ pub async fn until_within<T>(timeout: Duration, what: &str, mut poll: impl Async
         // Many polls start a program, so a long wait backs off to leave the CPU to other tests.
         tokio::time::sleep((started.elapsed() / 4).clamp(POLL, MAX_POLL)).await;
     }
-}
-
-/// Creates a node's data directory, in memory if there is room. A disk can stall for longer than a node waits for a
-/// lease, especially right after a build.
-fn data_folder() -> tempfile::TempDir {
-    const MEMORY: &str = "/dev/shm";
-    const MIN_FREE_BYTES: u64 = 1 << 30;
-    let has_room =
-        rustix::fs::statvfs(MEMORY).is_ok_and(|stats| stats.f_bavail * stats.f_frsize >= MIN_FREE_BYTES);
-    let in_memory = has_room.then(|| tempfile::tempdir_in(MEMORY).ok()).flatten();
-    in_memory.unwrap_or_else(|| tempfile::tempdir().unwrap())
 }

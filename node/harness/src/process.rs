@@ -63,7 +63,7 @@ impl Process {
         if arguments.first() == Some(&"run") && !arguments.contains(&"--cluster") {
             command.args(["--cluster", "127.0.0.1:0"]);
         }
-        let data = crate::data_folder();
+        let data = tempfile::tempdir().unwrap();
         let mut child = command
             .env("TOLLGATE_DATA", data.path())
             .envs(variables.iter().copied())

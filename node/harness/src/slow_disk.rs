@@ -1,0 +1,40 @@
+//! Makes the flushes of running nodes slow, with a preloaded library. Needs the C compiler that Rust links with.
+
+use std::fs;
+use std::process::Command;
+use std::time::Duration;
+
+use tempfile::TempDir;
+
+use super::Gateway;
+
+/// The disks of the nodes that are started with [`SlowDisks::variables`].
+pub struct SlowDisks {
+    folder: TempDir,
+    library: String,
+}
+
+impl SlowDisks {
+    /// Compiles the library.
+    pub fn build() -> Self {
+        let folder = tempfile::tempdir().unwrap();
+        let [source, library] = ["slow_disk.c", "slow_disk.so"].map(|name| folder.path().join(name));
+        fs::write(&source, include_str!("slow_disk.c")).unwrap();
+        let flags = ["-Wall", "-Wextra", "-Werror", "-shared", "-fPIC", "-o"];
+        assert!(Command::new("cc").args(flags).args([&library, &source]).status().unwrap().success());
+        Self { library: library.to_str().unwrap().to_owned(), folder }
+    }
+
+    /// The environment of a node whose disk can be slowed.
+    pub fn variables(&self) -> [(&str, &str); 2] {
+        [("LD_PRELOAD", &self.library), ("DELAY_FOLDER", self.folder.path().to_str().unwrap())]
+    }
+
+    /// Sets how much longer each flush of the node takes, including those that are running.
+    pub fn delay(&self, node: &Gateway, delay: Duration) {
+        let (draft, path) =
+            (self.folder.path().join("draft"), self.folder.path().join(node.process.id().to_string()));
+        fs::write(&draft, delay.as_millis().to_string()).unwrap();
+        fs::rename(draft, path).unwrap();
+    }
+}

@@ -1,0 +1,153 @@
+//! Nodes with default settings whose disks are slow or stall.
+
+use std::time::Duration;
+
+use futures_util::future::join_all;
+use tokio::time::sleep;
+
+use tollgate_harness::cluster::Cluster;
+use tollgate_harness::manifest::{GATEWAY, openai, route, rule};
+use tollgate_harness::slow_disk::SlowDisks;
+use tollgate_harness::{Gateway, Simulator, TestRequest, TestResponse, until};
+
+/// It has no hidden reasoning and stops on disconnect, so its reservations grow.
+const MODEL: &str = "gpt-4.1";
+const STALLED: Duration = Duration::from_hours(1);
+
+/// Three nodes with one budget of output tokens for each value of `x-user`.
+async fn start(simulator: &Simulator, limit: u64) -> (Cluster, SlowDisks) {
+    let manifest = GATEWAY.to_owned()
+        + &openai("openai", &simulator.address())
+        + &route("all", "", &rule(MODEL, "{name: openai}", ""))
+        + &format!(
+            "---\nkind: Budget\nmetadata: {{name: each}}\n\
+             spec: {{per: ['header:x-user'], unit: outputTokens, limit: {limit}, window: {{lifetime: true}}}}\n"
+        );
+    let disks = SlowDisks::build();
+    let cluster = Cluster::with(&manifest, &disks.variables()).await;
+    for node in cluster.running() {
+        let request = chat("first").streamed().simulate("tokens=1");
+        until("the budget", async || (node.send(&request).await.status == 200).then_some(())).await;
+    }
+    (cluster, disks)
+}
+
+fn chat(user: &str) -> TestRequest {
+    TestRequest::chat(MODEL).header("x-user", user)
+}
+
+/// Sends the first requests of 30 users, ten a second. Each needs a lease.
+async fn first_requests(nodes: &[&Gateway]) -> Vec<TestResponse> {
+    let send = async |(number, node): (u32, &&Gateway)| {
+        sleep(Duration::from_millis(100) * number).await;
+        node.send(&chat(&format!("user-{number}")).simulate("tokens=1")).await
+    };
+    join_all((0..30).zip(nodes.iter().cycle()).map(send)).await
+}
+
+async fn output_tokens(simulator: &Simulator) -> u64 {
+    simulator.total().await["output_tokens"].as_u64().unwrap()
+}
+
+#[tokio::test]
+async fn new_users_are_served_when_all_disks_are_slow() {
+    let simulator = Simulator::start(&[]).await;
+    let (cluster, disks) = start(&simulator, 10_000_000).await;
+    cluster.running().for_each(|node| disks.delay(node, Duration::from_millis(200)));
+    for response in first_requests(&cluster.running().collect::<Vec<_>>()).await {
+        response.expect(200);
+    }
+}
+
+#[tokio::test]
+async fn a_follower_with_a_slow_disk_serves_its_clients() {
+    let simulator = Simulator::start(&[]).await;
+    let (cluster, disks) = start(&simulator, 10_000_000).await;
+    let follower = cluster.nodes[(cluster.leader().await + 1) % 3].as_ref().unwrap();
+    disks.delay(follower, Duration::from_secs(1));
+    for response in first_requests(&[follower]).await {
+        response.expect(200);
+    }
+}
+
+#[tokio::test]
+async fn a_node_whose_disk_stalls_spends_its_leases_and_is_not_ready() {
+    let simulator = Simulator::start(&[]).await;
+    let (mut cluster, disks) = start(&simulator, 10_000_000).await;
+    let index = (cluster.leader().await + 1) % 3;
+    let (node, request) = (cluster.nodes[index].as_ref().unwrap(), chat("busy").simulate("tokens=1"));
+    node.send(&request).await.expect(200);
+    disks.delay(node, STALLED);
+    let mut served = 4;
+    let probe = until("the readiness probe to fail", async || {
+        node.send(&request).await.expect(200);
+        served += 1;
+        Some(node.admin.send(&TestRequest::get("/readyz")).await).filter(|probe| probe.status == 503)
+    })
+    .await;
+    assert!(probe.text().contains("the disk is too slow"), "{probe:?}");
+
+    // Nothing was flushed, but every record was written before its response ended.
+    cluster.kill(index);
+    cluster.restart(index).await;
+    let row = cluster.nodes[index].as_ref().unwrap().ledger_row(MODEL, served).await;
+    assert_eq!((row["requests"].as_u64(), row["usage"]["output"].as_u64()), (Some(served), Some(served)));
+}
+
+/// Streams at 1,000 tokens a second, and stalls all disks at its start. Returns the response and the provider's total.
+async fn stream_through_a_stall(limit: u64, tokens: u64, stall: Duration) -> (TestResponse, u64) {
+    let simulator = Simulator::start(&["--rate", "1000", "--chunk-tokens", "4"]).await;
+    let (cluster, disks) = start(&simulator, limit).await;
+    let node = cluster.running().next().unwrap();
+    // The node learns the model's output rate.
+    for _ in 0..3 {
+        node.send(&chat("other").streamed().simulate("tokens=300")).await.expect(200);
+    }
+    let before = simulator.total().await["requests"].clone();
+    let (earlier, request) =
+        (output_tokens(&simulator).await, chat("a").streamed().simulate(&format!("tokens={tokens}")));
+    let stall = async {
+        until("the request to arrive", async || {
+            (simulator.total().await["requests"] != before).then_some(())
+        })
+        .await;
+        cluster.running().for_each(|node| disks.delay(node, STALLED));
+        sleep(stall).await;
+        cluster.running().for_each(|node| disks.delay(node, Duration::ZERO));
+    };
+    let (response, ()) = tokio::join!(node.send(&request), stall);
+    (response.expect(200), output_tokens(&simulator).await - earlier)
+}
+
+#[tokio::test]
+async fn a_stream_with_budget_left_outlasts_a_stall() {
+    let (response, generated) = stream_through_a_stall(200_000, 12_000, Duration::from_millis(1_500)).await;
+    assert!(response.text().contains(r#""finish_reason":"stop""#));
+    assert_eq!(generated, 12_000);
+}
+
+#[tokio::test]
+async fn a_stream_that_a_long_stall_truncates_names_the_cluster() {
+    let (response, generated) = stream_through_a_stall(20_000, 15_000, Duration::from_secs(6)).await;
+    assert!(
+        response.text().contains("the cluster did not renew the lease for Budget default/each"),
+        "{generated}"
+    );
+}
+
+#[tokio::test]
+async fn a_slow_cluster_keeps_a_fast_provider_within_the_limit() {
+    const LIMIT: u64 = 2_000;
+    let simulator = Simulator::start(&["--rate", "1000", "--chunk-tokens", "4", "--tokens", "20000"]).await;
+    let (cluster, disks) = start(&simulator, LIMIT).await;
+    let node = cluster.running().next().unwrap();
+    for _ in 0..3 {
+        node.send(&chat("other").streamed().simulate("tokens=300")).await.expect(200);
+    }
+    cluster.running().for_each(|node| disks.delay(node, Duration::from_millis(300)));
+    first_requests(&[node]).await;
+    let (earlier, request) = (output_tokens(&simulator).await, chat("a").streamed());
+    until("the budget to be used up", async || (node.send(&request).await.status == 429).then_some(())).await;
+    let generated = output_tokens(&simulator).await - earlier;
+    assert!((LIMIT * 9 / 10..=LIMIT).contains(&generated), "{generated} of {LIMIT}");
+}
