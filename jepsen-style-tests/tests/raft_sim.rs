@@ -1,7 +1,9 @@
 //! Runs the Raft simulator in CI. The real Raft, log, state machine and snapshots must satisfy every property over many
 //! seeds, and each planted fault must be detected within a few seeds.
 
+use openraft::alias::AsyncRuntimeOf;
 use tollgate_jepsen::raft_sim::campaign::Campaign;
+use tollgate_jepsen::raft_sim::types::SimTypes;
 use tollgate_jepsen::raft_sim::{ALL, RaftFault, distance, run};
 
 const SEEDS: u64 = 300;
@@ -20,6 +22,11 @@ fn three_hundred_seeds_satisfy_every_property() {
     assert!(frequent.iter().all(|count| *count > 2 * SEEDS), "too few events: {stats:?}");
     let rare = [stats.installed, stats.replaced, stats.expired];
     assert!(rare.iter().all(|count| *count > SEEDS / 4), "too few events: {stats:?}");
+}
+
+#[test]
+fn the_runtime_passes_the_test_suite_of_openraft() {
+    openraft_rt::testing::Suite::<AsyncRuntimeOf<SimTypes>>::test_all();
 }
 
 #[test]

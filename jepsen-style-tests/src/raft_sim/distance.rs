@@ -3,10 +3,10 @@
 
 use openraft::AsyncRuntime;
 use openraft::async_runtime::WatchReceiver;
-use openraft_rt_sim::SimRuntime;
 
 use super::machine::crash;
 use super::operator::bootstrap;
+use super::runtime::SimRuntime;
 use super::world::{World, sleep};
 
 const POLL_INTERVAL_MS: u64 = 10;

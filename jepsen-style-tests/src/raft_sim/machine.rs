@@ -5,7 +5,6 @@ use std::io;
 use std::sync::Arc;
 
 use openraft::{AsyncRuntime, Config, SnapshotPolicy};
-use openraft_rt_sim::SimRuntime;
 use tollgate_cluster::engine::writer::{self, Log, Writer};
 use tollgate_cluster::raft::abstention::Abstention;
 use tollgate_cluster::raft::log_store::LogStore;
@@ -16,6 +15,7 @@ use tollgate_cluster::snapshots::SnapshotStore;
 use super::RaftFault;
 use super::network::NetworkEndpoint;
 use super::observer::ObservedStateMachine;
+use super::runtime::SimRuntime;
 use super::types::{SimRaft, SimTypes};
 use super::world::{Machine, RunningNode, World, sleep, with_timeout};
 use crate::properties::Violation;

@@ -27,6 +27,7 @@ mod nemesis;
 mod network;
 mod observer;
 mod operator;
+mod runtime;
 mod spender;
 pub mod types;
 mod world;
@@ -34,9 +35,9 @@ mod world;
 use std::panic::{AssertUnwindSafe, catch_unwind};
 
 use openraft::AsyncRuntime;
-use openraft_rt_sim::SimRuntime;
 use tollgate_ratelimit::fault::PlantedFault;
 
+use self::runtime::SimRuntime;
 use self::world::World;
 use crate::properties::Violation;
 

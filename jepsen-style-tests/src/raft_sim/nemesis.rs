@@ -2,10 +2,10 @@
 //! faults never exceed what the cluster must survive without losing data, but they may stop its progress.
 
 use openraft::AsyncRuntime;
-use openraft_rt_sim::{SimJoinHandle, SimRuntime};
 
 use super::machine::{crash, provision, start};
 use super::operator::replace;
+use super::runtime::{SimJoinHandle, SimRuntime};
 use super::world::{World, sleep};
 use super::{RaftFault, health};
 

@@ -11,8 +11,8 @@ use openraft::alias::VoteOf;
 use openraft::errors::{NetworkError, RPCError, ReplicationClosed, StreamingError, Unreachable};
 use openraft::network::RPCOption;
 use openraft::raft::{
-    AppendEntriesRequest, AppendEntriesResponse, SnapshotResponse, TransferLeaderRequest,
-    TransferLeaderResponse, VoteRequest, VoteResponse,
+    AppendEntriesRequest, AppendResult, SnapshotResponse, TransferLeaderRequest, TransferLeaderResponse,
+    VoteRequest, VoteResponse,
 };
 use openraft::storage::Snapshot;
 use openraft::{OptionalSend, RaftNetworkFactory, RaftNetworkV2};
@@ -97,7 +97,7 @@ impl RaftNetworkV2<SimTypes> for Link {
         &mut self,
         rpc: AppendEntriesRequest<SimTypes>,
         option: RPCOption,
-    ) -> Result<AppendEntriesResponse<SimTypes>, CallError> {
+    ) -> Result<AppendResult<SimTypes>, CallError> {
         // TCP would have retransmitted a lost message by this time.
         let timeout = option.soft_ttl().min(self.endpoint.world.round_trip() + Duration::from_millis(75));
         self.call(timeout, |to| async move { to.raft.append_entries(rpc).await }).await

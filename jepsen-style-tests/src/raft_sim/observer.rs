@@ -17,7 +17,7 @@ use super::types::SimTypes;
 use super::world::World;
 use crate::properties::Violation;
 
-type Payload = EntryPayload<Proposal, u64, Member>;
+type Payload = EntryPayload<Proposal, openraft::Membership<u64, Member>>;
 
 /// States are compared after each entry whose index is a multiple of this.
 const COMPARE_INTERVAL: u64 = 8;

@@ -1,11 +1,11 @@
 //! The openraft type configuration with simulated time. Everything else matches a real node.
 
 use openraft::impls::leader_id_std::LeaderId;
-use openraft_rt_sim::SimRuntime;
 use tollgate_cluster::raft::types::Member;
 use tollgate_cluster::state::{Applied, Proposal};
 
 use super::observer::ObservedStateMachine;
+use super::runtime::SimRuntime;
 
 openraft::declare_raft_types!(
     /// Like [`Types`](tollgate_cluster::raft::types::Types), but on simulated time.

@@ -7,7 +7,6 @@ use std::time::Duration;
 
 use openraft::AsyncRuntime;
 use openraft::async_runtime::Instant;
-use openraft_rt_sim::{SimInstant, SimRuntime};
 use tollgate_cluster::engine::memory::MemoryDisk;
 use tollgate_cluster::raft::replica::Replica;
 use tollgate_cluster::snapshots::SnapshotStore;
@@ -16,6 +15,7 @@ use tollgate_ratelimit::time::Timestamp;
 use super::folder::MemoryFolder;
 use super::ground_truth::GroundTruth;
 use super::observer::Observer;
+use super::runtime::{SimInstant, SimRuntime};
 use super::types::SimRaft;
 use super::{RaftFault, RunStats};
 use crate::properties::Violation;

@@ -20,7 +20,7 @@ use super::route::Call;
 
 /// How long a consistent read or a write waits for the leader.
 pub(super) const LEADER_TIMEOUT: Duration = Duration::from_secs(5);
-/// How long a request waits for a promotion, which takes two log entries.
+/// How long a request waits for a promotion, which takes up to two log entries.
 const PROMOTION_TIMEOUT: Duration = Duration::from_secs(5);
 /// A large snapshot takes seconds to write.
 const SNAPSHOT_TIMEOUT: Duration = Duration::from_mins(1);

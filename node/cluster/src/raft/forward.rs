@@ -135,8 +135,9 @@ impl Forward {
         let mut search = self.start_search(RetryMode::Always, within);
         let position =
             self.call_leader(&mut search, Method::ReadIndex, pack(&()), || read_index(&self.raft)).await?;
-        // `None` (nothing applied) is only the initial value: the linearizer waits for the actual applied index.
-        let linearizer = Linearizer::new(self.peers.local_id(), position, None);
+        // The linearizer waits for the greater of the leader's blank entry and its commit, and `position` is that
+        // already. The last `None` (nothing applied) is only the initial value.
+        let linearizer = Linearizer::new(self.peers.local_id(), *position.log_id(), None, None);
         let ready = linearizer.try_await_ready(&self.raft, Some(search.remaining())).await;
         match ready.map_err(Refusal::failed)? {
             Ok(_state) => Ok(()),
@@ -346,7 +347,7 @@ fn with_leader_time(mut proposal: Proposal) -> Proposal {
 
 async fn read_index(raft: &Raft<Types, StateMachine>) -> Result<ReadLogId<Types>, Refusal> {
     match raft.get_read_linearizer(ReadPolicy::ReadIndex).await {
-        Ok(linearizer) => Ok(*linearizer.read_log_id()),
+        Ok(linearizer) => Ok(linearizer.read_log_id()),
         Err(RaftError::APIError(LinearizableReadError::ForwardToLeader(to))) => Err(not_leader(to)),
         Err(RaftError::APIError(LinearizableReadError::QuorumNotEnough(error))) => {
             Err(Refusal::NoQuorum { reason: error.to_string() })

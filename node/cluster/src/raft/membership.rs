@@ -103,11 +103,7 @@ pub async fn force_single_voter<M: RaftStateMachine<Types>>(
         leader_commit: None,
     };
     let response = raft.append_entries(request).await.map_err(|error| error.to_string())?;
-    if response.is_success() {
-        Ok(())
-    } else {
-        Err(format!("the Raft log rejected the membership entry: {response}"))
-    }
+    response.map(drop).map_err(|error| format!("the Raft log rejected the membership entry: {error}"))
 }
 
 fn revision(position: LogPosition) -> Revision {

@@ -40,19 +40,19 @@ fn position(index: u64) -> LogPosition {
     LogPosition::new(Committed { term: 3 }, index)
 }
 
-fn bootstrap_entry(cluster: u8) -> EntryPayload<Proposal, u64, Member> {
+fn bootstrap_entry(cluster: u8) -> EntryPayload<Proposal, Membership<u64, Member>> {
     let (first, secrets) = (member("n1"), Secrets::default());
     let founding = Bootstrap { cluster: [cluster; 16], format: FORMAT, first, voters: 1, secrets };
     EntryPayload::Normal(Proposal::Bootstrap(Box::new(founding)))
 }
 
-fn registration(request: u8) -> EntryPayload<Proposal, u64, Member> {
+fn registration(request: u8) -> EntryPayload<Proposal, Membership<u64, Member>> {
     let registration = Registration { request: [request; 16], member: member("n2") };
     EntryPayload::Normal(Proposal::Register(Box::new(registration)))
 }
 
 impl Node {
-    async fn apply(&mut self, index: u64, payload: EntryPayload<Proposal, u64, Member>) {
+    async fn apply(&mut self, index: u64, payload: EntryPayload<Proposal, Membership<u64, Member>>) {
         let entry = LogEntry { log_id: position(index), payload };
         let entries = futures_util::stream::iter([Ok((entry, None))]);
         RaftStateMachine::<Types>::apply(&mut self.machine, entries).await.expect("known");

@@ -2,7 +2,7 @@
 
 use openraft::alias::{EntryOf, LogIdOf, SnapshotMetaOf, SnapshotOf, StoredMembershipOf};
 use openraft::impls::leader_id_std::LeaderId;
-use openraft::{EntryPayload, RaftTypeConfig};
+use openraft::{ChangeMembers, EntryPayload, Membership, RaftTypeConfig};
 
 use crate::snapshots::SnapshotFile;
 pub use crate::state::nodes::Member;
@@ -28,7 +28,9 @@ pub trait RaftTypes:
         Node = Member,
         Term = u64,
         LeaderId = LeaderId<u64, u64>,
-        Payload = EntryPayload<Proposal, u64, Member>,
+        Membership = Membership<u64, Member>,
+        MembershipEdit = ChangeMembers<u64, Member>,
+        Payload = EntryPayload<Proposal, Membership<u64, Member>>,
         Entry = LogEntry,
     >
 {
@@ -42,7 +44,9 @@ impl<C> RaftTypes for C where
             Node = Member,
             Term = u64,
             LeaderId = LeaderId<u64, u64>,
-            Payload = EntryPayload<Proposal, u64, Member>,
+            Membership = Membership<u64, Member>,
+            MembershipEdit = ChangeMembers<u64, Member>,
+            Payload = EntryPayload<Proposal, Membership<u64, Member>>,
             Entry = LogEntry,
         >
 {

@@ -7,7 +7,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use futures_util::{FutureExt, Stream, StreamExt, stream};
 use openraft::base::BoxStream;
-use openraft::raft::{AppendEntriesRequest, StreamAppendResult};
+use openraft::raft::{AppendEntriesRequest, AppendResult, StreamAppendResult};
 use openraft::{OptionalSend, RPCTypes};
 use tokio::time::timeout;
 
@@ -28,7 +28,7 @@ pub(super) fn stream<S>(
     client: &RaftClient,
     mut input: S,
     heartbeat: Duration,
-) -> BoxStream<'_, RpcResult<StreamAppendResult<Types>>>
+) -> BoxStream<'_, RpcResult<AppendResult<Types>>>
 where
     S: Stream<Item = AppendEntriesRequest<Types>> + OptionalSend + Unpin + 'static,
 {
@@ -69,7 +69,7 @@ fn with_response_timeout<'s>(
     client: &'s RaftClient,
     responses: stream::BoxStream<'static, Result<Bytes, CallError>>,
     progress: Progress,
-) -> BoxStream<'s, RpcResult<StreamAppendResult<Types>>> {
+) -> BoxStream<'s, RpcResult<AppendResult<Types>>> {
     Box::pin(stream::unfold(Some((responses, progress)), move |open| async move {
         let (mut responses, mut progress) = open?;
         let error = loop {
@@ -78,8 +78,10 @@ fn with_response_timeout<'s>(
                 Ok(None) => return None,
                 Ok(Some(Ok(response))) => {
                     progress.received += 1;
-                    match unpack(&response) {
-                        Ok(result) => return Some((Ok(result), Some((responses, progress)))),
+                    match unpack::<StreamAppendResult<Types>>(&response) {
+                        Ok(result) => {
+                            return Some((Ok(result.map_err(Into::into)), Some((responses, progress))));
+                        }
                         Err(error) => break CallError::broken(error),
                     }
                 }

@@ -12,6 +12,7 @@ mod fetch;
 mod offer;
 mod serve;
 mod snapshot;
+mod wire;
 
 use std::time::Duration;
 
@@ -22,14 +23,15 @@ use openraft::base::{BoxFuture, BoxStream};
 use openraft::error::{NetworkError, RPCError, ReplicationClosed, StreamingError, Timeout, Unreachable};
 use openraft::network::{Backoff, RPCOption, stream_append_sequential};
 use openraft::raft::{
-    AppendEntriesRequest, AppendEntriesResponse, SnapshotResponse, StreamAppendResult, TransferLeaderRequest,
-    TransferLeaderResponse, VoteRequest, VoteResponse,
+    AppendEntriesRequest, AppendResult, SnapshotResponse, TransferLeaderRequest, TransferLeaderResponse,
+    VoteRequest, VoteResponse,
 };
 use openraft::{OptionalSend, RPCTypes, RaftNetworkFactory, RaftNetworkV2};
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 
 pub use self::serve::{HandlerContext, serve};
+use self::wire::{WireAppendResponse, WireVoteRequest};
 use super::types::{Member, Types};
 use crate::snapshots::SnapshotFile;
 use crate::transport::envelope::{pack, unpack};
@@ -136,16 +138,19 @@ impl RaftNetworkV2<Types> for RaftClient {
         &mut self,
         rpc: AppendEntriesRequest<Types>,
         option: RPCOption,
-    ) -> RpcResult<AppendEntriesResponse<Types>> {
+    ) -> RpcResult<AppendResult<Types>> {
         let rpc_id = RpcId { method: Method::AppendOnce, kind: RPCTypes::AppendEntries };
-        self.call(&self.target, rpc_id, pack(&rpc), option.soft_ttl()).await
+        let response: WireAppendResponse =
+            self.call(&self.target, rpc_id, pack(&rpc), option.soft_ttl()).await?;
+        let result = response.into_result(rpc.prev_log_id, rpc.last_log_id());
+        result.map_err(|error| NetworkError::from_string(error).into())
     }
 
     fn stream_append<S>(
         &mut self,
         input: S,
         option: RPCOption,
-    ) -> BoxFuture<'_, RpcResult<BoxStream<'_, RpcResult<StreamAppendResult<Types>>>>>
+    ) -> BoxFuture<'_, RpcResult<BoxStream<'_, RpcResult<AppendResult<Types>>>>>
     where
         S: Stream<Item = AppendEntriesRequest<Types>> + OptionalSend + Unpin + 'static,
     {
@@ -160,7 +165,8 @@ impl RaftNetworkV2<Types> for RaftClient {
     }
 
     async fn vote(&mut self, rpc: VoteRequest<Types>, option: RPCOption) -> RpcResult<VoteResponse<Types>> {
-        self.call_urgent(RpcId { method: Method::Vote, kind: RPCTypes::Vote }, &rpc, option).await
+        let rpc_id = RpcId { method: Method::Vote, kind: RPCTypes::Vote };
+        self.call_urgent(rpc_id, &WireVoteRequest::from(rpc), option).await
     }
 
     async fn pre_vote(
@@ -168,7 +174,8 @@ impl RaftNetworkV2<Types> for RaftClient {
         rpc: VoteRequest<Types>,
         option: RPCOption,
     ) -> RpcResult<VoteResponse<Types>> {
-        self.call_urgent(RpcId { method: Method::PreVote, kind: RPCTypes::Vote }, &rpc, option).await
+        let rpc_id = RpcId { method: Method::PreVote, kind: RPCTypes::PreVote };
+        self.call_urgent(rpc_id, &WireVoteRequest::from(rpc), option).await
     }
 
     async fn full_snapshot(

@@ -4,8 +4,10 @@ use bytes::Bytes;
 use futures_util::{StreamExt, future, stream};
 use openraft::Raft;
 use openraft::alias::{SnapshotOf, VoteOf};
-use openraft::raft::{AppendEntriesRequest, TransferLeaderRequest, VoteRequest};
+use openraft::async_runtime::WatchReceiver as _;
+use openraft::raft::{AppendEntriesRequest, StreamAppendError, TransferLeaderRequest};
 
+use super::wire::{WireAppendResponse, WireVoteRequest};
 use super::{fetch, offer, snapshot};
 use crate::raft::abstention::Abstention;
 use crate::raft::state_machine::StateMachine;
@@ -49,7 +51,8 @@ pub fn serve(handlers: &mut Handlers, context: &HandlerContext) {
 fn serve_entries(handlers: &mut Handlers, raft: &Raft<Types, StateMachine>) {
     handlers.unary_with(Method::AppendOnce, raft.clone(), |raft, caller, message| async move {
         let request = decode_append(caller, &message)?;
-        Ok(pack(&raft.append_entries(request).await.map_err(Refusal::failed)?))
+        let result = raft.append_entries(request).await.map_err(Refusal::failed)?;
+        Ok(pack(&WireAppendResponse::from(result)))
     });
     handlers.streaming_with(Method::Append, raft.clone(), |raft, caller, messages| async move {
         let requests = messages.map(move |message| decode_append(caller, &message?));
@@ -61,7 +64,9 @@ fn serve_entries(handlers: &mut Handlers, raft: &Raft<Types, StateMachine>) {
             future::ready(request.is_ok())
         });
         let responses = raft.stream_append(requests.filter_map(|request| future::ready(request.ok())));
-        let responses = responses.map(|response| Ok(pack(&response.map_err(Refusal::failed)?)));
+        // `StreamAppendError` has no conflict hint, which older releases could not decode.
+        let responses = responses
+            .map(|response| Ok(pack(&response.map_err(Refusal::failed)?.map_err(StreamAppendError::from))));
         Ok(Box::pin(responses) as Messages)
     });
 }
@@ -73,7 +78,8 @@ fn serve_votes(handlers: &mut Handlers, context: &HandlerContext) {
             if abstention.missing_entries(raft).is_some() {
                 return Err(Refusal::busy("this node lost log entries and cannot vote yet"));
             }
-            let request = decode_vote(caller, &message)?;
+            let own_vote = raft.metrics().borrow_watched().vote;
+            let request = decode_vote(caller, &message)?.into_request(own_vote);
             let response =
                 if method == Method::Vote { raft.vote(request).await } else { raft.pre_vote(request).await };
             Ok(pack(&response.map_err(Refusal::failed)?))
@@ -92,8 +98,8 @@ fn decode_append(caller: Caller, message: &Bytes) -> Result<AppendEntriesRequest
     Ok(request)
 }
 
-fn decode_vote(caller: Caller, message: &Bytes) -> Result<VoteRequest<Types>, Refusal> {
-    let request: VoteRequest<Types> = unpack(message)?;
+fn decode_vote(caller: Caller, message: &Bytes) -> Result<WireVoteRequest, Refusal> {
+    let request: WireVoteRequest = unpack(message)?;
     check_sender(caller, &request.vote)?;
     Ok(request)
 }
@@ -110,6 +116,7 @@ pub(super) fn check_sender(caller: Caller, vote: &VoteOf<Types>) -> Result<(), R
 #[cfg(test)]
 mod tests {
     use openraft::Vote;
+    use openraft::raft::VoteRequest;
 
     use super::*;
 
@@ -123,7 +130,7 @@ mod tests {
             leader_commit: None,
         };
         let (entries_of_two, candidate_two) =
-            (pack(&entries_of_two), pack(&VoteRequest::<Types>::new(vote, None)));
+            (pack(&entries_of_two), pack(&WireVoteRequest::from(VoteRequest::new(vote, None))));
         for (node, expected) in
             [(2, None), (3, Some(Refusal::IdentityMismatch { certificate: 3, claimed: 2 }))]
         {

@@ -1,0 +1,134 @@
+//! A single-threaded executor. When no task is ready, the clock jumps to the next timer.
+//!
+//! Tasks run in rounds, and within a round in the order in which they were spawned. The order in which they were woken
+//! has no effect, because Tokio's watch channel randomizes it.
+
+use std::cell::RefCell;
+use std::collections::{BTreeMap, BTreeSet};
+use std::mem::take;
+use std::pin::pin;
+use std::sync::{Arc, Mutex, PoisonError};
+use std::task::{Context, Poll, Wake, Waker};
+use std::time::Duration;
+
+use futures_util::future::BoxFuture;
+use rand::SeedableRng as _;
+use rand::rngs::SmallRng;
+
+/// The task id of the future that `run` awaits.
+const MAIN: u64 = 0;
+
+thread_local! {
+    static STATE: RefCell<State> = RefCell::new(State::new(0));
+}
+
+/// The state of the run on this thread.
+pub(super) struct State {
+    /// Simulated time since the start of the run.
+    pub(super) elapsed: Duration,
+    /// By the value of `elapsed` at which they fire, and by id.
+    pub(super) timers: BTreeMap<(Duration, u64), Waker>,
+    pub(super) rng: SmallRng,
+    tasks: BTreeMap<u64, (BoxFuture<'static, ()>, Waker)>,
+    ready: Ready,
+    last_id: u64,
+}
+
+/// The ids of the tasks for the next round.
+type Ready = Arc<Mutex<BTreeSet<u64>>>;
+
+struct TaskWaker {
+    id: u64,
+    ready: Ready,
+}
+
+/// Drops the remaining tasks when a run returns or panics.
+struct Cleanup;
+
+/// Runs `future` and the tasks that it spawns, until `future` completes. Panics on a deadlock.
+pub(super) fn run<T>(seed: u64, future: impl Future<Output = T>) -> T {
+    drop(STATE.replace(State::new(seed)));
+    let _cleanup = Cleanup;
+    let (mut future, waker) = (pin!(future), with(|state| state.schedule(MAIN)));
+    loop {
+        let round = with(|state| take(&mut *state.ready.lock().unwrap_or_else(PoisonError::into_inner)));
+        if round.is_empty() {
+            with(State::advance).into_iter().for_each(Waker::wake);
+        }
+        for id in round {
+            if id != MAIN {
+                poll_task(id);
+            } else if let Poll::Ready(output) = future.as_mut().poll(&mut Context::from_waker(&waker)) {
+                return output;
+            }
+        }
+    }
+}
+
+pub(super) fn spawn(future: impl Future<Output = ()> + Send + 'static) {
+    with(|state| {
+        let id = state.next_id();
+        let waker = state.schedule(id);
+        state.tasks.insert(id, (Box::pin(future), waker));
+    });
+}
+
+/// `change` must not poll or drop a future, because those use the state too.
+pub(super) fn with<T>(change: impl FnOnce(&mut State) -> T) -> T {
+    STATE.with_borrow_mut(change)
+}
+
+fn poll_task(id: u64) {
+    // A waker can outlive its task.
+    let Some((mut future, waker)) = with(|state| state.tasks.remove(&id)) else { return };
+    if future.as_mut().poll(&mut Context::from_waker(&waker)).is_pending() {
+        with(|state| state.tasks.insert(id, (future, waker)));
+    }
+}
+
+impl State {
+    fn new(seed: u64) -> Self {
+        Self {
+            elapsed: Duration::ZERO,
+            timers: BTreeMap::new(),
+            rng: SmallRng::seed_from_u64(seed),
+            tasks: BTreeMap::new(),
+            ready: Ready::default(),
+            last_id: MAIN,
+        }
+    }
+
+    /// A new id for a task or a timer.
+    pub(super) const fn next_id(&mut self) -> u64 {
+        self.last_id += 1;
+        self.last_id
+    }
+
+    /// Adds a new task to the next round, and returns its waker.
+    fn schedule(&self, id: u64) -> Waker {
+        let waker = Waker::from(Arc::new(TaskWaker { id, ready: Arc::clone(&self.ready) }));
+        waker.wake_by_ref();
+        waker
+    }
+
+    /// Moves the clock to the next timer, and removes all timers of that moment.
+    fn advance(&mut self) -> Vec<Waker> {
+        self.elapsed = self.timers.keys().next().expect("deadlock: no task is ready and no timer is set").0;
+        self.timers.extract_if(..=(self.elapsed, u64::MAX), |_, _| true).map(|(_, waker)| waker).collect()
+    }
+}
+
+impl Wake for TaskWaker {
+    fn wake(self: Arc<Self>) {
+        self.ready.lock().unwrap_or_else(PoisonError::into_inner).insert(self.id);
+    }
+}
+
+impl Drop for Cleanup {
+    fn drop(&mut self) {
+        // A destructor may spawn another task.
+        while let Some(task) = with(|state| state.tasks.pop_first()) {
+            drop(task);
+        }
+    }
+}
