@@ -9,7 +9,7 @@ pub(super) fn choice<T: Copy + Default>(
     values: &[(&str, T)],
     problems: &mut Vec<Problem>,
 ) -> T {
-    let Some(given) = loaded.metadata.annotations.get(annotation) else { return T::default() };
+    let Some(given) = loaded.metadata().annotations.get(annotation) else { return T::default() };
     let known = values.iter().find(|(name, _)| name.eq_ignore_ascii_case(given.trim()));
     let (_, value) = known.unwrap_or_else(|| {
         let names: Vec<&str> = values.iter().map(|(name, _)| *name).collect();

@@ -121,7 +121,7 @@ fn prepare_one<'a>(
     if let Err(expected) = &upstream {
         problems.push(loaded.problem("spec.backendRef", excerpt(&backend_ref.name), expected.clone()));
     }
-    let auth = match (&loaded.inline.api_key, auth) {
+    let auth = match (&loaded.inline().api_key, auth) {
         (Some(_), Some(_)) => {
             let expected = "either apiKey or a BackendSecurityPolicy, not both (the backend is disabled)";
             problems.push(loaded.problem("spec.apiKey", "", expected));
@@ -209,7 +209,7 @@ impl<'a> PreparedBackend<'a> {
     ) -> Self {
         upstream.localities.resize_with(upstream.endpoints.len(), Default::default);
         for locality in &mut upstream.localities {
-            *locality = std::mem::take(locality).or_from_labels(&loaded.metadata.labels);
+            *locality = std::mem::take(locality).or_from_labels(&loaded.metadata().labels);
         }
         let fallback = upstream.fallback;
         let mut backend = upstream.into_backend(name);

@@ -24,7 +24,7 @@ pub(super) struct BodyLimits {
 pub(super) fn compile(index: &mut Index<'_>, problems: &mut Vec<Problem>) -> BodyLimits {
     let mut limits = BodyLimits::default();
     for Entry { loaded, spec } in index.client_policies.oldest_first() {
-        if let Some(rejected) = RejectedPolicy::read(loaded.kind, &loaded.json) {
+        if let Some(rejected) = RejectedPolicy::read(loaded.kind, loaded.json()) {
             let expected = "no clientValidation (client certificate validation is not supported, so the Gateway is not opened)";
             problems.push(loaded.problem("spec.tls.clientValidation", "", expected));
             index.disable_targets(&loaded.name.namespace, &rejected);
@@ -90,7 +90,7 @@ fn max_body_bytes(
 
 /// Reports every field that is set but not supported.
 fn report_unsupported(loaded: &Loaded, problems: &mut Vec<Problem>) {
-    let spec = &loaded.json["spec"];
+    let spec = &loaded.json()["spec"];
     let expected = "only connection.bufferLimit (other settings of this policy are not supported)";
     for (path, object, supported) in [
         ("spec", spec, &CLIENT_FIELDS[..]),

@@ -28,7 +28,7 @@ pub(super) fn config_proxy(
     problems: &mut Vec<Problem>,
 ) -> Result<Option<Proxy>, ()> {
     let Entry { loaded, spec } = config;
-    let name = loaded.metadata.annotations.get(SECRET_ANNOTATION);
+    let name = loaded.metadata().annotations.get(SECRET_ANNOTATION);
     let field = format!("metadata.annotations[{SECRET_ANNOTATION}]");
     let Some(ForwardProxy { address }) = &spec.forward_proxy else {
         if let Some(name) = name {
@@ -108,7 +108,7 @@ pub(super) fn by_backend(
 }
 
 fn backend_override(loaded: &Loaded, problems: &mut Vec<Problem>) -> Option<Egress> {
-    let own = loaded.metadata.annotations.get(PROXY_ANNOTATION)?;
+    let own = loaded.metadata().annotations.get(PROXY_ANNOTATION)?;
     match own.as_str() {
         "none" => Some(Egress::Direct),
         "environment" => Some(Egress::Environment),

@@ -108,7 +108,7 @@ impl<'a, 'i> UpstreamResolver<'a, 'i> {
                 self.resolve_backend(&target)
             }
             ("", "Service") => self.resolve_service(&target, (*port, loaded)),
-            (TOLLGATE_GROUP, "Host") => parse_host(name, loaded.inline.is_https),
+            (TOLLGATE_GROUP, "Host") => parse_host(name, loaded.inline().is_https),
             _ => Err(format!(
                 "a Backend of group {ENVOY_GROUP}, a Service of the core group, or a Host of group {TOLLGATE_GROUP}"
             )),
@@ -258,7 +258,7 @@ fn compile_backend(
         let Some(address) = address(loaded, (i, endpoint), problems) else { continue };
         found.push(address);
         let own = Locality { zone: endpoint.zone.clone().unwrap_or_default(), ..Locality::default() };
-        localities.push(own.or_from_labels(&loaded.metadata.labels));
+        localities.push(own.or_from_labels(&loaded.metadata().labels));
     }
     if found.is_empty() {
         problems.push(loaded.problem("spec.endpoints", "", "at least one valid endpoint"));

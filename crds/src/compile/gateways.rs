@@ -239,7 +239,7 @@ fn find_config(
     configs: &BTreeMap<&ResourceName, Option<CompiledConfig>>,
     problems: &mut Vec<Problem>,
 ) -> Option<CompiledConfig> {
-    let Some(name) = loaded.metadata.annotations.get(CONFIG_ANNOTATION) else {
+    let Some(name) = loaded.metadata().annotations.get(CONFIG_ANNOTATION) else {
         return Some(CompiledConfig::default());
     };
     let found = configs.get(&ResourceName::new(&loaded.name.namespace, name));

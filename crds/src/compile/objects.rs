@@ -13,7 +13,7 @@ pub(super) fn read(route: &Loaded, problems: &mut Vec<Problem>) -> ObjectPolicy 
     let is_similar =
         |name: &&String| name.starts_with("tollgate.dev/object") || name.starts_with("tollgate.dev/session");
     for name in route
-        .metadata
+        .metadata()
         .annotations
         .keys()
         .filter(is_similar)

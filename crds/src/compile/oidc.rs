@@ -63,7 +63,7 @@ fn report_ignored_fields(loaded: &Loaded, path: &str, problems: &mut Vec<Problem
     ];
     for (parent, names) in supported {
         let parent = format!("{path}.{parent}");
-        let fields = parent.split('.').fold(&loaded.json, |object, name| &object[name]).as_object();
+        let fields = parent.split('.').fold(loaded.json(), |object, name| &object[name]).as_object();
         for name in
             fields.into_iter().flat_map(serde_json::Map::keys).filter(|name| !names.contains(&name.as_str()))
         {

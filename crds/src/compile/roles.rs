@@ -79,7 +79,7 @@ pub(super) fn sign_in(index: &Index<'_>, problems: &mut Vec<Problem>) -> Option<
 /// The issuers that the platform's SignIns name, including invalid SignIns. `None` stands for an unreadable issuer.
 pub(super) fn sign_in_issuers(index: &Index<'_>) -> Vec<Option<String>> {
     let all = index.all().filter(|loaded| loaded.kind == "SignIn" && !index.is_tenant(loaded));
-    let issuers = all.map(|loaded| loaded.json["spec"]["issuer"].as_str().filter(|url| is_secure_url(url)));
+    let issuers = all.map(|loaded| loaded.json()["spec"]["issuer"].as_str().filter(|url| is_secure_url(url)));
     issuers.map(|issuer| issuer.map(str::to_owned)).collect()
 }
 

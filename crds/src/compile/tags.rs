@@ -20,7 +20,7 @@ const CREDENTIAL_SUFFIXES: [&str; 5] = ["authorization", "api-key", "cookie", "t
 pub(super) fn read(route: &Loaded, problems: &mut Vec<Problem>) -> Tags {
     let mut tags = Tags::default();
     for annotation in [TAGS_ANNOTATION, TAG_HEADERS_ANNOTATION] {
-        let pairs = route.metadata.annotations.get(annotation).into_iter().flat_map(|all| all.split(','));
+        let pairs = route.metadata().annotations.get(annotation).into_iter().flat_map(|all| all.split(','));
         for pair in pairs.map(str::trim).filter(|pair| !pair.is_empty()) {
             if let Err(expected) = add(&mut tags, annotation, pair) {
                 let problem = route.not_honoured(&format!("metadata.annotations[{annotation}]"), expected);

@@ -116,6 +116,6 @@ impl TargetSelector {
 
     fn matches_labels(&self, loaded: &Loaded) -> bool {
         let Self { match_labels, match_expressions, .. } = self.clone();
-        LabelSelector { match_labels, match_expressions }.matches(&loaded.metadata.labels)
+        LabelSelector { match_labels, match_expressions }.matches(&loaded.metadata().labels)
     }
 }

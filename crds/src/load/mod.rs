@@ -132,6 +132,20 @@ fn read_document(mut source: ResourceSource, variables: Variables<'_>) -> (Vec<L
 }
 
 impl Loaded {
+    /// The object as JSON, with variables substituted. It may contain secrets.
+    pub const fn json(&self) -> &Value {
+        &self.json
+    }
+
+    pub(crate) const fn metadata(&self) -> &Metadata {
+        &self.metadata
+    }
+
+    /// The short form of an AIServiceBackend.
+    pub(crate) const fn inline(&self) -> &InlineBackend {
+        &self.inline
+    }
+
     /// Whether a rule of an AIGatewayRoute uses `models` or `matches`.
     pub(crate) fn match_syntax(&self, rule: usize) -> MatchSyntax {
         if self.models.get(rule).is_some_and(|names| !names.is_empty()) {

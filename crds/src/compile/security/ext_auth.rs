@@ -156,7 +156,7 @@ fn extension(
                     .and_then(|one| certificates::text(one, key, problems))
                     .map(|text| text.expose().to_owned()),
                 "ConfigMap" => index.config_map(&target).and_then(|one| {
-                    let text = one.loaded.json["data"][key].as_str().map(str::to_owned);
+                    let text = one.loaded.json()["data"][key].as_str().map(str::to_owned);
                     text.ok_or_else(|| format!("a ConfigMap with the key {key}"))
                 }),
                 _ => Err("a valueRef to a ConfigMap or Secret".to_owned()),

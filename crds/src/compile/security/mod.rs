@@ -63,7 +63,7 @@ pub(super) fn compile(index: &mut Index<'_>, problems: &mut Vec<Problem>) -> Acc
     }
     drop(upstreams);
     for loaded in unenforced {
-        if let Some(rejected) = RejectedPolicy::read(loaded.kind, &loaded.json) {
+        if let Some(rejected) = RejectedPolicy::read(loaded.kind, loaded.json()) {
             index.disable_targets(&loaded.name.namespace, &rejected);
         }
     }
@@ -216,7 +216,7 @@ fn access(
 
 /// Reports every unsupported field. Returns false if one of them is an access check.
 fn report_unsupported(loaded: &Loaded, problems: &mut Vec<Problem>) -> bool {
-    let present = loaded.json["spec"].as_object();
+    let present = loaded.json()["spec"].as_object();
     let present = present.into_iter().flat_map(|fields| fields.iter().filter(|(_, value)| !value.is_null()));
     let mut enforceable = true;
     for (field, _) in present.filter(|(field, _)| !SECURITY_FIELDS.contains(&field.as_str())) {
