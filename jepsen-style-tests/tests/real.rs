@@ -70,6 +70,11 @@ fn disk_faults_violate_no_property() {
 }
 
 #[test]
+fn slow_disks_violate_no_property() {
+    assert_holds("--seconds 55 --seed 1 --faults slow", &[], &["ms per flush"]);
+}
+
+#[test]
 fn operators_violate_no_property() {
     let own = Path::new(REAL).with_file_name("tollgate").display().to_string();
     let older = std::env::var(OLDER).unwrap_or(own);

@@ -30,6 +30,7 @@ pub(super) async fn heal(world: &World) {
     world.with(|world| {
         world.network.blocked.clear();
         world.network.loss_percent = 0;
+        world.machines.values_mut().for_each(|machine| machine.slowdown_ms = 0);
         world.closing = true;
     });
     let down: Vec<u64> = world.with(|world| {

@@ -111,8 +111,10 @@ async fn run_writer(endpoint: NetworkEndpoint, log: Log, mut writer: Writer) {
             continue;
         }
         let sync_ms = world.with(|world| {
-            let max_ms = world.machines.get(&node).map_or(1, |machine| machine.sync_ms);
-            world.rng.between(0, max_ms)
+            let machine = world.machines.get(&node);
+            let (max_ms, slowdown_ms) =
+                machine.map_or((1, 0), |machine| (machine.sync_ms, machine.slowdown_ms));
+            world.rng.between(0, max_ms) + slowdown_ms
         });
         sleep(sync_ms).await;
         if world.is_running(node, run) {

@@ -1,5 +1,5 @@
-//! Injects faults, like Jepsen's nemesis: crashes, one-way and two-way partitions, leader transfers and disk loss. The
-//! faults never exceed what the cluster must survive without losing data, but they may stop its progress.
+//! Injects faults, like Jepsen's nemesis: crashes, one-way and two-way partitions, leader transfers, and slow or lost
+//! disks. The faults never exceed what the cluster must survive without losing data, but they may stop its progress.
 
 use openraft::AsyncRuntime;
 
@@ -39,7 +39,7 @@ async fn inject_fault(world: &World) -> Option<Replacement> {
     let up = world.all_running();
     let (node, running) = up.get(world.with_rng(|rng| rng.index(up.len())))?.clone();
     let other = up[world.with_rng(|rng| rng.index(up.len()))].0;
-    match world.with_rng(|rng| rng.below(20)) {
+    match world.with_rng(|rng| rng.below(21)) {
         0..6 => restart_later(world, node),
         6 => up.iter().for_each(|(node, _)| restart_later(world, *node)),
         7..9 => partition(world, &[(node, other)]),
@@ -49,6 +49,7 @@ async fn inject_fault(world: &World) -> Option<Replacement> {
         15..17 => _ = running.raft.trigger().transfer_leader(other).await,
         17 => _ = running.raft.trigger().elect(true).await,
         18 => _ = running.raft.trigger().snapshot().await,
+        19 => slow_down_disk(world, node),
         _ => return lose_disk(world, node).await,
     }
     None
@@ -61,6 +62,16 @@ fn restart_later(world: &World, node: u64) {
     SimRuntime::spawn(async move {
         sleep(down_ms).await;
         start(&world, node).await;
+    });
+}
+
+/// Makes a node's syncs slow, or fast again.
+fn slow_down_disk(world: &World, node: u64) {
+    world.with(|world| {
+        let slowdown_ms = world.rng.pick(&[0, 50, 200, 1_000]);
+        if let Some(machine) = world.machines.get_mut(&node) {
+            machine.slowdown_ms = slowdown_ms;
+        }
     });
 }
 

@@ -73,6 +73,8 @@ pub(super) struct Machine {
     pub(super) skew_ms: i64,
     /// The maximum duration of a sync.
     pub(super) sync_ms: u64,
+    /// How much longer each sync takes while the disk is slow.
+    pub(super) slowdown_ms: u64,
     /// The machine lost its disk and never restarts.
     pub(super) gone: bool,
 }

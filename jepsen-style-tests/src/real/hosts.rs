@@ -4,12 +4,14 @@ use std::fs::{self, File};
 use std::net::SocketAddr;
 use std::path::{Path, PathBuf};
 use std::process::Stdio;
+use std::sync::Arc;
 use std::time::Duration;
 
 use futures_util::future::join_all;
 use serde_json::Value;
 use tokio::process::{Child, Command};
 use tokio::time::timeout;
+use tollgate_harness::slow_disk::SlowDisks;
 
 use super::client::{self, ADMIN_TOKEN, RequestSpec};
 use super::network::{Host, Network};
@@ -42,6 +44,8 @@ pub(super) struct Testbed {
     pub(super) older: Option<PathBuf>,
     /// The path of libfaketime, if clock faults are enabled.
     pub(super) faketime: Option<PathBuf>,
+    /// Set if slow flushes are enabled.
+    pub(super) slow_disks: Option<Arc<SlowDisks>>,
     /// The name of the planted fault to enable.
     pub(super) planted: Option<String>,
     /// The run's directory.
@@ -152,10 +156,18 @@ impl Testbed {
         command.args(prefix).arg(binary).args(args).env_clear().kill_on_drop(true);
         command.env("PATH", std::env::var_os("PATH").unwrap_or_default());
         command.env("TOLLGATE_ADMIN_TOKEN", ADMIN_TOKEN).env("NO_COLOR", "1");
+        let mut preloaded = Vec::new();
+        if let (Host::Node(_), Some(disks)) = (host, &self.slow_disks) {
+            let [(_, library), (name, folder)] = disks.variables();
+            preloaded.push(library.to_owned());
+            command.env(name, folder);
+        }
         if let (Host::Node(index), Some(library)) = (host, &self.faketime) {
-            command.env("LD_PRELOAD", library).env("FAKETIME_TIMESTAMP_FILE", self.clock_file(index));
+            preloaded.push(library.display().to_string());
+            command.env("FAKETIME_TIMESTAMP_FILE", self.clock_file(index));
             command.env("FAKETIME_DONT_FAKE_MONOTONIC", "1").env("FAKETIME_CACHE_DURATION", "1");
         }
+        command.env("LD_PRELOAD", preloaded.join(":"));
         if let (Host::Node(_), Some(fault)) = (host, &self.planted) {
             command.env(PLANTED_FAULT_VAR, fault);
         }

@@ -76,6 +76,7 @@ fn missing_requirement(kind: FaultKind, has_older: bool) -> Option<&'static str>
             find_faketime().is_none().then_some("libfaketime (the Debian package)")
         }
         FaultKind::Disk => command_output("mkfs.ext4", "-V").is_none().then_some("mkfs.ext4 (e2fsprogs)"),
+        FaultKind::Slow => command_output("cc", "--version").is_none().then_some("a C compiler"),
         FaultKind::Upgrade => (!has_older).then_some("--older with another version's binary"),
         FaultKind::Partition
         | FaultKind::Kill

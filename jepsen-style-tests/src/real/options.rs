@@ -8,7 +8,7 @@ use crate::sim::rng::Rng;
 /// The usage text.
 pub(super) const USAGE: &str =
     "real [--nodes N] [--seconds N] [--seed N | --seeds FIRST..END [--at-once N]] [--together N]
-     [--faults partition,kill,pause,restart,clock,link,disk,torn,members,upgrade,boot | none]
+     [--faults partition,kill,pause,restart,clock,link,disk,slow,torn,members,upgrade,boot | none]
      [--distance MS] [--idle] [--binary PATH] [--older PATH] [--planted FAULT] [--out FOLDER]";
 
 /// The command-line options. Values that are not given are drawn from each seed.

@@ -2,6 +2,9 @@
 //! whatever the result, so a run that panics or is interrupted leaves nothing behind.
 
 use std::path::Path;
+use std::sync::Arc;
+
+use tollgate_harness::slow_disk::SlowDisks;
 
 use super::hosts::Testbed;
 use super::machine::{self, EXIT_INTERRUPTED, Signals};
@@ -57,6 +60,7 @@ pub(super) async fn run_inner(options: &Options, pid: &str) -> Result<u8, String
         binary,
         older: options.older.clone(),
         faketime: machine::find_faketime().filter(|_| shifts_clocks),
+        slow_disks: plan.kinds.contains(&FaultKind::Slow).then(|| Arc::new(SlowDisks::build())),
         planted: options.planted.clone(),
         folder,
     };

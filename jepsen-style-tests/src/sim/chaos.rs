@@ -23,6 +23,7 @@ impl World {
             ActionKind::Kill(node, down) => self.die(node, Death::Killed, down),
             ActionKind::PowerLoss(node, down) => self.die(node, Death::PowerLost, down),
             ActionKind::Suspend(node, for_ms) => self.nodes[node].suspended_until = self.now_ms + for_ms,
+            ActionKind::SlowDisk(node, flush_ms) => self.nodes[node].flush_ms = flush_ms,
             ActionKind::CutOff(node, for_ms) => self.nodes[node].cut_off_until = self.now_ms + for_ms,
             ActionKind::Drain(node) => self.drain(node),
             ActionKind::Forget(node) => self.forget(node),
@@ -118,6 +119,7 @@ impl World {
             let host = &mut self.nodes[node];
             host.suspended_until = host.suspended_until.min(self.now_ms);
             host.cut_off_until = host.cut_off_until.min(self.now_ms);
+            host.flush_ms = 0;
             if matches!(host.process, ProcessState::Down) {
                 self.queue.push(self.now_ms + 1, Event::Start(node));
             }

@@ -38,6 +38,10 @@ pub struct Node {
     pub cut_off_until: u64,
     /// The journal files.
     pub disk: Disk,
+    /// The duration of a flush.
+    pub flush_ms: u64,
+    /// The time at which the last batch is durable. It is not sent before.
+    pub batch_durable_at: u64,
     /// The node's view of each budget (id, unit, enforcement and limit), in the plan's order.
     pub terms: Vec<Option<(tollgate_ratelimit::budget::BudgetId, Terms)>>,
     /// In-flight requests.
@@ -146,6 +150,7 @@ impl Node {
         self.settling.clear();
         self.in_flight = None;
         self.last_sequence = 0;
+        self.batch_durable_at = 0;
         self.is_poll_scheduled = false;
         self.recoveries.clear();
         self.disk.close(rng);

@@ -40,6 +40,8 @@ pub enum ActionKind {
     PowerLoss(usize, Downtime),
     /// A node is suspended for the given time. Its clock keeps running.
     Suspend(usize, u64),
+    /// Each flush of a node's journal takes the given time from now on.
+    SlowDisk(usize, u64),
     /// A node is unreachable for the given time.
     CutOff(usize, u64),
     /// A node leaves gracefully and later returns.
@@ -163,6 +165,7 @@ impl Plan {
         actions.extend((0..faults).map(|_| fault(&mut rng, &config, &load)));
         add_streams(&mut Rng::new(seed, 4), &mut actions);
         actions.extend(jobs(&mut Rng::new(seed, 5), &config, &load));
+        actions.extend(slow_disks(&mut Rng::new(seed, 6), &config));
         actions.sort_by_key(|action| action.at_ms);
         Self { seed, events, config, actions }
     }
@@ -225,6 +228,16 @@ fn jobs(rng: &mut Rng, config: &SimConfig, load: &Load) -> Vec<Action> {
         Action { at_ms: rng.below(config.length_ms), kind }
     };
     (0..count).map(job).collect()
+}
+
+/// In a third of all plans, disks slow down and recover.
+fn slow_disks(rng: &mut Rng, config: &SimConfig) -> Vec<Action> {
+    let count = if rng.chance(1, 3) { rng.between(1, 10) } else { 0 };
+    let change = |_| {
+        let kind = ActionKind::SlowDisk(rng.index(config.nodes), rng.pick(&[0, 0, 20, 200, 1_000, 5_000]));
+        Action { at_ms: rng.below(config.length_ms), kind }
+    };
+    (0..count).map(change).collect()
 }
 
 fn fault(rng: &mut Rng, config: &SimConfig, load: &Load) -> Action {

@@ -8,6 +8,7 @@ use tollgate_ratelimit::ledger::command::Target;
 use tollgate_ratelimit::ledger::outcome::{BatchResponse, BatchVerdict, ItemResponse};
 use tollgate_ratelimit::wallet::WaitResult;
 
+use super::cluster::ProcessId;
 use super::lifecycle::RETRY_MS;
 use super::node::ProcessState;
 use super::world::{Event, LeaderMessage, NodeMessage, World};
@@ -34,7 +35,7 @@ impl World {
                 if self.nodes[node].cut_off_until <= self.now_ms {
                     self.nodes[node].terms = self.terms();
                 }
-                if self.rng.chance(1, 3) {
+                if self.rng.chance(1, 3) && self.nodes[node].flush_ms == 0 {
                     self.nodes[node].disk.flush();
                 }
                 if self.rng.chance(1, 50) {
@@ -61,12 +62,33 @@ impl World {
         let host = &mut self.nodes[node];
         if batch.sequence > host.last_sequence {
             host.disk.append(&Record::Sent { sequence: batch.sequence, rows: Cow::Borrowed(&batch.rows) });
-            host.disk.flush();
             host.last_sequence = batch.sequence;
             host.send_count = 0;
+            host.batch_durable_at = self.now_ms + host.flush_ms;
+            if host.flush_ms > 0 {
+                self.queue.push(host.batch_durable_at, Event::Flushed((node, host.run)));
+            }
+        }
+        host.in_flight = Some(batch);
+        self.send_batch(node);
+    }
+
+    pub(super) fn flushed(&mut self, process: ProcessId) {
+        if self.is_alive(process) {
+            self.send_batch(process.0);
+        }
+    }
+
+    /// Sends the batch that awaits a response, unless it is still being flushed.
+    fn send_batch(&mut self, node: usize) {
+        let host = &mut self.nodes[node];
+        let Some(batch) = host.in_flight.clone().filter(|_| host.batch_durable_at <= self.now_ms) else {
+            return;
+        };
+        if host.send_count == 0 {
+            host.disk.flush();
         }
         host.send_count += 1;
-        host.in_flight = Some(batch.clone());
         let process = (node, host.run);
         self.send(node, || Event::ToLeader(process, NodeMessage::Batch(batch.clone())));
     }

@@ -25,6 +25,8 @@ pub enum Event {
     PeriodicPoll(usize),
     /// An early wallet poll.
     UrgentPoll(ProcessId),
+    /// A slow flush of a batch ends.
+    Flushed(ProcessId),
     /// A message reaches the leader, if there is one.
     ToLeader(ProcessId, NodeMessage),
     /// A message reaches a node.
@@ -230,6 +232,7 @@ impl World {
                     self.poll(process.0);
                 }
             }
+            Event::Flushed(process) => self.flushed(process),
             Event::ToLeader(process, message) => self.leader_receive(process, message),
             Event::ToNode(process, message) => {
                 if self.is_alive(process) {
@@ -288,6 +291,7 @@ impl World {
             Event::PeriodicPoll(node)
             | Event::Start(node)
             | Event::UrgentPoll((node, _))
+            | Event::Flushed((node, _))
             | Event::ToNode((node, _), _)
             | Event::Extend((node, _), _)
             | Event::Chunk((node, _), _)

@@ -9,6 +9,7 @@ use tempfile::TempDir;
 use super::Gateway;
 
 /// The disks of the nodes that are started with [`SlowDisks::variables`].
+#[derive(Debug)]
 pub struct SlowDisks {
     folder: TempDir,
     library: String,
@@ -32,8 +33,12 @@ impl SlowDisks {
 
     /// Sets how much longer each flush of the node takes, including those that are running.
     pub fn delay(&self, node: &Gateway, delay: Duration) {
-        let (draft, path) =
-            (self.folder.path().join("draft"), self.folder.path().join(node.process.id().to_string()));
+        self.delay_process(node.process.id(), delay);
+    }
+
+    /// Like [`SlowDisks::delay`], for a process ID.
+    pub fn delay_process(&self, pid: u32, delay: Duration) {
+        let (draft, path) = (self.folder.path().join("draft"), self.folder.path().join(pid.to_string()));
         fs::write(&draft, delay.as_millis().to_string()).unwrap();
         fs::rename(draft, path).unwrap();
     }

@@ -1,4 +1,4 @@
-//! Machine faults: wrong clocks, full and failing disks, and truncated files.
+//! Machine faults: wrong clocks, full, slow and failing disks, and truncated files.
 
 use std::fs::{self, File};
 use std::path::{Path, PathBuf};
@@ -54,6 +54,25 @@ pub(super) async fn fill_disks(fleet: &Fleet, targets: &[usize], deadline: Deadl
     }
     deadline.wait().await;
     targets.iter().try_for_each(|index| fleet.disks[*index].free_space())?;
+    DONE
+}
+
+/// Delays each flush of the targets' current processes until the deadline.
+pub(super) async fn slow_down_disks(
+    fleet: &Fleet,
+    delay: Duration,
+    targets: &[usize],
+    deadline: Deadline,
+) -> FaultResult {
+    let Some(disks) = &fleet.testbed.slow_disks else { return Ok(None) };
+    let pids: Vec<u32> = targets.iter().filter_map(|index| fleet.pid(*index)).collect();
+    for pid in &pids {
+        disks.delay_process(*pid, delay);
+    }
+    deadline.wait().await;
+    for pid in &pids {
+        disks.delay_process(*pid, Duration::ZERO);
+    }
     DONE
 }
 

@@ -96,6 +96,9 @@ async fn inject(fleet: &Fleet, planned: ScheduledFault, clock: Clock) -> Result<
         }
         InjectedFault::DiskFull(_) => machines::fill_disks(fleet, &nodes, deadline).await,
         InjectedFault::DiskFailure(_) => machines::fail_disks(fleet, &nodes, deadline).await,
+        InjectedFault::SlowDisk(_, ms) | InjectedFault::SlowDisks(ms) => {
+            machines::slow_down_disks(fleet, Duration::from_millis(*ms), &nodes, deadline).await
+        }
         InjectedFault::Truncate(_, part) => {
             machines::corrupt_and_restart(fleet, *part, &nodes, deadline).await
         }
@@ -115,6 +118,7 @@ async fn resolve_targets(fleet: &Fleet, fault: &InjectedFault) -> Vec<usize> {
         InjectedFault::Partition(PartitionKind::Ring)
         | InjectedFault::Restart
         | InjectedFault::DegradedLinks(_)
+        | InjectedFault::SlowDisks(_)
         | InjectedFault::Upgrade(_) => (0..fleet.testbed.nodes).collect(),
         InjectedFault::Partition(
             PartitionKind::Isolated(target)
@@ -128,6 +132,7 @@ async fn resolve_targets(fleet: &Fleet, fault: &InjectedFault) -> Vec<usize> {
         | InjectedFault::BootAhead(target)
         | InjectedFault::DegradedLink(target, _)
         | InjectedFault::DiskFailure(target)
+        | InjectedFault::SlowDisk(target, _)
         | InjectedFault::Truncate(target, _)
         | InjectedFault::Leave(target) => match target {
             FaultTarget::Leader => vec![fleet.testbed.leader().await],
@@ -149,7 +154,12 @@ fn stops_process(fault: &InjectedFault) -> bool {
         | InjectedFault::Truncate(..)
         // A node restarts itself after its disk was full.
         | InjectedFault::DiskFull(_) => true,
-        InjectedFault::Partition(_) | InjectedFault::ClockJump(..) | InjectedFault::DegradedLink(..) | InjectedFault::DegradedLinks(_) => false,
+        InjectedFault::Partition(_)
+        | InjectedFault::ClockJump(..)
+        | InjectedFault::DegradedLink(..)
+        | InjectedFault::DegradedLinks(_)
+        | InjectedFault::SlowDisk(..)
+        | InjectedFault::SlowDisks(_) => false,
     }
 }
 

@@ -23,6 +23,8 @@ pub enum FaultKind {
     Link,
     /// Full or failing disks.
     Disk,
+    /// Slow flushes.
+    Slow,
     /// A file is truncated while its node is down.
     Torn,
     /// A node leaves the cluster permanently, and a new one joins.
@@ -34,7 +36,7 @@ pub enum FaultKind {
 }
 
 /// Every kind with its command-line name.
-pub const KINDS: [(&str, FaultKind); 11] = [
+pub const KINDS: [(&str, FaultKind); 12] = [
     ("partition", FaultKind::Partition),
     ("kill", FaultKind::Kill),
     ("pause", FaultKind::Pause),
@@ -42,6 +44,7 @@ pub const KINDS: [(&str, FaultKind); 11] = [
     ("clock", FaultKind::Clock),
     ("link", FaultKind::Link),
     ("disk", FaultKind::Disk),
+    ("slow", FaultKind::Slow),
     ("torn", FaultKind::Torn),
     ("members", FaultKind::Members),
     ("upgrade", FaultKind::Upgrade),
@@ -121,6 +124,10 @@ pub enum InjectedFault {
     DiskFull(Vec<usize>),
     /// A node's disk fails new writes with I/O errors.
     DiskFailure(FaultTarget),
+    /// Each flush of one node takes this many milliseconds longer.
+    SlowDisk(FaultTarget, u64),
+    /// Each flush of every node takes this many milliseconds longer.
+    SlowDisks(u64),
     /// A node is killed, one of its files is truncated, and it is restarted. A node that cannot start is replaced.
     Truncate(FaultTarget, DataFile),
     /// A node leaves permanently and is replaced.
@@ -160,6 +167,8 @@ pub(super) fn draw(rng: &mut Rng, plan: &Plan, kind: FaultKind) -> InjectedFault
             1 => InjectedFault::DiskFull(random_half(rng, nodes)),
             _ => InjectedFault::DiskFailure(target),
         },
+        FaultKind::Slow if rng.chance(1, 2) => InjectedFault::SlowDisks(rng.pick(&[50, 200, 500])),
+        FaultKind::Slow => InjectedFault::SlowDisk(target, rng.pick(&[200, 1_000, 10_000])),
         FaultKind::Torn => {
             InjectedFault::Truncate(target, rng.pick(&[DataFile::Log, DataFile::Journal, DataFile::Snapshot]))
         }
@@ -204,6 +213,7 @@ impl fmt::Display for InjectedFault {
             Self::Restart => "restarted in turn",
             Self::ClockJump(_, seconds) => return write!(formatter, "clock {seconds:+} s"),
             Self::DegradedLink(_, quality) | Self::DegradedLinks(quality) => return quality.fmt(formatter),
+            Self::SlowDisk(_, ms) | Self::SlowDisks(ms) => return write!(formatter, "{ms} ms per flush"),
             Self::BootAhead(_) => "booted a day ahead",
             Self::DiskFull(_) => "disk full",
             Self::DiskFailure(_) => "disk failing",
