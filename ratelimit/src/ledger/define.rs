@@ -11,6 +11,16 @@ use crate::time::Timestamp;
 use crate::window::Window;
 
 impl Ledger {
+    /// The max number of budgets.
+    pub fn max_budgets(&self) -> usize {
+        self.max_budgets.unwrap_or(MAX_BUDGETS)
+    }
+
+    /// Sets the limit of the cluster's data format, because all members must refuse the same budgets. It is not stored.
+    pub const fn set_max_budgets(&mut self, max: usize) {
+        self.max_budgets = Some(max);
+    }
+
     /// Checks whether the budget with the same name can be updated to `new`. Always succeeds if that budget is absent
     /// or retired.
     pub fn check_update(&self, new: &Budget) -> Result<(), Rejected> {
@@ -37,8 +47,8 @@ impl Ledger {
 
     fn create_budget(&mut self, budget: &Budget, overrides: &Overrides) -> Outcome {
         self.evict_deleted();
-        if self.budgets.len() >= MAX_BUDGETS || self.next_budget == u32::MAX {
-            return Outcome::Rejected(Rejected::full("budgets", MAX_BUDGETS));
+        if self.budgets.len() >= self.max_budgets() || self.next_budget == u32::MAX {
+            return Outcome::Rejected(Rejected::full("budgets", self.max_budgets()));
         }
         self.next_budget += 1;
         let id = BudgetId(self.next_budget);
@@ -50,7 +60,7 @@ impl Ledger {
 
     /// If the budget table is full, drops the history of the oldest deleted budget that has no open buckets.
     fn evict_deleted(&mut self) {
-        if self.budgets.len() < MAX_BUDGETS {
+        if self.budgets.len() < self.max_budgets() {
             return;
         }
         let evictable = self.budgets.iter().find(|(_, entry)| entry.deleted && entry.open_buckets == 0);
@@ -161,9 +171,15 @@ impl Ledger {
         Outcome::Done
     }
 
-    /// The slots of a budget's open buckets. Scans all buckets, which is acceptable because budgets rarely change.
+    /// The slots of a budget's open buckets. Scans the buckets until it has found them all.
     pub(super) fn buckets_of(&self, id: BudgetId) -> Vec<u32> {
-        self.buckets.iter().filter(|(_, bucket)| bucket.budget == id).map(|(slot, _)| slot).collect()
+        let open = self.budgets.get(&id).map_or(usize::MAX, |entry| entry.open_buckets as usize);
+        self.buckets
+            .iter()
+            .filter(|(_, bucket)| bucket.budget == id)
+            .map(|(slot, _)| slot)
+            .take(open)
+            .collect()
     }
 }
 

@@ -80,6 +80,8 @@ pub struct Ledger {
     /// By bucket, the spend beyond a lowered rolling limit. See `resize`.
     excess: BTreeMap<u32, Excess>,
     resizing: Resizing,
+    /// See `set_max_budgets`.
+    max_budgets: Option<usize>,
     sessions: BTreeMap<SessionId, Session>,
     next_session: u32,
     /// The latest incarnation of each node.

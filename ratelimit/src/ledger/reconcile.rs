@@ -5,14 +5,14 @@
 //! is deleted when its windows have ended and no regional group can still spend from it. It is deleted earlier only if
 //! the ledger is running out of space, or if an incompatible budget takes its name.
 
-use std::collections::BTreeMap;
+use std::collections::BTreeSet;
 
 use super::Ledger;
 use super::command::Command;
 use super::define::check_compatible;
-use super::limits::{MAX_BUCKETS, MAX_BUDGETS};
-use crate::budget::{Budget, BudgetId};
-use crate::overrides::Definition;
+use super::limits::MAX_BUCKETS;
+use crate::budget::Budget;
+use crate::overrides::{Definition, Overrides};
 use crate::time::{DAY_MS, Timestamp};
 use crate::window::Window;
 
@@ -25,47 +25,77 @@ impl Ledger {
     /// The commands to propose so that the ledger's budgets equal `desired`. Each desired budget must carry its
     /// calendar boundaries from `now` on. Overrides stay as they are.
     pub fn reconcile(&self, desired: Vec<Budget>, now: Timestamp) -> Vec<Command> {
-        let now = now.max(self.now);
-        let mut obsolete: BTreeMap<&str, (BudgetId, &Budget)> =
-            self.budgets().map(|(id, budget)| (budget.name.as_str(), (id, budget))).collect();
-        let count = desired.len();
-        let mut changes = Vec::new();
-        for budget in desired {
-            let known = obsolete.remove(budget.name.as_str()).map(|(_, known)| known);
-            reconcile_budget(known, budget, now, &mut changes);
-        }
-        let mut obsolete: Vec<(BudgetId, &Budget)> = obsolete.into_values().collect();
-        obsolete.sort_by_key(|(id, _)| *id);
-        let surplus = (count + obsolete.len()).saturating_sub(MAX_BUDGETS);
-        let removals = obsolete.iter().enumerate().filter_map(|(index, (id, budget))| {
-            let name = &budget.name;
-            let has_capacity = index >= surplus && self.buckets.len() < EVICTION_THRESHOLD;
-            if !budget.is_retired() {
-                Some(Command::SetBudget(Box::new(budget.retired())))
-            } else if has_capacity && (self.budgets[id].open_buckets > 0 || self.is_advanced(*id)) {
-                None
-            } else {
-                Some(Command::DeleteBudget { name: name.clone() })
-            }
-        });
-        // Removals come first, to free capacity for the desired budgets.
-        removals.chain(changes).collect()
+        self.reconcile_all(desired.into_iter().map(|budget| (budget, None)).collect(), now)
     }
 
     /// Like [`Ledger::reconcile`], but for the overrides too. A budget and its overrides change in one command.
     pub fn reconcile_definitions(&self, desired: Vec<Definition>, now: Timestamp) -> Vec<Command> {
-        let mut commands = self.reconcile(desired.iter().map(|one| one.budget.clone()).collect(), now);
-        for definition in desired {
-            let name = definition.budget.name.as_str();
-            let known =
-                self.budget(name).filter(|(_, known)| check_compatible(known, &definition.budget).is_ok());
-            if known.map(|(id, _)| self.overrides(id)).unwrap_or_default() != definition.overrides {
-                commands
-                    .retain(|command| !matches!(command, Command::SetBudget(budget) if budget.name == name));
-                commands.push(Command::Define(Box::new(definition)));
-            }
+        let (budgets, overrides): (Vec<_>, Vec<_>) =
+            desired.into_iter().map(|one| (one.budget, one.overrides)).unzip();
+        self.reconcile_all(budgets.into_iter().zip(overrides.iter().map(Some)).collect(), now)
+    }
+
+    fn reconcile_all(&self, desired: Vec<(Budget, Option<&Overrides>)>, now: Timestamp) -> Vec<Command> {
+        let names: BTreeSet<&str> = desired.iter().map(|(budget, _)| budget.name.as_str()).collect();
+        let obsolete: Vec<&str> = self
+            .budgets()
+            .map(|(_, budget)| budget.name.as_str())
+            .filter(|name| !names.contains(name))
+            .collect();
+        let mut surplus = (desired.len() + obsolete.len()).saturating_sub(self.max_budgets());
+        // Removals come first, to free capacity for the desired budgets.
+        let mut commands: Vec<Command> =
+            obsolete.into_iter().filter_map(|name| self.reconcile_obsolete(name, &mut surplus)).collect();
+        for (budget, overrides) in desired {
+            self.reconcile_desired(budget, overrides, now, &mut commands);
         }
         commands
+    }
+
+    /// The next step in removing a budget that is no longer configured, if one is due. `surplus` is the number of
+    /// budgets that must go even if their windows have not ended, and is counted down.
+    pub fn reconcile_obsolete(&self, name: &str, surplus: &mut usize) -> Option<Command> {
+        let (id, budget) = self.budget(name)?;
+        let has_capacity = *surplus == 0 && self.buckets.len() < EVICTION_THRESHOLD;
+        *surplus = surplus.saturating_sub(1);
+        if !budget.is_retired() {
+            Some(Command::SetBudget(Box::new(budget.retired())))
+        } else if has_capacity && (self.budgets[&id].open_buckets > 0 || self.is_advanced(id)) {
+            None
+        } else {
+            Some(Command::DeleteBudget { name: name.to_owned() })
+        }
+    }
+
+    /// Adds the commands for one desired budget. Without `overrides`, it keeps those that it has.
+    pub fn reconcile_desired(
+        &self,
+        budget: Budget,
+        overrides: Option<&Overrides>,
+        now: Timestamp,
+        commands: &mut Vec<Command>,
+    ) {
+        let known = self.budget(&budget.name);
+        let compatible = known.filter(|(_, known)| check_compatible(known, &budget).is_ok());
+        let has_other = |overrides: &&Overrides| {
+            compatible.map(|(id, _)| self.overrides(id)).unwrap_or_default() != **overrides
+        };
+        let definition = overrides
+            .filter(has_other)
+            .map(|overrides| Definition { budget: budget.clone(), overrides: overrides.clone() });
+        let before = commands.len();
+        reconcile_budget(known.map(|(_, known)| known), budget, now.max(self.now), commands);
+        if let Some(definition) = definition {
+            if commands.len() > before {
+                commands.pop_if(|command| matches!(command, Command::SetBudget(_)));
+            }
+            commands.push(Command::Define(Box::new(definition)));
+        }
+    }
+
+    /// The number of budgets that are not deleted.
+    pub fn budget_count(&self) -> usize {
+        self.names.len()
     }
 }
 

@@ -125,6 +125,7 @@ impl Ledger {
             overruns,
             excess,
             resizing: _,
+            max_budgets: _,
             sessions,
             next_session,
             incarnations,

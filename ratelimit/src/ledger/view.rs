@@ -1,6 +1,6 @@
 //! Read-only views of the ledger's budgets, buckets, leases and sessions.
 
-use std::ops::Range;
+use std::ops::{Bound, Range};
 
 use super::bucket::Bucket;
 use super::command::{NodeId, SessionId};
@@ -68,6 +68,22 @@ impl Ledger {
     pub fn budget(&self, name: &str) -> Option<(BudgetId, &Budget)> {
         let id = *self.names.get(name)?;
         Some((id, &self.budgets.get(&id)?.budget))
+    }
+
+    /// Looks up a budget that is neither deleted nor retired.
+    pub fn active_budget(&self, id: BudgetId) -> Option<&Budget> {
+        self.budgets
+            .get(&id)
+            .filter(|entry| !entry.deleted && !entry.budget.is_retired())
+            .map(|entry| &entry.budget)
+    }
+
+    /// The budgets after `id` that are neither deleted nor retired, for reading them in chunks.
+    pub fn active_budgets_after(&self, id: BudgetId) -> impl Iterator<Item = (BudgetId, &Budget)> {
+        let later = self.budgets.range((Bound::Excluded(id), Bound::Unbounded));
+        later
+            .filter(|(_, entry)| !entry.deleted && !entry.budget.is_retired())
+            .map(|(id, entry)| (*id, &entry.budget))
     }
 
     /// Looks up a budget by ID, including deleted budgets that are still kept.

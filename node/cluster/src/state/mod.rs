@@ -27,13 +27,14 @@ pub mod warnings;
 
 use tollgate_ratelimit::ledger::Resizing;
 use tollgate_ratelimit::ledger::command::NodeId;
+use tollgate_ratelimit::ledger::limits::{FORMER_MAX_BUDGETS, MAX_BUDGETS};
 use tollgate_ratelimit::ledger::outcome::LeaseNotification;
 use tollgate_ratelimit::{Command, Ledger};
 
 use self::cluster::{Bootstrap, Cluster};
 use self::history::History;
 use self::nodes::{NodeRemoval, Nodes, Registration};
-use self::resources::Resources;
+use self::resources::{Capacity, Resources};
 
 pub use self::proposal::{Applied, Proposal};
 pub use self::refused::Refused;
@@ -145,12 +146,12 @@ impl State {
             }
             Proposal::Register(request) => (self.nodes.register(index, request)?, Part::Nodes),
             Proposal::RecordStart(start) => (self.nodes.record_start(start)?, Part::Nodes),
-            Proposal::Edit(edits) => (self.resources.edit(index, edits)?, Part::Resources),
+            Proposal::Edit(edits) => (self.resources.edit(index, edits, self.capacity())?, Part::Resources),
             Proposal::AuditedEdit(..) | Proposal::Record(_) if !self.keeps_history() => {
                 return Err(Refused::invalid("format", "a data format with a history", "an older one"));
             }
             Proposal::AuditedEdit(edits, audit_entries) => {
-                let applied = self.resources.edit(index, edits)?;
+                let applied = self.resources.edit(index, edits, self.capacity())?;
                 for change in audit_entries {
                     self.history.audit(change);
                 }
@@ -177,6 +178,16 @@ impl State {
         let keeps_spend =
             self.cluster.as_ref().is_some_and(|cluster| cluster.format >= quota::RESIZING_FORMAT);
         self.quota.set_resizing(if keeps_spend { Resizing::KeepsSpend } else { Resizing::KeepsContent });
+        self.quota.set_max_budgets(if self.has_large_limits() { MAX_BUDGETS } else { FORMER_MAX_BUDGETS });
+    }
+
+    fn has_large_limits(&self) -> bool {
+        self.cluster.as_ref().is_some_and(|cluster| cluster.format >= quota::LARGE_LIMITS_FORMAT)
+    }
+
+    /// The limits of the resource store in the cluster's data format.
+    pub fn capacity(&self) -> Capacity {
+        if self.has_large_limits() { resources::CAPACITY } else { resources::FORMER_CAPACITY }
     }
 
     /// Whether the cluster's data format has [`History`] and ledger rows with all columns.

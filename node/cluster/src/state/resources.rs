@@ -2,24 +2,35 @@
 //! and may name the revisions that it expects. A resync is therefore one diff, and two writers cannot silently
 //! overwrite each other.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeSet;
 use std::fmt;
 use std::sync::Arc;
 
+use imbl::OrdMap;
+use imbl::ordmap::DiffItem;
 use serde::{Deserialize, Serialize};
 
 use super::Applied;
 use super::ciphertext::Ciphertext;
 use super::refused::{Refused, check_size};
 
-/// The maximum number of resources.
-pub const MAX_RESOURCES: usize = 50_000;
+/// The limits of the store.
+pub const CAPACITY: Capacity = Capacity { resources: 1_000_000, bytes: 2 << 30 };
+/// The limits before data format 8. All members must refuse the same edits.
+pub const FORMER_CAPACITY: Capacity = Capacity { resources: 50_000, bytes: 256 << 20 };
 /// The maximum size of a manifest. Together with its key, it fits in one snapshot chunk.
 pub const MAX_MANIFEST_BYTES: usize = (1 << 20) - 4_096;
-/// The maximum total size of all manifests.
-pub const MAX_TOTAL_BYTES: u64 = 256 << 20;
 /// The maximum length of each part of a key, as in Kubernetes.
 pub const MAX_NAME_BYTES: usize = 253;
+
+/// How much the store holds.
+#[derive(Clone, Copy, Debug)]
+pub struct Capacity {
+    /// The maximum number of resources.
+    pub resources: usize,
+    /// The maximum total size of all manifests.
+    pub bytes: u64,
+}
 
 /// Identifies a resource.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
@@ -74,11 +85,10 @@ pub enum Expected {
     Revision(u64),
 }
 
-/// All resources.
+/// All resources. A clone is cheap, and shares what later edits leave unchanged.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Resources {
-    /// The values are shared, so a reader can copy the map by cloning only the keys.
-    all: BTreeMap<ResourceKey, Arc<Resource>>,
+    all: OrdMap<ResourceKey, Arc<Resource>>,
     bytes: u64,
     pub(super) revision: u64,
 }
@@ -99,8 +109,31 @@ impl Resources {
         self.all.iter()
     }
 
-    pub(super) fn edit(&mut self, index: u64, edits: &[Edit]) -> Result<Applied, Refused> {
-        self.check(edits)?;
+    /// Whether there is a resource of this kind.
+    pub fn has_kind(&self, group: &str, kind: &str) -> bool {
+        self.all
+            .get_next(&ResourceKey::first_of(group, kind))
+            .is_some_and(|(key, _)| key.group == group && key.kind == kind)
+    }
+
+    /// The resources that were written since `earlier`, and with `None` those that were deleted.
+    pub fn changes_since<'a>(
+        &'a self,
+        earlier: &'a Self,
+    ) -> impl Iterator<Item = (&'a ResourceKey, Option<&'a Arc<Resource>>)> {
+        earlier.all.diff(&self.all).map(|item| match item {
+            DiffItem::Add(key, new) | DiffItem::Update { new: (key, new), .. } => (key, Some(new)),
+            DiffItem::Remove(key, _) => (key, None),
+        })
+    }
+
+    pub(super) fn edit(
+        &mut self,
+        index: u64,
+        edits: &[Edit],
+        capacity: Capacity,
+    ) -> Result<Applied, Refused> {
+        self.check(edits, capacity)?;
         for edit in edits {
             let existing = self.all.get(&edit.key);
             if existing.map(|resource| &resource.manifest) == edit.manifest.as_ref() {
@@ -121,7 +154,7 @@ impl Resources {
     }
 
     /// Validates all edits before any is applied.
-    fn check(&self, edits: &[Edit]) -> Result<(), Refused> {
+    fn check(&self, edits: &[Edit], capacity: Capacity) -> Result<(), Refused> {
         let mut seen = BTreeSet::new();
         let (mut count, mut bytes) = (self.all.len(), self.bytes);
         for Edit { key, expects, manifest } in edits {
@@ -140,11 +173,11 @@ impl Resources {
             }
             bytes -= existing.map_or(0, |resource| resource.manifest.size());
         }
-        if count > MAX_RESOURCES {
-            return Err(Refused::full("resources", MAX_RESOURCES));
+        if count > capacity.resources {
+            return Err(Refused::full("resources", capacity.resources));
         }
-        if bytes > MAX_TOTAL_BYTES {
-            return Err(Refused::TooLong { what: "all manifests".to_owned(), bytes, max: MAX_TOTAL_BYTES });
+        if bytes > capacity.bytes {
+            return Err(Refused::TooLong { what: "all manifests".to_owned(), bytes, max: capacity.bytes });
         }
         Ok(())
     }
@@ -194,6 +227,11 @@ impl Manifest {
 }
 
 impl ResourceKey {
+    /// A key that sorts directly before those of a kind.
+    pub fn first_of(group: &str, kind: &str) -> Self {
+        Self { group: group.to_owned(), kind: kind.to_owned(), namespace: String::new(), name: String::new() }
+    }
+
     fn check(&self) -> Result<(), Refused> {
         let Self { group, kind, namespace, name } = self;
         for (field, text) in [("group", group), ("kind", kind), ("namespace", namespace), ("name", name)] {

@@ -401,3 +401,15 @@ fn a_raised_rolling_limit_keeps_the_spend_from_format_8_on() {
         assert_eq!(serialized(&state), serialized(&restarted), "{created} to {upgraded}");
     }
 }
+
+#[test]
+fn the_resource_limit_rises_with_format_8() {
+    let edits = (0..=50_000).map(|number| edit(&format!("b{number}"), Expected::Any, Some("x")));
+    let proposal = Proposal::Edit(edits.collect());
+    for (format, stored) in [(7, 0), (8, 50_001)] {
+        let mut state = after(&[bootstrap_with(|bootstrap| bootstrap.format = format)]);
+        let applied = state.apply(9, &proposal).unwrap().applied;
+        assert_eq!(applied == refused(Refused::full("resources", 50_000)), stored == 0, "format {format}");
+        assert_eq!(state.resources.all().count(), stored, "format {format}");
+    }
+}
