@@ -167,3 +167,14 @@ async fn a_grpc_service_decides_for_every_kind_of_request() {
     gateway.send(&request(PATHS[0], "good")).await.expect(200);
     assert_eq!(simulator.last_request().await["headers"]["x-user"], "ann");
 }
+
+#[tokio::test]
+async fn a_grpc_service_gets_a_binary_body_unchanged() {
+    let (simulator, service) = (Simulator::start(&[]).await, Mock::start(grpc_service).await);
+    let settings = "grpc: {AUTH}, bodyToExtAuth: {maxRequestBytes: 200}";
+    let gateway = Gateway::start(&manifest(&simulator, &service, settings)).await;
+    for (body, number) in [(&b"text"[..], 11), (b"\x89PNG\xff", 12)] {
+        gateway.send(&TestRequest::post(PATHS[1], body).header("authorization", "bad")).await.expect(402);
+        assert!(contains(&service.take_requests()[0], &field(number, body)), "field {number}");
+    }
+}

@@ -69,6 +69,9 @@ struct HttpRequest {
     scheme: String,
     #[prost(string, tag = "11")]
     body: String,
+    /// Set if the body is not UTF-8, which `body` cannot hold unchanged.
+    #[prost(bytes = "vec", tag = "12")]
+    raw_body: Vec<u8>,
 }
 
 #[derive(Message)]
@@ -171,14 +174,16 @@ fn http_request(settings: &ExtAuth, request: CheckedRequest<'_>) -> HttpRequest 
             request.headers.get_all(name).iter().map(|value| String::from_utf8_lossy(value.as_bytes()));
         headers.insert(name.to_string(), values.collect::<Vec<_>>().join(","));
     }
-    let body = String::from_utf8_lossy(request.body).into_owned();
+    let body = String::from_utf8_lossy(request.body);
+    let raw_body = if body.as_bytes() == request.body { Vec::new() } else { request.body.to_vec() };
     HttpRequest {
         method: method.into(),
         headers,
         path: request.path.into(),
         host: host.into(),
         scheme: scheme.into(),
-        body,
+        body: body.into_owned(),
+        raw_body,
     }
 }
 
