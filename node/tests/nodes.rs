@@ -433,3 +433,14 @@ async fn a_request_waits_through_an_election_but_not_for_a_lost_quorum() {
     cluster.kill((leader + 2) % 3);
     client.send(&first_of("c")).await.expect(503);
 }
+
+#[tokio::test]
+async fn status_names_the_file_and_line_of_a_problem() {
+    let gateway =
+        Gateway::start("kind: Budget\nmetadata: {name: b}\nspec: {unit: requests, limit: lots}\n").await;
+    let (_, output) = tollgate(&gateway, &["status"]).await;
+    assert!(
+        output.contains(&format!("problem: {}:3: Budget default/b", gateway.file().display())),
+        "{output}"
+    );
+}

@@ -34,7 +34,9 @@ pub(crate) fn status(query_args: &QueryArgs) -> ExitCode {
             writeln!(text, "\nleases {leases}, requests running {running}, waiting for leases {waiting}");
         for problem in items(&status["config"]["problems"]) {
             let [resource, field, expected] = format_fields(problem, ["resource", "field", "expected"]);
-            let _infallible = writeln!(text, "problem: {resource} {field}: expected {expected}");
+            let [file, line] = format_fields(&problem["at"], ["file", "line"]);
+            let at = if problem["at"].is_object() { format!("{file}:{line}: ") } else { String::new() };
+            let _infallible = writeln!(text, "problem: {at}{resource} {field}: expected {expected}");
         }
         text
     });
