@@ -22,8 +22,13 @@ mod resources;
 mod schema;
 mod snapshot;
 
-pub use compile::{CompileSettings, aws_keys, compile, compile_with, google_account, read_amount};
-pub use load::{API_SERVER, ForeignYaml, Loaded, ResourceSource, parse, parse_as_is, parse_foreign};
+pub use compile::{
+    Compilation, CompileSettings, Replacement, aws_keys, compile, compile_with, google_account, read_amount,
+    stages,
+};
+pub use load::{
+    API_SERVER, Document, ForeignYaml, Loaded, ResourceSource, documents, parse, parse_as_is, parse_foreign,
+};
 pub use problem::{Problem, Severity, SourceLocation};
 pub use resources::{
     AdminTokenSpec, AiGatewayRouteSpec, AiServiceBackendSpec, BackendSecurityPolicySpec, BackendSpec,

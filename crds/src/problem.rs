@@ -6,7 +6,7 @@
 use std::fmt;
 
 /// A configuration error or warning, displayed to operators on one line.
-#[derive(Clone, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub struct Problem {
     /// The resource, such as `AIGatewayRoute default/basic`, or `document 3` if its name could not be read.
     pub resource: String,
@@ -32,7 +32,7 @@ pub enum Severity {
 }
 
 /// A line in a file.
-#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct SourceLocation {
     /// The file name that the caller passed in.
     pub file: String,

@@ -54,7 +54,7 @@ fn imported(document: &str) -> Value {
 }
 
 /// Loads entries as PriceLists, as `prices import` does, and panics on any problem.
-fn compiled(entries: &[Value], why: &str) -> PriceTable {
+fn compiled(entries: &[Value], why: &str) -> std::sync::Arc<PriceTable> {
     let mut loaded = Vec::new();
     for (number, prices) in entries.chunks(100).enumerate() {
         let (metadata, spec) =

@@ -1,19 +1,21 @@
 //! Indexes all resources by kind and name. The first resource with a name is used, and duplicates are reported.
 
-use std::borrow::Borrow;
 use std::cell::RefCell;
 use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+
+use imbl::OrdMap;
 
 use super::settings::CompileSettings;
 use crate::load::Loaded;
 use crate::problem::Problem;
 use crate::resources::{
     AdminTokenSpec, AiGatewayRouteSpec, AiServiceBackendSpec, BackendSecurityPolicySpec, BackendSpec,
-    BackendTlsPolicySpec, BackendTrafficPolicySpec, BudgetSpec, ClientTrafficPolicySpec, ConfigMapContent,
-    ConsumerSpec, EndpointSliceContent, EnvoyProxySpec, ExtensionPolicySpec, GatewayClassSpec,
-    GatewayConfigSpec, GatewaySpec, HttpRouteSpec, InferencePoolSpec, McpRouteSpec, NamespaceContent,
-    PodContent, PriceListSpec, Protection, QuotaPolicySpec, ReferenceGrantSpec, RejectedPolicy, Resource,
-    SERVICE_LABEL, SecretContent, SecurityPolicySpec, ServiceSpec, SignInSpec,
+    BackendTlsPolicySpec, BackendTrafficPolicySpec, ClientTrafficPolicySpec, ConfigMapContent,
+    EndpointSliceContent, EnvoyProxySpec, ExtensionPolicySpec, GatewayClassSpec, GatewayConfigSpec,
+    GatewaySpec, HttpRouteSpec, InferencePoolSpec, McpRouteSpec, NamespaceContent, PodContent, PriceListSpec,
+    Protection, QuotaPolicySpec, ReferenceGrantSpec, RejectedPolicy, Resource, SERVICE_LABEL, SecretContent,
+    SecurityPolicySpec, ServiceSpec, SignInSpec,
 };
 use crate::snapshot::{ReferenceSet, ResourceName, labels_match};
 
@@ -39,7 +41,10 @@ pub(super) struct Entries<'a, T> {
     by_name: BTreeMap<&'a ResourceName, usize>,
 }
 
-/// All resources.
+/// The Secrets by name, including rejected ones.
+pub(super) type Secrets = OrdMap<ResourceName, Arc<Loaded>>;
+
+/// All resources except Consumers and Budgets, which are compiled one by one.
 #[derive(Debug, Default)]
 pub(super) struct Index<'a> {
     pub(super) settings: CompileSettings,
@@ -54,7 +59,7 @@ pub(super) struct Index<'a> {
     pub(super) security_policies: Entries<'a, BackendSecurityPolicySpec>,
     pub(super) backends: Entries<'a, BackendSpec>,
     pub(super) tls_policies: Entries<'a, BackendTlsPolicySpec>,
-    secrets: Entries<'a, SecretContent>,
+    secrets: Option<&'a Secrets>,
     config_maps: Entries<'a, ConfigMapContent>,
     services: Entries<'a, ServiceSpec>,
     /// Keyed by the name of their Service.
@@ -70,10 +75,7 @@ pub(super) struct Index<'a> {
     pub(super) extension_policies: Entries<'a, ExtensionPolicySpec>,
     pub(super) access_policies: Entries<'a, SecurityPolicySpec>,
     pub(super) quota_policies: Entries<'a, QuotaPolicySpec>,
-    pub(super) consumers: Entries<'a, ConsumerSpec>,
-    pub(super) budgets: Entries<'a, BudgetSpec>,
-    /// Budgets that failed validation.
-    pub(super) rejected_budgets: Vec<&'a Loaded>,
+
     pub(super) price_lists: Entries<'a, PriceListSpec>,
     pub(super) sign_ins: Entries<'a, SignInSpec>,
     pub(super) admin_tokens: Entries<'a, AdminTokenSpec>,
@@ -90,15 +92,15 @@ pub(super) struct Index<'a> {
 }
 
 impl<'a> Index<'a> {
-    pub(super) fn new<L: Borrow<Loaded>>(
-        resources: &'a [L],
+    pub(super) fn new(
+        resources: &'a [Arc<Loaded>],
+        secrets: &'a Secrets,
         settings: &CompileSettings,
         problems: &mut Vec<Problem>,
     ) -> Self {
-        let all = resources.iter().map(Borrow::borrow).collect();
-        let mut index = Self { settings: settings.clone(), all, ..Self::default() };
+        let all = resources.iter().map(Arc::as_ref).collect();
+        let mut index = Self { settings: settings.clone(), all, secrets: Some(secrets), ..Self::default() };
         for loaded in resources {
-            let loaded: &Loaded = loaded.borrow();
             let is_new = match &loaded.resource {
                 Resource::GatewayClass(spec) => index.classes.add(loaded, spec),
                 Resource::Gateway(spec) => index.gateways.add(loaded, spec),
@@ -109,7 +111,7 @@ impl<'a> Index<'a> {
                 Resource::GatewayConfig(spec) => index.configs.add(loaded, spec),
                 Resource::Backend(spec) => index.backends.add(loaded, spec),
                 Resource::BackendTlsPolicy(spec) => index.tls_policies.add(loaded, spec),
-                Resource::Secret(content) => index.secrets.add(loaded, content),
+
                 Resource::ConfigMap(content) => index.config_maps.add(loaded, content),
                 Resource::Service(spec) => index.services.add(loaded, spec),
                 Resource::EndpointSlice(slice) => index.add_slice(loaded, slice),
@@ -126,14 +128,12 @@ impl<'a> Index<'a> {
                 Resource::SecurityPolicy(spec) => index.access_policies.add(loaded, spec),
                 Resource::QuotaPolicy(spec) => index.quota_policies.add(loaded, spec),
                 Resource::McpRoute(spec) => index.mcp_routes.add(loaded, spec),
-                Resource::Consumer(spec) => index.consumers.add(loaded, spec),
-                Resource::Budget(spec) => index.budgets.add(loaded, spec),
+                Resource::Secret(_) | Resource::Consumer(_) | Resource::Budget(_) => true,
                 Resource::PriceList(spec) => index.price_lists.add(loaded, spec),
                 Resource::SignIn(spec) => index.sign_ins.add(loaded, spec),
                 Resource::AdminToken(spec) => index.admin_tokens.add(loaded, spec),
                 Resource::ReferenceGrant(spec) => index.grants.add(loaded, spec),
                 Resource::Rejected => {
-                    index.rejected_budgets.extend((loaded.kind == "Budget").then_some(loaded));
                     index.rejected.insert((loaded.kind, &loaded.name));
                     true
                 }
@@ -143,8 +143,7 @@ impl<'a> Index<'a> {
                 }
             };
             if !is_new {
-                let expected = "a name that is unique for this kind (the first resource is used)";
-                problems.push(loaded.problem("metadata.name", loaded.name.to_string(), expected));
+                problems.push(duplicate(loaded));
             }
         }
         index.report_class_parameters(problems);
@@ -179,7 +178,11 @@ impl<'a> Index<'a> {
     /// Finds a Secret. An error is the `expected` text for the reference.
     pub(super) fn secret(&self, name: &ResourceName) -> Result<Entry<'a, SecretContent>, String> {
         self.record_lookup("Secret", name);
-        self.secrets.find(name).ok_or_else(|| self.missing("Secret", name))
+        match self.secrets.and_then(|secrets| secrets.get(name)) {
+            Some(loaded) if let Resource::Secret(spec) = &loaded.resource => Ok(Entry { loaded, spec }),
+            Some(_) => Err(expected_valid("Secret", name)),
+            None => Err(self.missing("Secret", name)),
+        }
     }
 
     /// Finds a ConfigMap. An error is the `expected` text for the reference.
@@ -208,7 +211,7 @@ impl<'a> Index<'a> {
     pub(super) fn labels_of(&self, namespace: &str) -> BTreeMap<String, String> {
         let name = ResourceName::new("", namespace);
         self.record_lookup("Namespace", &name);
-        let defined = self.namespaces.find(&name).map(|found| found.loaded.metadata.labels.clone());
+        let defined = self.namespaces.find(&name).map(|found| found.loaded.metadata().labels.clone());
         let mut labels = defined.unwrap_or_default();
         labels.insert(NAME_LABEL.to_owned(), namespace.to_owned());
         labels
@@ -222,9 +225,9 @@ impl<'a> Index<'a> {
     ) -> Vec<(&'a str, &'a BTreeMap<String, String>)> {
         self.references.borrow_mut().record_pods(namespace, labels);
         let matching = self.pods.iter().filter(|pod| {
-            pod.loaded.name.namespace == namespace && labels_match(labels, &pod.loaded.metadata.labels)
+            pod.loaded.name.namespace == namespace && labels_match(labels, &pod.loaded.metadata().labels)
         });
-        matching.filter_map(|pod| Some((pod.spec.ready_address()?, &pod.loaded.metadata.labels))).collect()
+        matching.filter_map(|pod| Some((pod.spec.ready_address()?, &pod.loaded.metadata().labels))).collect()
     }
 
     /// Whether the Gateway exists and has a listener with this name.
@@ -248,7 +251,7 @@ impl<'a> Index<'a> {
 
     /// Indexes a slice by its Service. The slice's own name is not used, so it never conflicts.
     fn add_slice(&mut self, loaded: &Loaded, slice: &'a EndpointSliceContent) -> bool {
-        if let Some(service) = loaded.metadata.labels.get(SERVICE_LABEL) {
+        if let Some(service) = loaded.metadata().labels.get(SERVICE_LABEL) {
             let service = ResourceName::new(&*loaded.name.namespace, service);
             self.slices.entry(service).or_default().push(slice);
         }
@@ -263,7 +266,7 @@ impl<'a> Index<'a> {
     /// The `expected` text for a reference to a resource that is missing or was rejected.
     pub(super) fn missing(&self, kind: &str, name: &ResourceName) -> String {
         if self.rejected.contains(&(kind, name)) {
-            format!("a valid {kind} (see the problems reported for {name})")
+            expected_valid(kind, name)
         } else {
             let key = PROVIDERS.iter().find(|(known, _)| kind == "AIServiceBackend" && name.name == *known);
             let hint = key.map(|(_, key)| format!("; set {key} in the node's environment to create it"));
@@ -301,6 +304,16 @@ impl<'a> Index<'a> {
             };
         }
     }
+}
+
+/// The problem of a resource whose name is taken.
+pub(super) fn duplicate(loaded: &Loaded) -> Problem {
+    let expected = "a name that is unique for this kind (the first resource is used)";
+    loaded.problem("metadata.name", loaded.name.to_string(), expected)
+}
+
+fn expected_valid(kind: &str, name: &ResourceName) -> String {
+    format!("a valid {kind} (see the problems reported for {name})")
 }
 
 /// The label that Kubernetes sets to the name of each namespace.

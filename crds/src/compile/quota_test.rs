@@ -61,8 +61,7 @@ fn five_rules_for_every_tenant_are_five_budgets() {
         ["BackendTrafficPolicy/default/by-gateway/1/gateway/front=default%2Fother"],
         "a route of the Gateway"
     );
-    let strict =
-        snapshot.quota.budgets.all().iter().filter(|one| one.budget.enforcement == Enforcement::Strict);
+    let strict = snapshot.quota.budgets.all().filter(|one| one.budget.enforcement == Enforcement::Strict);
     assert_eq!(strict.count(), 7, "all but the one in shadow");
 }
 
@@ -81,8 +80,8 @@ fn buckets_of_a_model_are_alternatives() {
         assert_eq!(covering(&snapshot, indexes, &headers), want, "{why}");
     }
     let group = |name: &str| {
-        let all = snapshot.quota.budgets.all();
-        let compiled = all.iter().find(|compiled| compiled.budget.name == format!("{a}/{name}")).unwrap();
+        let all = &snapshot.quota.budgets;
+        let compiled = all.get(&format!("{a}/{name}")).unwrap();
         (compiled.alternative_group, compiled.depends_on_backend)
     };
     assert_eq!(group("gpt-5/default"), (Some(1), true));
@@ -151,7 +150,10 @@ fn keys_are_found_and_protected_rules_need_an_explicit_lookup() {
     let keys = access.routes.rules()[1].access.as_ref().unwrap().api_keys.as_ref().unwrap();
     assert_eq!(keys.clients.find(b"sk-b", 0).unwrap().consumer.user.as_deref(), Some("bob"));
     let alice = access.quota.consumers.by_subject("https://id.example.com", "a1").unwrap();
-    assert!(Arc::ptr_eq(alice, &access.quota.consumers.all()[0]), "the first who has the subject");
+    assert!(
+        Arc::ptr_eq(alice, access.quota.consumers.all().next().unwrap()),
+        "the first who has the subject"
+    );
     assert_eq!(access.quota.issuers.find("https://id.example.com").len(), 1);
 }
 
@@ -162,7 +164,7 @@ fn only_a_budget_that_asks_for_it_reserves_in_full() {
         let text =
             format!("apiVersion: tollgate.dev/v1alpha1\nkind: Budget\nmetadata: {{name: b}}\nspec: {spec}\n");
         let (snapshot, _) = compile(&crate::load::parse("in.yaml", &text, &variables).0);
-        let found: Vec<bool> = snapshot.quota.budgets.all().iter().map(|one| one.reserves_in_full).collect();
+        let found: Vec<bool> = snapshot.quota.budgets.all().map(|one| one.reserves_in_full).collect();
         assert_eq!(found, [is_full], "{field}");
     }
 }

@@ -76,7 +76,7 @@ pub(super) fn compile(
             created_at_s: models_created_at
                 .as_deref()
                 .and_then(parse_unix_seconds)
-                .unwrap_or_else(|| route.loaded.created_at_s()),
+                .unwrap_or(route.loaded.created_at_s),
         });
         let groups =
             |parent| context.access_policies.group_by_policy((&route.loaded.name, name.as_deref()), parent);

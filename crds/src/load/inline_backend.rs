@@ -18,7 +18,7 @@ const PUBLIC_FIELDS: [&str; 5] =
 const FIXED_PATHS: [&str; 4] = ["AzureOpenAI", "AWSBedrock", "AWSAnthropic", "GCPAnthropic"];
 
 /// The parts of the short form that the full form cannot express.
-#[derive(Debug, Default)]
+#[derive(Clone, Debug, Default)]
 pub(crate) struct InlineBackend {
     /// The scheme of `url`, which decides about TLS on any port.
     pub(crate) is_https: Option<bool>,

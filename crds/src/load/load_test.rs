@@ -82,8 +82,8 @@ fn variables_are_values_and_never_yaml() {
     };
     let (loaded, problems) = parse("in.yaml", text, &variables);
     assert_eq!(problems, []);
-    assert_eq!(loaded[0].metadata.annotations["x"], "}\nspec: {}\n# ");
-    assert_eq!(loaded[0].json["spec"]["listeners"][0]["port"], 8080);
+    assert_eq!(loaded[0].metadata().annotations["x"], "}\nspec: {}\n# ");
+    assert_eq!(loaded[0].json()["spec"]["listeners"][0]["port"], 8080);
     // A quoted variable is a string, which is not a valid port. Values from variables are redacted.
     let quoted = text.replace("${PORT}", "\"${PORT}\"");
     let (_, problems) = parse("in.yaml", &quoted, &variables);
@@ -95,7 +95,7 @@ fn variables_are_values_and_never_yaml() {
         "in.json",
         "{\"apiVersion\": \"v1\", \"kind\": \"ConfigMap\", \"metadata\": {\"name\": \"a\"}, \"data\": {\"x\": \"${PORT}\"}}",
     );
-    assert_eq!(loaded[0].json["data"]["x"], "${PORT}");
+    assert_eq!(loaded[0].json()["data"]["x"], "${PORT}");
 }
 
 #[test]
@@ -119,10 +119,10 @@ fn a_numeric_variable_stays_a_string_in_a_string_field() {
         assert_eq!(problems, [], "{value}");
         let Resource::Secret(content) = &loaded[0].resource else { panic!("{:?}", loaded[0]) };
         assert_eq!(content.string_data["apiKey"], value, "as it is");
-        assert_eq!(loaded[0].metadata.annotations["x.y/z"], value, "in metadata too");
+        assert_eq!(loaded[0].metadata().annotations["x.y/z"], value, "in metadata too");
     }
     let (loaded, _) = parse("in.yaml", &text, &|_| Some(String::new()));
-    assert!(loaded[0].metadata.annotations.is_empty(), "an empty variable omits the field");
+    assert!(loaded[0].metadata().annotations.is_empty(), "an empty variable omits the field");
     let written = text.replace("${V}", "12345");
     assert!(problems(&written)[0].contains("expected a string"), "a literal is parsed as YAML");
 }

@@ -19,8 +19,10 @@ mod source;
 mod split;
 mod yaml;
 
+use std::borrow::Cow;
 use std::cell::RefCell;
 use std::collections::BTreeMap;
+use std::sync::OnceLock;
 
 use serde_json::Value;
 
@@ -36,7 +38,7 @@ pub use foreign::{ForeignYaml, parse_foreign};
 pub use source::ResourceSource;
 
 /// A resource after schema validation, with its source location.
-#[derive(Debug)]
+#[derive(Clone, Debug)]
 pub struct Loaded {
     /// The typed content.
     pub resource: Resource,
@@ -44,15 +46,22 @@ pub struct Loaded {
     pub kind: &'static str,
     /// The name and namespace. The namespace is `default` if omitted, and empty for cluster-scoped kinds.
     pub name: ResourceName,
-    /// The object as JSON, with variables substituted. It may contain secrets.
-    pub json: Value,
-    pub(crate) metadata: Metadata,
+    /// The creation time in Unix seconds, or 0 if it is unknown, as for objects from files.
+    pub(crate) created_at_s: u64,
+    /// They take most of the memory, so a valid Consumer or Budget drops them, and parses its source again if needed.
+    details: OnceLock<Box<Details>>,
+    source: ResourceSource,
+}
+
+/// What is known about a resource besides its typed content.
+#[derive(Clone, Debug)]
+struct Details {
+    json: Value,
+    metadata: Metadata,
     /// For each rule of a route, the names in its `models` shorthand.
     models: Vec<Vec<String>>,
-    /// The short form of an AIServiceBackend.
-    pub(crate) inline: InlineBackend,
+    inline: InlineBackend,
     lines: Lines,
-    source: ResourceSource,
 }
 
 /// Parses YAML or JSON text with one or more documents. `variable` resolves `${NAME}`.
@@ -81,18 +90,66 @@ pub(crate) type Variables<'a> = Option<&'a dyn Fn(&str) -> Option<String>>;
 
 fn read(file: &str, text: &str, variables: Variables<'_>) -> (Vec<Loaded>, Vec<Problem>) {
     let mut all = (Vec::new(), Vec::new());
-    for (number, split::Document { text, first_line }) in (1..).zip(split::documents(text)) {
-        let label = format!("document {number}");
-        let source = ResourceSource { line: first_line, label, ..ResourceSource::plain(file, text) };
-        let (loaded, problems) = read_document(source, variables);
+    for document in documents(file, text) {
+        let (loaded, problems) = read_document(document.source(), variables);
         all.0.extend(loaded);
         all.1.extend(problems);
     }
     all
 }
 
+/// One document of a file, which is not parsed yet.
+#[derive(Clone, Copy)]
+pub struct Document<'a> {
+    file: &'a str,
+    /// The document's text.
+    pub text: &'a str,
+    line: usize,
+    /// Starts at 1.
+    number: usize,
+}
+
+/// Splits a file, for a caller that parses only the documents that have changed.
+pub fn documents<'a>(file: &'a str, text: &'a str) -> impl Iterator<Item = Document<'a>> {
+    let numbered = (1..).zip(split::documents(text));
+    numbered.map(move |(number, split::Document { text, first_line })| Document {
+        file,
+        text,
+        line: first_line,
+        number,
+    })
+}
+
+impl Document<'_> {
+    /// Like [`parse`], for this document.
+    pub fn parse(self, variable: &dyn Fn(&str) -> Option<String>) -> (Vec<Loaded>, Vec<Problem>) {
+        read_document(self.source(), Some(variable))
+    }
+
+    /// Whether `source` starts on the same line of its file.
+    pub const fn is_at(self, source: &ResourceSource) -> bool {
+        self.line == source.line
+    }
+
+    fn source(self) -> ResourceSource {
+        let label = format!("document {}", self.number);
+        ResourceSource { line: self.line, label, ..ResourceSource::plain(self.file, self.text) }
+    }
+}
+
 /// Loads one document, and records the variables that it uses in its source.
-fn read_document(mut source: ResourceSource, variables: Variables<'_>) -> (Vec<Loaded>, Vec<Problem>) {
+fn read_document(source: ResourceSource, variables: Variables<'_>) -> (Vec<Loaded>, Vec<Problem>) {
+    let (mut loaded, problems) = read_with_details(source, variables);
+    for one in &mut loaded {
+        // The text of a list item does not have the lines of its file.
+        if matches!(one.resource, Resource::Consumer(_) | Resource::Budget(_)) && one.source.item.is_none() {
+            one.details.take();
+        }
+    }
+    (loaded, problems)
+}
+
+fn read_with_details(mut source: ResourceSource, variables: Variables<'_>) -> (Vec<Loaded>, Vec<Problem>) {
     let used = RefCell::new(BTreeMap::new());
     let recording_lookup = |name: &str| {
         let value = variables?(name)?;
@@ -132,23 +189,59 @@ fn read_document(mut source: ResourceSource, variables: Variables<'_>) -> (Vec<L
 }
 
 impl Loaded {
-    /// The object as JSON, with variables substituted. It may contain secrets.
-    pub const fn json(&self) -> &Value {
-        &self.json
+    fn new(
+        resource: Resource,
+        kind: &'static str,
+        name: ResourceName,
+        details: Details,
+        source: ResourceSource,
+    ) -> Self {
+        let created_at_s =
+            details.metadata.creation_timestamp.as_deref().and_then(parse_unix_seconds).unwrap_or(0);
+        Self { resource, kind, name, created_at_s, details: Box::new(details).into(), source }
     }
 
-    pub(crate) const fn metadata(&self) -> &Metadata {
-        &self.metadata
+    /// The object as JSON, with variables substituted. It may contain secrets. A Consumer or Budget keeps it from now on,
+    /// so a loop over them should use [`Loaded::to_json`].
+    pub fn json(&self) -> &Value {
+        &self.details().json
+    }
+
+    /// Like [`Loaded::json`], but keeps nothing in memory.
+    pub fn to_json(&self) -> Cow<'_, Value> {
+        self.details
+            .get()
+            .map_or_else(|| Cow::Owned(self.parse_details().json), |kept| Cow::Borrowed(&kept.json))
+    }
+
+    pub(crate) fn metadata(&self) -> &Metadata {
+        &self.details().metadata
     }
 
     /// The short form of an AIServiceBackend.
-    pub(crate) const fn inline(&self) -> &InlineBackend {
-        &self.inline
+    pub(crate) fn inline(&self) -> &InlineBackend {
+        &self.details().inline
+    }
+
+    fn details(&self) -> &Details {
+        self.details.get_or_init(|| self.parse_details())
+    }
+
+    fn parse_details(&self) -> Box<Details> {
+        let (mut loaded, _) = self.source.read(read_with_details);
+        loaded
+            .pop()
+            .and_then(|again| again.details.into_inner())
+            .expect("a source always loads the same resource")
+    }
+
+    fn models(&self) -> &[Vec<String>] {
+        self.details.get().map_or(&[], |details| &details.models)
     }
 
     /// Whether a rule of an AIGatewayRoute uses `models` or `matches`.
     pub(crate) fn match_syntax(&self, rule: usize) -> MatchSyntax {
-        if self.models.get(rule).is_some_and(|names| !names.is_empty()) {
+        if self.models().get(rule).is_some_and(|names| !names.is_empty()) {
             MatchSyntax::Models
         } else {
             MatchSyntax::Headers
@@ -157,7 +250,7 @@ impl Loaded {
 
     /// The names in the `models` of all rules of a route, even if the route is rejected.
     pub fn model_names(&self) -> impl Iterator<Item = &str> {
-        self.models.iter().flatten().map(String::as_str)
+        self.models().iter().flatten().map(String::as_str)
     }
 
     /// The header matches that the route's `models` expand to, even if the route is rejected.
@@ -165,14 +258,9 @@ impl Loaded {
         self.model_names().filter_map(|name| serde_json::from_value(shorthand::header(name)).ok())
     }
 
-    /// The creation time in Unix seconds, or 0 if it is unknown, as for objects from files.
-    pub(crate) fn created_at_s(&self) -> u64 {
-        self.metadata.creation_timestamp.as_deref().and_then(parse_unix_seconds).unwrap_or(0)
-    }
-
     /// The sort key for Gateway API's precedence order: oldest first, then by name.
     pub(crate) fn precedence(&self) -> (u64, &ResourceName) {
-        (self.created_at_s(), &self.name)
+        (self.created_at_s, &self.name)
     }
 
     /// Whether the object comes from the Kubernetes API server, where everything that it refers to must exist.
@@ -198,7 +286,10 @@ impl Loaded {
 
     /// Creates a problem for a field of this resource. The value is redacted if it comes from a variable or a Secret.
     pub fn problem(&self, field: &str, value: impl Into<String>, expected: impl Into<String>) -> Problem {
-        let (line, hidden) = self.lines.find(field);
+        let (line, hidden) = self
+            .details
+            .get()
+            .map_or_else(|| self.parse_details().lines.find(field), |kept| kept.lines.find(field));
         let hidden = hidden || matches!(self.resource, Resource::Secret(_));
         let value = value.into();
         Problem {

@@ -11,7 +11,7 @@ use super::lines::Lines;
 use super::placeholder;
 use super::shorthand;
 use super::source::ListItem;
-use super::{Loaded, ResourceName, ResourceSource};
+use super::{Details, Loaded, ResourceName, ResourceSource};
 use crate::problem::{Problem, Severity, SourceLocation, excerpt};
 use crate::resources::{
     Definition, Kind, Metadata, RejectedPolicy, Resource, definitions, kinds, metadata_schema,
@@ -91,7 +91,7 @@ pub(super) fn load(
                 file: origin.source.file.clone(),
                 line: lines.line,
                 label: label.clone(),
-                text: item.to_string(),
+                text: item.to_string().into(),
                 variables: None,
                 item: Some(ListItem { hidden: origin.source.has_variables(), sound: origin.is_complete }),
             };
@@ -117,8 +117,7 @@ fn load_one(
     let Identified { origin: named, known, metadata, fields } = match identify(origin, &json, &lines) {
         Ok(identified) => identified,
         Err(errors) => {
-            let placeholder = placeholder::for_object(origin, &json, lines);
-            loaded.extend(placeholder.map(|placeholder| Loaded { models, ..placeholder }));
+            loaded.extend(placeholder::for_object(origin, &json, lines, models));
             // Errors that follow from an unset variable are not reported again.
             return problems.extend(errors.into_iter().filter(|_| origin.is_complete));
         }
@@ -138,7 +137,7 @@ fn load_one(
     };
     let name = ResourceName { namespace, name: metadata.name.clone() };
     let (kind, source) = (known.definition.kind, origin.source.clone());
-    loaded.push(Loaded { resource, kind, name, json, metadata, models, inline, lines, source });
+    loaded.push(Loaded::new(resource, kind, name, Details { json, metadata, models, inline, lines }, source));
 }
 
 /// An object with a supported kind and valid metadata.

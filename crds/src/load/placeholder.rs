@@ -11,7 +11,7 @@ use super::inline_backend::InlineBackend;
 use super::intended;
 use super::lines::Lines;
 use super::object::{DEFAULT_NAMESPACE, Origin};
-use super::{Loaded, ResourceName};
+use super::{Details, Loaded, ResourceName};
 use crate::resources::{Metadata, RejectedPolicy, Resource, TOLLGATE_GROUP};
 
 const BUDGET: &str = "Budget";
@@ -19,7 +19,12 @@ const CONSUMER: &str = "Consumer";
 const SIGN_IN: &str = "SignIn";
 
 /// The placeholder for an object with an unsupported kind or version, or with invalid metadata.
-pub(super) fn for_object(origin: &Origin<'_>, json: &Value, lines: Lines) -> Option<Loaded> {
+pub(super) fn for_object(
+    origin: &Origin<'_>,
+    json: &Value,
+    lines: Lines,
+    models: Vec<Vec<String>>,
+) -> Option<Loaded> {
     let kind = intended::kind(json).map(|intended| intended.kind).or(is_consumer(json).then_some(CONSUMER))?;
     let resource = match kind {
         CONSUMER | BUDGET | SIGN_IN | "AIGatewayRoute" => Resource::Rejected,
@@ -33,15 +38,15 @@ pub(super) fn for_object(origin: &Origin<'_>, json: &Value, lines: Lines) -> Opt
     let namespace = text("namespace").unwrap_or_else(|| DEFAULT_NAMESPACE.to_owned());
     let name = ResourceName { namespace, name: text("name").unwrap_or_default() };
     let source = origin.source.clone();
-    let (models, inline) = (Vec::new(), InlineBackend::default());
-    Some(Loaded { resource, kind, name, json: json.clone(), metadata, models, inline, lines, source })
+    let details = Details { json: json.clone(), metadata, models, inline: InlineBackend::default(), lines };
+    Some(Loaded::new(resource, kind, name, details, source))
 }
 
 /// The placeholder for a document that is not valid YAML.
 pub(super) fn for_text(origin: &Origin<'_>, text: &str) -> Option<Loaded> {
     let kind = [CONSUMER, BUDGET, SIGN_IN].into_iter().find(|kind| mentions_kind(text, kind))?;
     let object = json!({"apiVersion": format!("{TOLLGATE_GROUP}/v1alpha1"), "kind": kind});
-    for_object(origin, &object, Lines::default())
+    for_object(origin, &object, Lines::default(), Vec::new())
 }
 
 /// Whether the object is a Consumer in any group, or is in Tollgate's group with a truncated or misspelled kind.

@@ -45,9 +45,12 @@ mod tests {
         let text = "{apiVersion: v1, kind: Secret, stringData: {apiKey: placeholder},
                      metadata: {name: a, annotations: {substitution.aigw.run/env/apiKey: TOKEN}}}";
         let (loaded, problems) = parse("a.yaml", text, &|name| (name == "TOKEN").then(|| "real".to_owned()));
-        assert_eq!((loaded[0].json["stringData"]["apiKey"].as_str(), &problems[..]), (Some("real"), &[][..]));
+        assert_eq!(
+            (loaded[0].json()["stringData"]["apiKey"].as_str(), &problems[..]),
+            (Some("real"), &[][..])
+        );
         let (loaded, problems) = parse("a.yaml", text, &|_| None);
-        assert_eq!(loaded[0].json["stringData"]["apiKey"], "placeholder");
+        assert_eq!(loaded[0].json()["stringData"]["apiKey"], "placeholder");
         assert!(problems[0].severity == Severity::NotHonoured && problems[0].expected.contains("TOKEN"));
     }
 }

@@ -164,7 +164,7 @@ mod tests {
             assert_eq!(problems, [], "{long}");
             let (long, problems) = parse_as_is("a.yaml", &format!("{head}spec: {long}\n"));
             assert_eq!(problems, []);
-            assert_eq!(short[0].json, long[0].json);
+            assert_eq!(short[0].json(), long[0].json());
         }
     }
 
@@ -204,7 +204,7 @@ mod tests {
     fn keys_are_not_shown() {
         let text = format!("{CONSUMER}spec: {{apiKeys: [{{key: sk-1}}, {{key: \"${{K}}\"}}]}}\n");
         let (loaded, _) = parse("a.yaml", &text, &|_| Some("sk-2".to_owned()));
-        assert!(!loaded[0].json.to_string().contains("sk-"), "{}", loaded[0].json);
+        assert!(!loaded[0].json().to_string().contains("sk-"), "{}", loaded[0].json());
         let shown = loaded[0].source().redacted().to_string();
         assert!(shown.contains("REDACTED") && shown.contains("${K}") && !shown.contains("sk-"), "{shown}");
     }

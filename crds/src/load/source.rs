@@ -5,11 +5,12 @@
 //! display.
 
 use std::collections::BTreeMap;
+use std::sync::Arc;
 
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
 
-use super::{Loaded, inline_backend, read_document};
+use super::{Loaded, Variables, inline_backend, read_document};
 use crate::problem::Problem;
 
 /// Replaces a secret value.
@@ -27,7 +28,7 @@ pub struct ResourceSource {
     pub line: usize,
     /// Identifies the document in problems if the resource's name is unknown.
     pub(super) label: String,
-    pub(super) text: String,
+    pub(super) text: Arc<str>,
     /// The variable values at the time of loading. `None` disables substitution.
     pub(super) variables: Option<BTreeMap<String, String>>,
     /// Set for a list item, whose text was generated from the parsed list.
@@ -46,22 +47,31 @@ pub(super) struct ListItem {
 impl ResourceSource {
     /// Loads the resource again.
     pub fn load(&self) -> (Option<Loaded>, Vec<Problem>) {
-        let variable = |name: &str| self.variables.as_ref().and_then(|all| all.get(name).cloned());
-        let (mut loaded, problems) =
-            read_document(self.clone(), self.variables.is_some().then_some(&variable));
+        let (mut loaded, problems) = self.read(read_document);
         (loaded.pop(), problems)
+    }
+
+    /// Calls `reader` with the recorded values of the variables.
+    pub(super) fn read<T>(&self, reader: fn(Self, Variables<'_>) -> T) -> T {
+        let variable = |name: &str| self.variables.as_ref().and_then(|all| all.get(name).cloned());
+        reader(self.clone(), self.variables.is_some().then_some(&variable))
+    }
+
+    /// The text, if it is a whole document of a file that uses no variables, and so always loads the same resource.
+    pub fn constant_document(&self) -> Option<&str> {
+        (self.item.is_none() && self.variables.as_ref().is_some_and(BTreeMap::is_empty)).then_some(&self.text)
     }
 
     /// Creates a source without variable substitution.
     pub fn plain(file: &str, text: &str) -> Self {
-        let (file, label, text) = (file.to_owned(), "document 1".to_owned(), text.to_owned());
+        let (file, label, text) = (file.to_owned(), "document 1".to_owned(), text.into());
         Self { file, line: 1, label, text, variables: None, item: None }
     }
 
     /// Returns a copy with another text and the same variable values.
     #[must_use]
     pub fn with_text(&self, text: &str) -> Self {
-        Self { text: text.to_owned(), ..self.clone() }
+        Self { text: text.into(), ..self.clone() }
     }
 
     /// Parses the text without substituting variables, or returns `None` if it is invalid. The result may contain
@@ -72,7 +82,7 @@ impl ResourceSource {
 
     /// Whether the source text equals `text`.
     pub fn has_text(&self, text: &str) -> bool {
-        self.text == text
+        *self.text == *text
     }
 
     /// Whether variables were substituted, in which case any value may be secret.

@@ -33,8 +33,8 @@ fn a_stored_source_reloads_identically() {
             let back = back.unwrap();
             assert_eq!(back.is_rejected(), one.is_rejected(), "{why}");
             assert_eq!(
-                (back.json, back.name, back.kind),
-                (one.json.clone(), one.name.clone(), one.kind),
+                (back.json().clone(), back.name, back.kind),
+                (one.json().clone(), one.name.clone(), one.kind),
                 "{why}"
             );
             again.extend(found);
@@ -68,5 +68,5 @@ fn possible_secrets_are_detected_and_redacted() {
     let (loaded, _) = parse_as_is("api", map);
     let Resource::ConfigMap(_) = &loaded[0].resource else { panic!("{loaded:?}") };
     assert!(!loaded[0].source().has_variables());
-    assert_eq!(loaded[0].source().load().0.unwrap().json["data"]["k"], "x ${KEY}");
+    assert_eq!(loaded[0].source().load().0.unwrap().json()["data"]["k"], "x ${KEY}");
 }

@@ -15,7 +15,7 @@ impl Display for Snapshot {
             write!(f, "listener {listener_id}: ")?;
             write_listener(f, listener)?;
         }
-        for backend in &self.backends {
+        for backend in &*self.backends {
             write_backend(f, backend)?;
         }
         for rule in self.routes.rules() {

@@ -73,8 +73,8 @@ pub(crate) use http_table::{HttpMatch, NewHttpEntry, PathCondition};
 pub(crate) use matching::{HeaderMatch, ValueMatch};
 pub(crate) use mcp::{McpClaim, McpCondition, McpRule, McpTool, NameList};
 pub(crate) use quota::{
-    BudgetBuilder, Condition, ConsumerBuilder, Digest, DuplicateCredential, MissingDimension, Network,
-    PathMatch, PriceOverride, PriceRow, PriceRows, PriceScope,
+    BudgetBuilder, Condition, Digest, DuplicateCredential, MissingDimension, Network, PathMatch, Position,
+    PriceOverride, PriceRow, PriceRows, PriceScope, Tier,
 };
 pub(crate) use references::labels_match;
 pub(crate) use sign_in::RoleRule;
@@ -84,29 +84,29 @@ pub(crate) use table::{Attachment, DEFAULT_MODEL_OWNER, Listing, NewEntry, Table
 /// The header name under which route matches see the request's model. Set by the gateway, never by a client.
 pub const MODEL_HEADER: &str = "x-ai-eg-model";
 
-/// One version of the compiled configuration.
-#[derive(Debug, Default)]
+/// One version of the compiled configuration. It shares its unchanged parts with the previous one, so a clone is cheap.
+#[derive(Clone, Debug, Default)]
 pub struct Snapshot {
     /// The listeners of all Gateways, oldest Gateway first. Those of tenants come last.
-    pub listeners: Vec<Listener>,
+    pub listeners: Arc<[Listener]>,
     /// An index of the listeners by port and host.
-    pub listener_table: ListenerTable,
+    pub listener_table: Arc<ListenerTable>,
     /// The distinct backends: those for model requests, then those of HTTPRoutes and MCPRoutes, each sorted by name.
-    pub backends: Vec<Arc<Backend>>,
+    pub backends: Arc<[Arc<Backend>]>,
     /// The rules for model requests.
-    pub routes: RouteTable,
+    pub routes: Arc<RouteTable>,
     /// The rules of HTTPRoutes and MCPRoutes.
-    pub http: HttpTable,
+    pub http: Arc<HttpTable>,
     /// Consumers, token issuers, budgets and prices.
     pub quota: Quota,
     /// Where the Consumers and issuers of tenants are valid.
-    pub tenants: TenantTable,
+    pub tenants: Arc<TenantTable>,
     /// How people sign in, if they can.
-    pub sign_in: Option<SignIn>,
+    pub sign_in: Option<Arc<SignIn>>,
     /// The issuers of all SignIns, valid or not. `None` stands for an issuer that cannot be read.
     pub sign_in_issuers: Vec<Option<String>>,
     /// The tokens that have a role in the admin API.
-    pub admin_tokens: AdminTokenTable,
+    pub admin_tokens: Arc<AdminTokenTable>,
     /// The Secrets, ConfigMaps and Services that the configuration references, including missing ones.
     pub references: ReferenceSet,
 }

@@ -3,6 +3,9 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use imbl::OrdSet;
+use imbl::ordset::DiffItem;
+
 use super::ResourceName;
 use crate::load::Loaded;
 use crate::resources::SERVICE_LABEL;
@@ -11,7 +14,7 @@ use crate::resources::SERVICE_LABEL;
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct ReferenceSet {
     /// The names by kind. EndpointSlices are recorded under the name of their Service.
-    names: BTreeMap<&'static str, BTreeSet<ResourceName>>,
+    names: BTreeMap<&'static str, OrdSet<ResourceName>>,
     /// The namespace and label selector of each Pod lookup.
     pods: BTreeSet<(String, BTreeMap<String, String>)>,
 }
@@ -28,18 +31,36 @@ impl ReferenceSet {
         self.pods.insert((namespace.to_owned(), labels.clone()));
     }
 
+    /// The references of a configuration that only has these Secrets.
+    pub(crate) fn of_secrets(names: OrdSet<ResourceName>) -> Self {
+        Self { names: [("Secret", names)].into(), ..Self::default() }
+    }
+
+    /// Like `extend`, if `other` is small and shares nothing with this set.
+    pub(crate) fn include(&mut self, other: &Self) {
+        for (kind, names) in &other.names {
+            self.names
+                .entry(kind)
+                .and_modify(|known| known.extend(names.iter().cloned()))
+                .or_insert_with(|| names.clone());
+        }
+        self.pods.clone_from(&other.pods);
+    }
+
     /// Adds the references of another configuration version.
     pub fn extend(&mut self, other: &Self) {
         for (kind, names) in &other.names {
-            self.names.entry(kind).or_default().extend(names.iter().cloned());
+            let known = self.names.entry(kind).or_default();
+            let missing: Vec<ResourceName> = added(known, names).cloned().collect();
+            known.extend(missing);
         }
         self.pods.extend(other.pods.iter().cloned());
     }
 
     /// Whether this set contains all references of `other`.
     pub fn covers(&self, other: &Self) -> bool {
-        let covers = |kind: &str, names: &BTreeSet<_>| {
-            names.is_empty() || self.names.get(kind).is_some_and(|known| names.is_subset(known))
+        let covers = |kind: &str, names: &OrdSet<_>| {
+            names.is_empty() || self.names.get(kind).is_some_and(|known| added(known, names).next().is_none())
         };
         other.pods.is_subset(&self.pods) && other.names.iter().all(|(kind, names)| covers(kind, names))
     }
@@ -48,7 +69,7 @@ impl ReferenceSet {
     pub fn contains(&self, object: &Loaded) -> bool {
         if object.kind == "Pod" {
             let is_selected = |(namespace, selector): &(String, BTreeMap<String, String>)| {
-                *namespace == object.name.namespace && labels_match(selector, &object.metadata.labels)
+                *namespace == object.name.namespace && labels_match(selector, &object.metadata().labels)
             };
             return self.pods.iter().any(is_selected);
         }
@@ -56,9 +77,17 @@ impl ReferenceSet {
         if object.kind != "EndpointSlice" {
             return names.contains(&object.name);
         }
-        let service = object.metadata.labels.get(SERVICE_LABEL);
+        let service = object.metadata().labels.get(SERVICE_LABEL);
         service.is_some_and(|service| names.contains(&ResourceName::new(&*object.name.namespace, service)))
     }
+}
+
+/// The names that `after` has and `before` lacks. Their shared parts are skipped.
+fn added<'a>(
+    before: &'a OrdSet<ResourceName>,
+    after: &'a OrdSet<ResourceName>,
+) -> impl Iterator<Item = &'a ResourceName> {
+    before.diff(after).filter_map(|item| if let DiffItem::Add(name) = item { Some(name) } else { None })
 }
 
 /// Whether `labels` contains every label in `selector`.

@@ -11,7 +11,7 @@ use crate::snapshot::{MCP_HEADERS_ANNOTATION, MCP_TRANSPORT_ANNOTATION, McpTrans
 /// The server's transport. A Kubernetes object cannot select a node's child processes.
 pub(super) fn transport(backend: Option<&Loaded>) -> Result<McpTransport, String> {
     let Some(backend) = backend else { return Ok(McpTransport::Http) };
-    match backend.metadata.annotations.get(MCP_TRANSPORT_ANNOTATION).map(String::as_str) {
+    match backend.metadata().annotations.get(MCP_TRANSPORT_ANNOTATION).map(String::as_str) {
         None => Ok(McpTransport::Http),
         Some("sse") => Ok(McpTransport::Sse),
         Some("stdio") if !backend.is_from_api_server() => Ok(McpTransport::Stdio),
@@ -25,7 +25,7 @@ pub(super) fn headers(
     backend: Option<&Loaded>,
 ) -> Result<Vec<(HeaderName, HeaderValue)>, String> {
     let name = backend.and_then(|backend| {
-        let name = backend.metadata.annotations.get(MCP_HEADERS_ANNOTATION)?;
+        let name = backend.metadata().annotations.get(MCP_HEADERS_ANNOTATION)?;
         Some(ResourceName::new(backend.name.namespace.as_str(), name.as_str()))
     });
     let Some(name) = name else { return Ok(Vec::new()) };

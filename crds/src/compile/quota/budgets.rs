@@ -3,7 +3,8 @@
 use http::StatusCode;
 use serde_json::Value;
 use std::borrow::Cow;
-use std::collections::{BTreeMap, BTreeSet};
+use std::cell::{LazyCell, RefCell};
+use std::collections::{BTreeMap, HashMap, HashSet};
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -18,26 +19,34 @@ use tollgate_ratelimit::window::start::{START_SEPARATOR, Start};
 use tollgate_ratelimit::window::{self, Fixed, Period, Rolling, Window};
 
 use super::overrides::{self, OverrideError};
-use super::{Routing, amount, covers, reach};
+use super::{ConsumerSet, amount, covers};
+use crate::compile::base::Base;
 use crate::compile::index::{Entry, Index};
 use crate::load::Loaded;
-use crate::problem::{Problem, excerpt, report_once};
+use crate::problem::{Problem, excerpt};
 use crate::resources::{
     AmountText, BudgetMatch, BudgetSpec, BudgetWindow, DayText, OnExhaustedSpec, PeriodSpec, ReservationSpec,
-    Untyped,
+    Resource, Untyped,
 };
 use crate::schema::summarize;
 use crate::snapshot::{
-    BudgetBuilder, CompiledBudget, Condition, ConsumerTable, Cost, Expression, Measure, MissingDimension,
-    PriceTable, ReservationMode,
+    BudgetBuilder, CompiledBudget, Condition, Cost, Expression, Measure, MissingDimension, ReservationMode,
+    Tier,
 };
 
-/// The inputs for compiling budgets.
-pub(super) struct Context<'a, 'i> {
-    pub(super) index: &'i Index<'a>,
-    pub(super) routing: Routing<'i>,
-    pub(super) consumers: &'i ConsumerTable,
-    pub(super) prices: &'i PriceTable,
+/// The inputs for compiling a Budget.
+pub(in crate::compile) struct BudgetContext<'a> {
+    pub(super) index: &'a Index<'a>,
+    pub(super) base: &'a Base,
+    pub(super) consumers: &'a ConsumerSet,
+    /// By tenant, so that its Budgets share the list.
+    tenant_rules: RefCell<HashMap<String, Arc<[usize]>>>,
+}
+
+impl<'a> BudgetContext<'a> {
+    pub(in crate::compile) fn new(index: &'a Index<'a>, base: &'a Base, consumers: &'a ConsumerSet) -> Self {
+        Self { index, base, consumers, tenant_rules: RefCell::default() }
+    }
 }
 
 /// An invalid Budget field: its path below `spec`, its value, and what was expected.
@@ -47,29 +56,39 @@ struct BudgetError {
     expected: String,
 }
 
-/// Compiles every Budget.
-pub(super) fn compile(context: &Context<'_, '_>, budgets: &mut BudgetBuilder, problems: &mut Vec<Problem>) {
-    for entry in context.index.budgets.iter() {
-        match read(context, entry, problems) {
-            Ok(compiled) => {
-                report_single_priority(context, entry.loaded, &compiled, problems);
-                add(context, (entry.loaded, "spec"), compiled, (budgets, problems));
-            }
-            Err(BudgetError { field, value, expected }) => {
-                problems.push(entry.loaded.problem(&format!("spec.{field}"), value, expected));
-                budgets.add_invalid(placeholder(context, entry.loaded));
+/// Compiles a Budget, or a placeholder for an invalid one.
+pub(super) fn compile(
+    context: &BudgetContext<'_>,
+    loaded: &Loaded,
+    problems: &mut Vec<Problem>,
+) -> BudgetBuilder {
+    let mut budgets = BudgetBuilder::default();
+    let Resource::Budget(spec) = &loaded.resource else {
+        budgets.add_invalid(placeholder(context, loaded));
+        return budgets;
+    };
+    match read(context, Entry { loaded, spec }, problems) {
+        Ok(compiled) => {
+            report_single_priority(context, loaded, &compiled, problems);
+            let unpriced = unpriced(context, loaded, &compiled);
+            let before = problems.len();
+            add((loaded, "spec"), compiled, (&mut budgets, problems));
+            if problems.len() == before {
+                problems.extend(unpriced);
             }
         }
+        Err(BudgetError { field, value, expected }) => {
+            problems.push(loaded.problem(&format!("spec.{field}"), value, expected));
+            budgets.add_invalid(placeholder(context, loaded));
+        }
     }
-    for loaded in &context.index.rejected_budgets {
-        budgets.add_invalid(placeholder(context, loaded));
-    }
+    budgets
 }
 
 /// Builds a placeholder for an invalid Budget. It refuses the requests that the Budget matches, or all requests if
 /// `match` is invalid too. Returns `None` for a shadow budget, which never refuses.
-fn placeholder(context: &Context<'_, '_>, loaded: &Loaded) -> Option<CompiledBudget> {
-    let spec = &loaded.json["spec"];
+fn placeholder(context: &BudgetContext<'_>, loaded: &Loaded) -> Option<CompiledBudget> {
+    let spec = &loaded.to_json()["spec"];
     let covers = spec.get("match").cloned().map(serde_json::from_value::<BudgetMatch>);
     let covers =
         covers.and_then(Result::ok).map(|covers| covers::cover(context, loaded, &covers, &mut Vec::new()));
@@ -104,12 +123,13 @@ pub(super) fn with_defaults(loaded: &Loaded, budget: Budget, expression: Option<
         refusal_status: StatusCode::TOO_MANY_REQUESTS,
         reserved: RegionReserves::new(),
         overrides: Arc::default(),
+        is_invalid: false,
+        rank: (Tier::Policy, 0),
     }
 }
 
-/// Validates a budget, checks that its models have prices, and adds it. `path` is its field in the resource.
+/// Validates a budget and adds it. `path` is its field in the resource.
 pub(super) fn add(
-    context: &Context<'_, '_>,
     (loaded, path): (&Loaded, &str),
     compiled: CompiledBudget,
     (budgets, problems): (&mut BudgetBuilder, &mut Vec<Problem>),
@@ -129,12 +149,12 @@ pub(super) fn add(
         );
         return;
     }
-    report_unpriced(context, loaded, &compiled, problems);
+
     budgets.add(compiled);
 }
 
 fn read(
-    context: &Context<'_, '_>,
+    context: &BudgetContext<'_>,
     entry: Entry<'_, BudgetSpec>,
     problems: &mut Vec<Problem>,
 ) -> Result<CompiledBudget, BudgetError> {
@@ -187,20 +207,17 @@ fn read(
 }
 
 /// Limits a tenant's budget to the requests of its Consumers and routes.
-fn limit_to_tenant(context: &Context<'_, '_>, loaded: &Loaded, budget: CompiledBudget) -> CompiledBudget {
+fn limit_to_tenant(context: &BudgetContext<'_>, loaded: &Loaded, budget: CompiledBudget) -> CompiledBudget {
     if !context.index.is_tenant(loaded) {
         return budget;
     }
-    let (namespace, Routing { rules, listeners, tenants, .. }) = (&loaded.name.namespace, context.routing);
-    let admitting =
-        listeners.iter().zip(&tenants.admitted).filter(|(_, admitted)| admitted.contains(namespace));
-    let gateways: BTreeSet<_> = admitting.map(|(listener, _)| &listener.gateway).collect();
-    let reachable = rules.iter().filter(|rule| {
-        [&rule.route, &rule.gateway].iter().any(|name| name.namespace == *namespace)
-            || (gateways.contains(&rule.gateway) && !tenants.has_route(&rule.route))
-    });
-    let rules = Some(reachable.map(|rule| rule.index).collect());
-    CompiledBudget { rules, conditions: vec![Condition::Namespace(namespace.clone())], ..budget }
+    let (namespace, mut known) = (&loaded.name.namespace, context.tenant_rules.borrow_mut());
+    let rules = known.entry(namespace.clone()).or_insert_with(|| context.base.tenant_rules(namespace));
+    CompiledBudget {
+        rules: Some(Arc::clone(rules)),
+        conditions: vec![Condition::Namespace(namespace.clone())],
+        ..budget
+    }
 }
 
 fn read_reserved(
@@ -345,33 +362,34 @@ fn only_field<'v>(value: &'v Value, name: &str) -> Option<&'v Value> {
     value.as_object().filter(|fields| fields.len() == 1)?.get(name)
 }
 
-/// Reports matched models that have no price. A cost budget refuses every request for them.
-fn report_unpriced(
-    context: &Context<'_, '_>,
-    loaded: &Loaded,
-    compiled: &CompiledBudget,
-    problems: &mut Vec<Problem>,
-) {
-    if compiled.budget.unit != Unit::Cost {
-        return;
-    }
-    for covered in reach::covered_candidates(context.routing, compiled) {
-        let backend = &covered.candidate.backend;
-        for model in reach::models(covered, compiled) {
-            if !context.prices.has_price(backend, &model) {
-                let expected = format!(
-                    "a price for every matched model ({model} at {} has none, so its requests are refused; see `tollgate prices --help`)",
-                    backend.name
-                );
-                report_once(problems, loaded.problem("spec.unit", "cost", expected));
-            }
-        }
-    }
+/// Returns a problem for each matched model that has no price. A cost budget refuses every request for them.
+fn unpriced(context: &BudgetContext<'_>, loaded: &Loaded, compiled: &CompiledBudget) -> Vec<Problem> {
+    let all = if compiled.budget.unit == Unit::Cost { context.base.unpriced() } else { &[] };
+    let expected = all.iter().filter(|one| one.is_covered_by(compiled)).map(|one| {
+        format!(
+            "a price for every matched model ({} at {} has none, so its requests are refused; see `tollgate prices --help`)",
+            one.model,
+            one.backend()
+        )
+    });
+    distinct_problems(expected, || loaded.problem("spec.unit", "cost", ""))
+}
+
+/// Returns `problem` with each of the distinct texts. Finding its line takes time, so that is done only once.
+fn distinct_problems(
+    expected: impl Iterator<Item = String>,
+    problem: impl FnOnce() -> Problem,
+) -> Vec<Problem> {
+    let (problem, mut seen) = (LazyCell::new(problem), HashSet::new());
+    expected
+        .filter(|text| seen.insert(text.clone()))
+        .map(|expected| Problem { expected, ..problem.clone() })
+        .collect()
 }
 
 /// Reports `NextPriority` as a problem if all backends of a matched rule have the same priority.
 fn report_single_priority(
-    context: &Context<'_, '_>,
+    context: &BudgetContext<'_>,
     loaded: &Loaded,
     compiled: &CompiledBudget,
     problems: &mut Vec<Problem>,
@@ -379,17 +397,13 @@ fn report_single_priority(
     if compiled.budget.on_exhausted != OnExhausted::NextPriority {
         return;
     }
-    for reach::CoveredCandidate { rule, .. } in reach::covered_candidates(context.routing, compiled) {
-        let regular = rule.candidates.iter().filter(|candidate| !candidate.is_context_fallback);
-        let mut priorities = regular.map(|candidate| candidate.priority);
-        let first = priorities.next();
-        if priorities.all(|priority| Some(priority) == first) {
-            let name = rule.name.as_ref().map(|name| format!(", rule {name},")).unwrap_or_default();
-            let expected = format!(
-                "rules with more than one backend priority (route {}{name} has a single priority, so requests over the budget are refused)",
-                rule.route
-            );
-            report_once(problems, loaded.problem("spec.onExhausted", "NextPriority", expected));
-        }
-    }
+    let targets = context.base.reach.routing.single_priority.iter();
+    let expected = targets.filter(|target| target.is_covered_by(compiled)).map(|target| {
+        let name = target.rule_name.as_ref().map(|name| format!(", rule {name},")).unwrap_or_default();
+        format!(
+            "rules with more than one backend priority (route {}{name} has a single priority, so requests over the budget are refused)",
+            target.route
+        )
+    });
+    problems.extend(distinct_problems(expected, || loaded.problem("spec.onExhausted", "NextPriority", "")));
 }

@@ -1,4 +1,4 @@
-//! Compiles Consumers into the table that authenticates clients.
+//! Compiles one Consumer: its identity, its credentials and its concurrency limits.
 
 use std::sync::Arc;
 
@@ -8,7 +8,7 @@ use tollgate_ratelimit::unit::{Amount, Unit};
 use tollgate_ratelimit::window::{Rolling, Window};
 
 use super::super::{key_values, tenants};
-use super::budgets::{self, Context};
+use super::budgets;
 use super::covers;
 use crate::compile::index::{Entry, Index};
 use crate::load::Loaded;
@@ -16,86 +16,117 @@ use crate::problem::{Problem, excerpt};
 use crate::resources::{ApiKey, ConsumerSpec, JwtSubject, LimitedTo, NameText, Pattern};
 use crate::schema::parse_unix_seconds;
 use crate::snapshot::{
-    Allowlist, BudgetBuilder, CompiledBudget, Consumer, ConsumerBuilder, ConsumerTable, DuplicateCredential,
+    Allowlist, BudgetBuilder, CompiledBudget, Consumer, ConsumerTable, Digest, DuplicateCredential,
     IssuerTable, KeyRecord, ReservationMode,
 };
 
 /// The time over which the concurrency slots of a crashed node become available again.
 const SLOT_RECOVERY_MS: u64 = 60_000;
 
-/// Compiles every Consumer. A Consumer without a valid API key is kept, because it may still use a JWT. A rejected
-/// Consumer has no keys, but still makes authentication mandatory.
-pub(super) fn compile(
+/// A valid Consumer whose credentials are not registered yet.
+pub(super) struct Prepared {
+    pub(super) consumer: Arc<Consumer>,
+    /// Each with its position in `apiKeys`. A key whose Secret cannot be read is missing.
+    keys: Vec<(usize, Digest, KeyRecord)>,
+}
+
+/// Something that identifies at most one Consumer.
+#[derive(Clone, PartialEq, Eq, Hash)]
+pub(super) enum Credential {
+    Key(Digest),
+    /// The issuer and the subject of a token.
+    Subject(Box<(String, String)>),
+}
+
+/// A Consumer without a valid API key is kept, because it may still use a JWT.
+pub(super) fn prepare(
     index: &Index<'_>,
-    issuers: &IssuerTable,
+    Entry { loaded, spec }: Entry<'_, ConsumerSpec>,
     problems: &mut Vec<Problem>,
-) -> ConsumerTable {
-    let mut table = ConsumerBuilder::default();
-    if index.all().any(|loaded| ["Consumer", "SignIn"].contains(&loaded.kind) && !index.is_tenant(loaded)) {
-        table.require_auth();
-    }
-    let mut all = Vec::new();
-    for Entry { loaded, spec } in index.consumers.iter() {
-        let ConsumerSpec {
-            organization,
-            team,
-            user,
-            labels,
-            trusted_for_end_users,
-            api_keys: _,
-            jwt: _,
-            limited_to,
-        } = spec;
-        let qualify = |name: &str| tenants::qualify(index, loaded, name);
-        let text = |name: &Option<NameText>| name.as_deref().map(qualify);
-        let consumer = Arc::new(Consumer {
-            name: loaded.name.clone(),
-            full_name: loaded.name.to_string(),
-            organization: text(organization),
-            team: text(team),
-            user: text(user),
-            labels: labels.iter().map(|(name, value)| (name.clone(), qualify(value))).collect(),
-            trusted_for_end_users: *trusted_for_end_users,
-            allowlist: allowed(loaded, limited_to),
-            end_user: None,
-            is_tenant: index.is_tenant(loaded),
+) -> Prepared {
+    let ConsumerSpec {
+        organization,
+        team,
+        user,
+        labels,
+        trusted_for_end_users,
+        api_keys,
+        jwt: _,
+        limited_to,
+    } = spec;
+    let qualify = |name: &str| tenants::qualify(index, loaded, name);
+    let text = |name: &Option<NameText>| name.as_deref().map(qualify);
+    let consumer = Arc::new(Consumer {
+        name: loaded.name.clone(),
+        full_name: String::from(&loaded.name),
+        organization: text(organization),
+        team: text(team),
+        user: text(user),
+        labels: labels.iter().map(|(name, value)| (name.clone(), qualify(value))).collect(),
+        trusted_for_end_users: *trusted_for_end_users,
+        allowlist: allowed(loaded, limited_to),
+        end_user: None,
+        is_tenant: index.is_tenant(loaded),
+    });
+    let keys = api_keys.iter().enumerate().filter_map(|(i, key)| {
+        let ApiKey { name, secret_ref, hash, not_after, limited_to } = key;
+        let value = (hash.as_deref(), secret_ref.as_ref());
+        let digest = key_values::digest(index, (loaded, &format!("spec.apiKeys[{i}]")), value, problems)?;
+        let record = KeyRecord {
+            consumer: Arc::clone(&consumer),
+            key: format!("{}/{name}", loaded.name).into(),
+            not_after_s: not_after.as_deref().and_then(parse_unix_seconds),
+            allowlist: Some(allowed(loaded, limited_to))
+                .filter(|limits| *limits != Allowlist::default())
+                .map(Arc::new),
+        };
+        Some((i, digest, record))
+    });
+    Prepared { keys: keys.collect(), consumer }
+}
+
+impl Prepared {
+    pub(super) fn credentials(&self, spec: &ConsumerSpec) -> Box<[Credential]> {
+        let subject = spec.jwt.iter().map(|JwtSubject { issuer, subject }| {
+            Credential::Subject(Box::new((issuer.clone(), subject.clone())))
         });
-        table.add(&consumer);
-        all.push((loaded, spec, consumer));
+        self.keys.iter().map(|(_, digest, _)| Credential::Key(*digest)).chain(subject).collect()
     }
-    // The first Consumer with a key or subject keeps it.
-    all.sort_by_key(|(loaded, _, consumer)| (consumer.is_tenant, loaded.created_at_s()));
-    for (loaded, ConsumerSpec { api_keys, jwt, .. }, consumer) in all {
-        for (i, key) in api_keys.iter().enumerate() {
-            let field = format!("spec.apiKeys[{i}]");
-            let ApiKey { name: _, secret_ref, hash, not_after: _, limited_to: _ } = key;
-            let value = (hash.as_deref(), secret_ref.as_ref());
-            let Some(digest) = key_values::digest(index, (loaded, &field), value, problems) else { continue };
-            let record = KeyRecord {
-                consumer: Arc::clone(&consumer),
-                key: format!("{}/{}", loaded.name, key.name).into(),
-                not_after_s: key.not_after.as_deref().and_then(parse_unix_seconds),
-                allowlist: Some(allowed(loaded, &key.limited_to))
-                    .filter(|limits| *limits != Allowlist::default())
-                    .map(Arc::new),
-            };
+
+    /// Adds the Consumer, and those of its credentials that have no owner. Returns the others.
+    pub(super) fn register(
+        self,
+        Entry { loaded, spec }: Entry<'_, ConsumerSpec>,
+        issuers: &IssuerTable,
+        table: &mut ConsumerTable,
+        problems: &mut Vec<Problem>,
+    ) -> Vec<Credential> {
+        let mut taken = Vec::new();
+        table.add(&self.consumer);
+        for (i, digest, record) in self.keys {
             if let Err(DuplicateCredential { owner }) = table.add_key(digest, record) {
                 let expected = format!("a unique key (this key already belongs to {owner})");
-                problems.push(loaded.problem(&field, excerpt(&key.name), expected));
+                problems.push(loaded.problem(
+                    &format!("spec.apiKeys[{i}]"),
+                    excerpt(&spec.api_keys[i].name),
+                    expected,
+                ));
+                taken.push(Credential::Key(digest));
             }
         }
-        let Some(JwtSubject { issuer, subject }) = jwt else { continue };
+        let Some(JwtSubject { issuer, subject }) = &spec.jwt else { return taken };
         if issuers.find(issuer).is_empty() {
             let expected =
                 "the issuer of a JWT provider in a SecurityPolicy (no route accepts tokens from this issuer)";
             problems.push(loaded.problem("spec.jwt.issuer", excerpt(issuer), expected));
         }
-        if let Err(DuplicateCredential { owner }) = table.add_subject((issuer, subject), &consumer) {
+        if let Err(DuplicateCredential { owner }) = table.add_subject((issuer, subject), &self.consumer) {
             let expected = format!("a unique subject (this subject already belongs to {owner})");
             problems.push(loaded.problem("spec.jwt.subject", excerpt(subject), expected));
+            taken.push(Credential::Subject(Box::new((issuer.clone(), subject.clone()))));
         }
+        taken
     }
-    table.build()
 }
 
 fn allowed(
@@ -114,34 +145,32 @@ fn allowed(
 
 /// Compiles `requestsAtOnce` into cluster-wide budgets. Each request reserves one slot and releases it when it ends.
 pub(super) fn concurrency_limits(
-    context: &Context<'_, '_>,
-    budgets: &mut BudgetBuilder,
+    Entry { loaded, spec }: Entry<'_, ConsumerSpec>,
     problems: &mut Vec<Problem>,
-) {
-    for Entry { loaded, spec } in context.index.consumers.iter() {
-        let consumer = (Dimension::Consumer, loaded.name.to_string(), &spec.limited_to);
-        let keys = spec.api_keys.iter();
-        let keys =
-            keys.map(|key| (Dimension::ApiKey, format!("{}/{}", loaded.name, key.name), &key.limited_to));
-        for (dimension, name, limited_to) in [consumer].into_iter().chain(keys) {
-            let Some(max) = limited_to.requests_at_once.map(Amount::from) else { continue };
-            let budget = Budget {
-                name: format!("Consumer/{name}/at-once"),
-                covers: BudgetSelector { matchers: vec![Matcher { dimension, patterns: vec![name] }] },
-                per: Vec::new(),
-                unit: Unit::Requests,
-                limit: max,
-                window: concurrency_window(max),
-                enforcement: Enforcement::Strict,
-                on_exhausted: OnExhausted::Refuse,
-            };
-            let compiled = CompiledBudget {
-                reservation_mode: ReservationMode::Concurrency,
-                ..budgets::with_defaults(loaded, budget, None)
-            };
-            budgets::add(context, (loaded, "spec.limitedTo"), compiled, (budgets, problems));
-        }
+) -> BudgetBuilder {
+    let mut budgets = BudgetBuilder::default();
+    let consumer = (Dimension::Consumer, loaded.name.to_string(), &spec.limited_to);
+    let keys = spec.api_keys.iter();
+    let keys = keys.map(|key| (Dimension::ApiKey, format!("{}/{}", loaded.name, key.name), &key.limited_to));
+    for (dimension, name, limited_to) in [consumer].into_iter().chain(keys) {
+        let Some(max) = limited_to.requests_at_once.map(Amount::from) else { continue };
+        let budget = Budget {
+            name: format!("Consumer/{name}/at-once"),
+            covers: BudgetSelector { matchers: vec![Matcher { dimension, patterns: vec![name] }] },
+            per: Vec::new(),
+            unit: Unit::Requests,
+            limit: max,
+            window: concurrency_window(max),
+            enforcement: Enforcement::Strict,
+            on_exhausted: OnExhausted::Refuse,
+        };
+        let compiled = CompiledBudget {
+            reservation_mode: ReservationMode::Concurrency,
+            ..budgets::with_defaults(loaded, budget, None)
+        };
+        budgets::add((loaded, "spec.limitedTo"), compiled, (&mut budgets, problems));
     }
+    budgets
 }
 
 /// The window of a concurrency budget. It only serves to recover the slots of a crashed node.

@@ -2,21 +2,27 @@
 
 use tollgate_ratelimit::selector::{self, BudgetSelector, Dimension, Matcher};
 
-use super::budgets::Context;
-use crate::compile::index::Entries;
+use super::budgets::BudgetContext;
+use crate::compile::index::Index;
 use crate::compile::tenants;
 use crate::load::Loaded;
 use crate::problem::{Problem, excerpt};
 use crate::resources::{BudgetMatch, DimensionSpec, HeaderPattern, Pattern};
-use crate::snapshot::{Consumer, MODEL_HEADER};
+use crate::snapshot::MODEL_HEADER;
 
 /// Compiles `match` into the set of requests that a budget covers.
 pub(super) fn cover(
-    context: &Context<'_, '_>,
+    context: &BudgetContext<'_>,
     loaded: &Loaded,
     covers: &BudgetMatch,
     problems: &mut Vec<Problem>,
 ) -> BudgetSelector {
+    let matchers = matchers(context.index, loaded, covers);
+    report_unmatched(context, loaded, &matchers, problems);
+    BudgetSelector { matchers }
+}
+
+pub(super) fn matchers(index: &Index<'_>, loaded: &Loaded, covers: &BudgetMatch) -> Vec<Matcher> {
     let BudgetMatch {
         organization,
         team,
@@ -31,7 +37,7 @@ pub(super) fn cover(
     } = covers;
     let namespace = loaded.name.namespace.as_str();
     let mut matchers = Vec::new();
-    let own = |pattern: &Pattern| vec![tenants::qualify(context.index, loaded, pattern)];
+    let own = |pattern: &Pattern| vec![tenants::qualify(index, loaded, pattern)];
     let mut add_optional = |dimension, pattern: &Option<Pattern>| {
         matchers.extend(pattern.as_ref().map(|pattern| matcher(dimension, own(pattern))));
     };
@@ -56,8 +62,8 @@ pub(super) fn cover(
     for HeaderPattern { name, value } in headers {
         matchers.push(matcher(header(name), vec![value.to_string()]));
     }
-    report_unmatched(context, loaded, &matchers, problems);
-    BudgetSelector { matchers }
+    matchers.shrink_to_fit();
+    matchers
 }
 
 /// Compiles `per` into dimensions. Schema validation has checked the format.
@@ -101,33 +107,23 @@ pub(super) fn parse_dimension(text: &str) -> Option<Dimension> {
 
 /// Reports patterns that match no resource, because a typo would make the budget limit nothing.
 fn report_unmatched(
-    context: &Context<'_, '_>,
+    context: &BudgetContext<'_>,
     loaded: &Loaded,
     matchers: &[Matcher],
     problems: &mut Vec<Problem>,
 ) {
-    let has_sign_in = context.index.sign_ins.iter().next().is_some();
+    let reach = &context.base.reach;
     for Matcher { dimension, patterns } in matchers {
-        let (field, subject, known): (_, _, Vec<String>) = match dimension {
+        let (field, subject, names) = match dimension {
             // People who sign in bring these values in their claims.
-            Dimension::Organization | Dimension::Team | Dimension::User if has_sign_in => continue,
-            Dimension::Organization => (
-                "organization",
-                "Consumer's organization",
-                consumer_values(context, |c| c.organization.clone()),
-            ),
-            Dimension::Team => ("team", "Consumer's team", consumer_values(context, |c| c.team.clone())),
-            Dimension::User => ("user", "Consumer's user", consumer_values(context, |c| c.user.clone())),
-            Dimension::Consumer => {
-                ("consumer", "Consumer", consumer_values(context, |c| Some(c.full_name.clone())))
-            }
-            Dimension::Label(name) => (
-                "labels",
-                "Consumer's label value",
-                consumer_values(context, |c| c.labels.get(name).cloned()),
-            ),
-            Dimension::Route => ("routes", "AIGatewayRoute", names(&context.index.routes)),
-            Dimension::Backend => ("backends", "AIServiceBackend", names(&context.index.service_backends)),
+            Dimension::Organization | Dimension::Team | Dimension::User if reach.has_sign_in => continue,
+            Dimension::Organization => ("organization", "Consumer's organization", None),
+            Dimension::Team => ("team", "Consumer's team", None),
+            Dimension::User => ("user", "Consumer's user", None),
+            Dimension::Consumer => ("consumer", "Consumer", None),
+            Dimension::Label(_) => ("labels", "Consumer's label value", None),
+            Dimension::Route => ("routes", "AIGatewayRoute", Some(&reach.routing.routes)),
+            Dimension::Backend => ("backends", "AIServiceBackend", Some(&reach.routing.backends)),
             // These values come from requests, so the configuration cannot confirm them.
             Dimension::ApiKey
             | Dimension::Model
@@ -136,7 +132,11 @@ fn report_unmatched(
             | Dimension::EndUser => continue,
         };
         for (i, pattern) in patterns.iter().enumerate() {
-            if known.iter().any(|known| selector::matches(pattern, known)) {
+            let is_known = names.map_or_else(
+                || context.consumers.has_match(dimension, pattern),
+                |names| names.contains(pattern) || names.iter().any(|name| selector::matches(pattern, name)),
+            );
+            if is_known {
                 continue;
             }
             let field = if let Dimension::Label(name) = dimension {
@@ -150,12 +150,4 @@ fn report_unmatched(
             problems.push(loaded.problem(&field, excerpt(pattern), expected));
         }
     }
-}
-
-fn consumer_values(context: &Context<'_, '_>, value: impl Fn(&Consumer) -> Option<String>) -> Vec<String> {
-    context.consumers.all().iter().filter_map(|consumer| value(consumer)).collect()
-}
-
-fn names<T>(all: &Entries<'_, T>) -> Vec<String> {
-    all.iter().map(|entry| entry.loaded.name.to_string()).collect()
 }

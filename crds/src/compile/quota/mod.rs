@@ -10,8 +10,10 @@
 //! ```
 
 mod amount;
+mod budget_set;
 mod budgets;
 mod built_in;
+mod consumer_set;
 mod consumers;
 mod covers;
 mod measures;
@@ -20,47 +22,44 @@ mod prices;
 mod quota_policies;
 mod reach;
 mod selectors;
+mod stages;
 mod targets;
 mod traffic;
 
+use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use super::index::Index;
+use crate::load::Loaded;
 use crate::problem::Problem;
-use crate::snapshot::{Backend, BudgetBuilder, Issuer, IssuerTable, Listener, Quota, Rule, TenantTable};
+use crate::snapshot::{BudgetBuilder, CompiledBudget, Rule, Tier};
 
 pub use amount::read as read_amount;
-pub(super) use reach::{exact_models, matches_any_model};
+pub(super) use budget_set::BudgetSet;
+pub(super) use budgets::BudgetContext;
+pub(super) use consumer_set::ConsumerSet;
+pub(super) use prices::compile as compile_prices;
+pub(super) use reach::{Reach, exact_models, matches_any_model};
+pub use stages::stages;
 pub(super) use traffic::target_refs;
 
-/// All compiled rules, with their backends and listeners.
-#[derive(Clone, Copy)]
-pub(super) struct Routing<'r> {
-    pub(super) rules: &'r [Arc<Rule>],
-    pub(super) backends: &'r [Arc<Backend>],
-    pub(super) listeners: &'r [Listener],
-    pub(super) tenants: &'r TenantTable,
+/// The resources of one kind that must be compiled, by `namespace/name`. `None` removes one.
+pub(super) type Changes = BTreeMap<Arc<str>, Option<Arc<Loaded>>>;
+
+/// The inputs for compiling the budgets of policies.
+struct Context<'a, 'i> {
+    index: &'i Index<'a>,
+    rules: &'i [Arc<Rule>],
 }
 
-/// Compiles the consumer, issuer, price and budget tables.
-pub(super) fn compile(
+/// Compiles the limits of BackendTrafficPolicies and QuotaPolicies.
+pub(super) fn compile_policies(
     index: &Index<'_>,
-    routing: Routing<'_>,
-    issuers: Vec<Arc<Issuer>>,
+    rules: &[Arc<Rule>],
     problems: &mut Vec<Problem>,
-) -> Quota {
-    let issuers = IssuerTable::new(issuers);
-    let consumers = consumers::compile(index, &issuers, problems);
-    let prices = prices::compile(index, problems);
-    let mut budgets = BudgetBuilder::default();
-    let context = budgets::Context { index, routing, consumers: &consumers, prices: &prices };
-    budgets::compile(&context, &mut budgets, problems);
-    consumers::concurrency_limits(&context, &mut budgets, problems);
+) -> Box<[Arc<CompiledBudget>]> {
+    let (context, mut budgets) = (Context { index, rules }, BudgetBuilder::default());
     traffic::compile(&context, &mut budgets, problems);
     quota_policies::compile(&context, &mut budgets, problems);
-    let budgets = budgets.build(
-        routing.rules.iter().map(|rule| &rule.route),
-        routing.backends.iter().map(|backend| &backend.name),
-    );
-    Quota { consumers, issuers, budgets, prices }
+    budgets.build(&Tier::Policy)
 }

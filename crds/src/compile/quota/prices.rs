@@ -23,7 +23,7 @@ use crate::schema::parse_unix_day;
 use crate::snapshot::{ModelFacts, Price, PriceOverride, PriceRow, PriceRows, PriceScope, PriceTable};
 
 /// Compiles every PriceList.
-pub(super) fn compile(index: &Index<'_>, problems: &mut Vec<Problem>) -> PriceTable {
+pub(in crate::compile) fn compile(index: &Index<'_>, problems: &mut Vec<Problem>) -> PriceTable {
     let mut layers: [Vec<PriceRow>; 3] = Default::default();
     let mut drops_built_in_prices = false;
     for Entry { loaded, spec } in index.price_lists.iter() {

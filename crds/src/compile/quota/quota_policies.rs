@@ -9,7 +9,8 @@ use tollgate_ratelimit::budget::{Budget, Enforcement, OnExhausted};
 use tollgate_ratelimit::selector::{BudgetSelector, Dimension, Matcher};
 use tollgate_ratelimit::window::{Fixed, Period, Window};
 
-use super::budgets::{Context, add, with_defaults};
+use super::Context;
+use super::budgets::{add, with_defaults};
 use super::measures::{self, CostUnit};
 use super::selectors::{self, Selection};
 use crate::compile::grants;
@@ -79,13 +80,13 @@ pub(super) fn compile(context: &Context<'_, '_>, budgets: &mut BudgetBuilder, pr
             if let Some(quota) = service_quota
                 && claim(ALL_MODELS, "spec.serviceQuota", problems)
             {
-                add_service_quota(context, &scope, quota, (budgets, problems));
+                add_service_quota(&scope, quota, (budgets, problems));
             }
             for (number, PerModelQuota { model_name, quota }) in per_model_quotas.iter().enumerate() {
                 let path = format!("spec.perModelQuotas[{number}]");
                 if claim(model_name, &format!("{path}.modelName"), problems) {
                     report_unused_model(context, &scope, (&path, model_name), problems);
-                    add_model_quota(context, &scope, (&path, model_name, quota), (budgets, problems));
+                    add_model_quota(&scope, (&path, model_name, quota), (budgets, problems));
                 }
             }
         }
@@ -119,7 +120,7 @@ fn report_unused_model(
     (path, model): (&str, &str),
     problems: &mut Vec<Problem>,
 ) {
-    let requested = context.routing.rules.iter().any(|rule| {
+    let requested = context.rules.iter().any(|rule| {
         let mut candidates =
             rule.candidates.iter().filter(|candidate| candidate.backend.name == scope.backend);
         candidates.any(|candidate| match candidate.fixed_model() {
@@ -142,7 +143,6 @@ fn report_unused_model(
 }
 
 fn add_service_quota(
-    context: &Context<'_, '_>,
     scope: &QuotaTarget<'_>,
     ServiceQuota { cost_expression, quota }: &ServiceQuota,
     (budgets, problems): (&mut BudgetBuilder, &mut Vec<Problem>),
@@ -159,11 +159,10 @@ fn add_service_quota(
         enforcement: Enforcement::Strict,
         alternatives: None,
     };
-    add(context, (scope.loaded, path), bucket_budget(scope, bucket, problems), (budgets, problems));
+    add((scope.loaded, path), bucket_budget(scope, bucket, problems), (budgets, problems));
 }
 
 fn add_model_quota(
-    context: &Context<'_, '_>,
     scope: &QuotaTarget<'_>,
     (path, model, quota): (&str, &str, &ModelQuota),
     (budgets, problems): (&mut BudgetBuilder, &mut Vec<Problem>),
@@ -179,7 +178,7 @@ fn add_model_quota(
     let alternatives = several.then(|| budgets.next_alternative_group());
     let mut add_bucket = |bucket: Bucket<'_>, problems: &mut Vec<Problem>| {
         let path = bucket.path;
-        add(context, (scope.loaded, path), bucket_budget(scope, bucket, problems), (&mut *budgets, problems));
+        add((scope.loaded, path), bucket_budget(scope, bucket, problems), (&mut *budgets, problems));
     };
     if let Some(value) = default_bucket {
         let bucket = Bucket {

@@ -1,51 +1,151 @@
-//! Finds the rules and models that a budget can cover, to report problems at load time instead of at the first request.
+//! What a Budget's compilation knows about routes and prices, to report problems at load time instead of at the first
+//! request. It rarely changes with the routes, so that few Budgets have to be compiled again.
 
-use std::borrow::Cow;
 use std::collections::BTreeSet;
-use std::sync::Arc;
+use std::sync::{Arc, OnceLock};
 
 use tollgate_ratelimit::selector::{self, BudgetSelector, Dimension};
 
-use super::Routing;
-use crate::snapshot::{Candidate, CompiledBudget, HeaderMatch, Rule};
+use crate::compile::base::Base;
+use crate::compile::index::{Entries, Index};
+use crate::snapshot::{Candidate, CompiledBudget, HeaderMatch, Rule, Snapshot};
 
-/// A rule and one of its candidate backends that a budget can cover.
-#[derive(Clone, Copy)]
-pub(super) struct CoveredCandidate<'r> {
-    pub(super) rule: &'r Arc<Rule>,
-    pub(super) candidate: &'r Candidate,
+/// The facts about the base that Budgets depend on, except for [`Base::tenant_rules`].
+#[derive(Default)]
+pub(in crate::compile) struct Reach {
+    pub(super) has_sign_in: bool,
+    pub(super) routing: Routing,
+    /// Computed for the first cost budget, because it needs the catalog.
+    unpriced: OnceLock<Vec<Unpriced>>,
 }
 
-/// Every rule and candidate whose requests the budget can cover.
-pub(super) fn covered_candidates<'r>(
-    routing: Routing<'r>,
-    budget: &CompiledBudget,
-) -> Vec<CoveredCandidate<'r>> {
-    let covers = &budget.budget.covers;
-    let mut all = Vec::new();
-    for rule in routing.rules {
-        let in_scope = budget.rules.as_ref().is_none_or(|rules| rules.binary_search(&rule.index).is_ok());
-        if !in_scope || !can_match(covers, &Dimension::Route, &rule.route.to_string()) {
-            continue;
-        }
-        for candidate in &rule.candidates {
-            if can_match(covers, &Dimension::Backend, &candidate.backend.name.to_string()) {
-                all.push(CoveredCandidate { rule, candidate });
+/// What matters only to Budgets that name routes or backends, or have `NextPriority`.
+#[derive(Default, PartialEq, Eq)]
+pub(super) struct Routing {
+    pub(super) routes: BTreeSet<String>,
+    pub(super) backends: BTreeSet<String>,
+    /// The candidates of the rules whose backends all have the same priority.
+    pub(super) single_priority: Vec<Target>,
+}
+
+/// A rule and one of its candidate backends.
+#[derive(PartialEq, Eq)]
+pub(super) struct Target {
+    rule: usize,
+    pub(super) rule_name: Option<String>,
+    pub(super) route: String,
+    pub(super) backend: String,
+}
+
+/// A model without a price.
+#[derive(PartialEq, Eq)]
+pub(super) struct Unpriced {
+    target: Target,
+    /// The name that is sent upstream.
+    pub(super) model: String,
+    /// The name that clients send, unless the rule sends all requests to `model`.
+    requested: Option<String>,
+}
+
+impl Reach {
+    pub(in crate::compile) fn new(index: &Index<'_>, snapshot: &Snapshot) -> Self {
+        let has_single_priority = |rule: &&Arc<Rule>| {
+            let regular = rule.candidates.iter().filter(|candidate| !candidate.is_context_fallback);
+            let mut priorities = regular.map(|candidate| candidate.priority);
+            let first = priorities.next();
+            priorities.all(|priority| Some(priority) == first)
+        };
+        let rules = snapshot.routes.rules().iter().filter(has_single_priority);
+        let targets =
+            rules.flat_map(|rule| rule.candidates.iter().map(|candidate| Target::new(rule, candidate)));
+        let routing = Routing {
+            routes: names(&index.routes),
+            backends: names(&index.service_backends),
+            single_priority: targets.collect(),
+        };
+        Self { has_sign_in: index.sign_ins.iter().next().is_some(), routing, unpriced: OnceLock::new() }
+    }
+}
+
+impl Base {
+    /// The known models that can be sent upstream and have no price.
+    pub(super) fn unpriced(&self) -> &[Unpriced] {
+        self.reach.unpriced.get_or_init(|| {
+            let mut all = Vec::new();
+            for rule in self.snapshot.routes.rules() {
+                for candidate in &rule.candidates {
+                    let fixed = candidate
+                        .fixed_model()
+                        .filter(|_| rule.models.is_empty())
+                        .map(|model| (model.into(), None));
+                    let named =
+                        rule.models.iter().map(|requested| (candidate.model(requested), Some(requested)));
+                    let models: BTreeSet<_> = named.chain(fixed).collect();
+                    let unpriced = models.into_iter().filter(|(model, _)| {
+                        !self.snapshot.quota.prices.has_price(&candidate.backend, model)
+                    });
+                    all.extend(unpriced.map(|(model, requested)| Unpriced {
+                        target: Target::new(rule, candidate),
+                        model: model.into_owned(),
+                        requested: requested.cloned(),
+                    }));
+                }
             }
-        }
+            all
+        })
     }
-    all
+
+    /// Whether a cost budget that was compiled with `old` may have other problems now.
+    pub(super) fn has_other_prices_than(&self, old: &Self) -> bool {
+        old.reach.unpriced.get().is_some_and(|unpriced| unpriced != self.unpriced())
+    }
+
+    /// The rules that the Consumers and routes of a tenant can reach.
+    pub(super) fn tenant_rules(&self, namespace: &str) -> Arc<[usize]> {
+        let Snapshot { routes, listeners, tenants, .. } = &self.snapshot;
+        let admitting =
+            listeners.iter().zip(&tenants.admitted).filter(|(_, admitted)| admitted.contains(namespace));
+        let gateways: BTreeSet<_> = admitting.map(|(listener, _)| &listener.gateway).collect();
+        let reachable = routes.rules().iter().filter(|rule| {
+            [&rule.route, &rule.gateway].iter().any(|name| name.namespace == namespace)
+                || (gateways.contains(&rule.gateway) && !tenants.has_route(&rule.route))
+        });
+        reachable.map(|rule| rule.index).collect()
+    }
 }
 
-/// The known model names that can be sent upstream: the override, or else the models that the rule matches and the
-/// budget covers.
-pub(super) fn models<'r>(target: CoveredCandidate<'r>, budget: &CompiledBudget) -> BTreeSet<Cow<'r, str>> {
-    let covered = |model: &&str| can_match(&budget.budget.covers, &Dimension::Model, model);
-    let requested = target.rule.models.iter().map(String::as_str).filter(covered);
-    match target.candidate.fixed_model() {
-        Some(model) if target.rule.models.is_empty() => BTreeSet::from([model.into()]),
-        Some(_) | None => requested.map(|model| target.candidate.model(model)).collect(),
+impl Target {
+    fn new(rule: &Rule, candidate: &Candidate) -> Self {
+        let (route, backend) = (String::from(&rule.route), String::from(&candidate.backend.name));
+        Self { rule: rule.index, rule_name: rule.name.clone(), route, backend }
     }
+
+    /// Whether the budget can cover requests to this target.
+    pub(super) fn is_covered_by(&self, budget: &CompiledBudget) -> bool {
+        let covers = &budget.budget.covers;
+        budget.rules.as_ref().is_none_or(|rules| rules.binary_search(&self.rule).is_ok())
+            && can_match(covers, &Dimension::Route, &self.route)
+            && can_match(covers, &Dimension::Backend, &self.backend)
+    }
+}
+
+impl Unpriced {
+    pub(super) fn backend(&self) -> &str {
+        &self.target.backend
+    }
+
+    /// Whether the budget can cover requests for this model.
+    pub(super) fn is_covered_by(&self, budget: &CompiledBudget) -> bool {
+        self.target.is_covered_by(budget)
+            && self
+                .requested
+                .as_ref()
+                .is_none_or(|model| can_match(&budget.budget.covers, &Dimension::Model, model))
+    }
+}
+
+fn names<T>(all: &Entries<'_, T>) -> BTreeSet<String> {
+    all.iter().map(|entry| entry.loaded.name.to_string()).collect()
 }
 
 fn can_match(covers: &BudgetSelector, dimension: &Dimension, value: &str) -> bool {

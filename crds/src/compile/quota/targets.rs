@@ -3,7 +3,7 @@
 
 use std::collections::BTreeSet;
 
-use super::budgets::Context;
+use super::Context;
 use super::traffic::target_refs;
 use crate::compile::index::Entry;
 use crate::compile::targets::{Target, TargetError};
@@ -44,7 +44,7 @@ pub(super) fn claim(context: &Context<'_, '_>, problems: &mut Vec<Problem>) -> V
         }
     }
     let to_claim = |(policy, target): (ResourceName, Target)| {
-        let rules = context.routing.rules.iter().filter(|rule| owner(&claimed, rule) == Some(&target));
+        let rules = context.rules.iter().filter(|rule| owner(&claimed, rule) == Some(&target));
         Claim { policy, label: target_label(&target), rules: rules.map(|rule| rule.index).collect() }
     };
     targets.into_iter().map(to_claim).collect()
@@ -62,7 +62,7 @@ fn resolve(context: &Context<'_, '_>, loaded: &Loaded, target: &PolicyTarget) ->
     }
     let target = Target::resolve(context.index, loaded, target)?;
     if let Target::Route(name, section @ Some(_)) = &target
-        && !context.routing.rules.iter().any(|rule| rule.route == *name && rule.name == *section)
+        && !context.rules.iter().any(|rule| rule.route == *name && rule.name == *section)
     {
         return Err((".sectionName", format!("the name of an active rule of {name}")));
     }

@@ -12,7 +12,8 @@ use tollgate_ratelimit::selector::{BudgetSelector, Dimension};
 use tollgate_ratelimit::unit::{Amount, Unit};
 use tollgate_ratelimit::window::{Fixed, Period, Window};
 
-use super::budgets::{Context, add, with_defaults};
+use super::Context;
+use super::budgets::{add, with_defaults};
 use super::consumers::concurrency_window;
 use super::measures;
 use super::prices::fingerprint;
@@ -55,7 +56,7 @@ pub(super) fn compile(context: &Context<'_, '_>, budgets: &mut BudgetBuilder, pr
         }
         let max = spec.circuit_breaker.as_ref().and_then(|breaker| breaker.max_parallel_requests);
         if let Some(max) = max.filter(|max| *max > 0) {
-            concurrency_limit(context, loaded, (max, &claims), (budgets, problems));
+            concurrency_limit(loaded, (max, &claims), (budgets, problems));
         }
         for (i, rule) in rules(loaded, spec, problems).iter().enumerate() {
             compile_rule(context, loaded, (i, rule, &claims), (budgets, problems));
@@ -71,7 +72,7 @@ pub(in crate::compile) fn target_refs(spec: &BackendTrafficPolicySpec) -> Target
 
 /// Reports every unsupported field, and a missing target.
 fn report_unsupported(loaded: &Loaded, spec: &BackendTrafficPolicySpec, problems: &mut Vec<Problem>) {
-    for field in unsupported_fields(&loaded.json["spec"], "") {
+    for field in unsupported_fields(&loaded.json()["spec"], "") {
         let expected =
             "only rate limits, retries, timeouts and maxParallelRequests (other settings are not supported)";
         problems.push(loaded.not_honoured(&format!("spec.{field}"), expected));
@@ -101,7 +102,6 @@ fn unsupported_fields(json: &Value, path: &str) -> Vec<String> {
 
 /// Compiles `maxParallelRequests` into a concurrency budget per backend.
 fn concurrency_limit(
-    context: &Context<'_, '_>,
     loaded: &Loaded,
     (max, claims): (Amount, &[&Claim]),
     (budgets, problems): (&mut BudgetBuilder, &mut Vec<Problem>),
@@ -120,7 +120,7 @@ fn concurrency_limit(
         let rules = Some(rules.clone().into());
         let defaults = with_defaults(loaded, budget, None);
         let compiled = CompiledBudget { rules, reservation_mode: ReservationMode::Concurrency, ..defaults };
-        add(context, (loaded, "spec.circuitBreaker"), compiled, (budgets, problems));
+        add((loaded, "spec.circuitBreaker"), compiled, (budgets, problems));
     }
 }
 
@@ -175,7 +175,7 @@ fn compile_rule(
         for group in groups {
             let compiled = rule_budget(loaded, (i, limit, *shadow_mode), (group, *shared), &selected);
             match compiled {
-                Ok(compiled) => add(context, (loaded, &path), compiled, (budgets, problems)),
+                Ok(compiled) => add((loaded, &path), compiled, (budgets, problems)),
                 Err(expected) => problems.push(loaded.problem(&format!("{path}.cost"), "", expected)),
             }
         }
@@ -229,7 +229,7 @@ fn source(
         let expected = format!("{COST_NAMESPACE} (other metadata namespaces are not supported)");
         return Err(("cost.response.metadata.namespace", excerpt(namespace), expected));
     }
-    let route_rule = &context.routing.rules[rule];
+    let route_rule = &context.rules[rule];
     let Some(cost) = route_rule.costs.iter().find(|cost| cost.metadata_key == *key) else {
         let expected =
             format!("a metadataKey from the llmRequestCosts of {} or its Gateway", route_rule.route);

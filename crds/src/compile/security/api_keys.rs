@@ -12,7 +12,7 @@ use crate::load::Loaded;
 use crate::problem::{Problem, excerpt};
 use crate::resources::{ApiKeyAuth, ENVOY_GROUP, ExtractFrom};
 use crate::snapshot::{
-    Allowlist, ApiKeyAccess, Consumer, ConsumerBuilder, Digest, DuplicateCredential, KeyRecord, KeySource,
+    Allowlist, ApiKeyAccess, Consumer, ConsumerTable, Digest, DuplicateCredential, KeyRecord, KeySource,
     ResourceName,
 };
 
@@ -28,7 +28,7 @@ pub(super) fn compile(
 ) -> Option<ApiKeyAccess> {
     let ApiKeyAuth { credential_refs, extract_from, forward_client_id_header, sanitize } = auth;
     let from = (ENVOY_GROUP, "SecurityPolicy", loaded.name.namespace.as_str());
-    let mut clients = ConsumerBuilder::default();
+    let mut clients = ConsumerTable::default();
     let mut seen: BTreeSet<&str> = BTreeSet::new();
     for (i, reference) in credential_refs.iter().enumerate() {
         let field = format!("spec.apiKeyAuth.credentialRefs[{i}]");
@@ -52,7 +52,7 @@ pub(super) fn compile(
     }
     let header = |name: &str| HeaderName::from_bytes(name.as_bytes()).ok();
     Some(ApiKeyAccess {
-        clients: clients.build(),
+        clients,
         sources: extract_from.iter().flat_map(sources).collect(),
         client_header: forward_client_id_header.as_ref().and_then(|name| header(name)),
         sanitize: *sanitize,

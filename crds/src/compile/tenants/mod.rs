@@ -12,32 +12,34 @@
 //! [`CompileSettings::platform_namespaces`]: super::CompileSettings::platform_namespaces
 
 pub(super) mod routes;
+pub(super) mod shared;
 
-use std::collections::{BTreeMap, HashSet};
+use std::collections::HashSet;
 use std::sync::Arc;
 
 use super::gateways::{CompiledGateway, CompiledListener};
 use super::index::Index;
 use crate::load::Loaded;
-use crate::problem::Problem;
+
 use crate::snapshot::{Issuer, TenantTable};
 
 /// The `expected` text for a tenant's policy that would use the node's own cloud credentials.
 pub(super) const OWN_CREDENTIALS: &str =
     "explicit credentials (only platform namespaces may use the cloud identity of the nodes)";
-/// The kinds that affect all namespaces unless platform namespaces are set.
-const GLOBAL_KINDS: [&str; 3] = ["Budget", "Consumer", "PriceList"];
 const ROUTE_KINDS: [&str; 3] = ["AIGatewayRoute", "HTTPRoute", "MCPRoute"];
 
 /// Builds the table that authentication consults.
-pub(super) fn table(index: &Index<'_>, gateways: &[CompiledGateway], issuers: &[Arc<Issuer>]) -> TenantTable {
-    let (mut table, mut policies) = (TenantTable::default(), HashSet::new());
+pub(super) fn table(
+    index: &Index<'_>,
+    with_consumers: HashSet<String>,
+    gateways: &[CompiledGateway],
+    issuers: &[Arc<Issuer>],
+) -> TenantTable {
+    let (mut table, mut policies) =
+        (TenantTable { with_consumers, ..TenantTable::default() }, HashSet::new());
     for loaded in index.all().filter(|loaded| index.is_tenant(loaded)) {
-        match loaded.kind {
-            "Consumer" => _ = table.with_consumers.insert(loaded.name.namespace.clone()),
-            "SecurityPolicy" | "MCPRoute" => _ = policies.insert(loaded.name.to_string()),
-            _ => {}
-        }
+        policies
+            .extend(["SecurityPolicy", "MCPRoute"].contains(&loaded.kind).then(|| loaded.name.to_string()));
         table.routes.extend(ROUTE_KINDS.contains(&loaded.kind).then(|| loaded.name.clone()));
     }
     let is_tenant = |name: &&String| {
@@ -56,23 +58,6 @@ pub(super) fn table(index: &Index<'_>, gateways: &[CompiledGateway], issuers: &[
 /// the buckets of others.
 pub(super) fn qualify(index: &Index<'_>, loaded: &Loaded, name: &str) -> String {
     if index.is_tenant(loaded) { format!("{}/{name}", loaded.name.namespace) } else { name.to_owned() }
-}
-
-/// Warns once per namespace and kind if several namespaces have resources that affect all namespaces.
-pub(super) fn warn_if_shared(index: &Index<'_>, problems: &mut Vec<Problem>) {
-    let mut first: BTreeMap<(&str, &str), &Loaded> = BTreeMap::new();
-    for loaded in
-        index.all().filter(|loaded| loaded.is_from_api_server() && GLOBAL_KINDS.contains(&loaded.kind))
-    {
-        first.entry((&loaded.name.namespace, loaded.kind)).or_insert(loaded);
-    }
-    let namespaces: HashSet<&str> = first.keys().map(|(namespace, _)| *namespace).collect();
-    if namespaces.len() < 2 || !index.settings.platform_namespaces.is_empty() {
-        return;
-    }
-    let expected = "namespaces that are isolated with platformNamespaces (several namespaces have Budgets, Consumers \
-                    or PriceLists, and each of these affects all namespaces)";
-    problems.extend(first.values().map(|loaded| loaded.not_honoured("metadata.namespace", expected)));
 }
 
 #[cfg(test)]

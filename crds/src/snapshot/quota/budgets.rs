@@ -1,21 +1,19 @@
-//! Finds the budgets that apply to a request. Each budget is indexed by its most selective condition, so a lookup
-//! checks only the budgets of the request's user, team or model instead of all budgets.
+//! A compiled budget: which requests it covers, and how it is enforced.
 
-use std::collections::HashMap;
 use std::sync::Arc;
 
 use tollgate_ratelimit::budget::{Budget, Key};
 use tollgate_ratelimit::key::KeyTooLong;
 use tollgate_ratelimit::ledger::regions::RegionReserves;
 use tollgate_ratelimit::overrides::Overrides;
-use tollgate_ratelimit::selector::{self, Dimension, RequestAttributes};
+use tollgate_ratelimit::selector::{Dimension, RequestAttributes};
 use tollgate_ratelimit::time::Timestamp;
 use tollgate_ratelimit::window::{self, Fixed, Window};
 
 use super::condition::Condition;
-use super::patterns::PatternIndex;
-use super::request::{AddressText, BudgetRequest, FormattedValues, to_limiter_attributes};
-use crate::snapshot::{Cost, ResourceName};
+use super::rank::{Rank, Tier};
+use super::request::BudgetRequest;
+use crate::snapshot::Cost;
 
 /// A budget with the settings that the gateway needs to enforce it.
 #[derive(Clone, Debug)]
@@ -35,7 +33,7 @@ pub struct CompiledBudget {
     pub depends_on_backend: bool,
     pub(crate) conditions: Vec<Condition>,
     /// The sorted indexes of the rules that the budget applies to. If `None`, it applies to all rules.
-    pub(crate) rules: Option<Box<[usize]>>,
+    pub(crate) rules: Option<Arc<[usize]>>,
     pub(crate) missing_dimension: MissingDimension,
     /// How much an in-flight request reserves.
     pub reservation_mode: ReservationMode,
@@ -47,6 +45,9 @@ pub struct CompiledBudget {
     pub reserved: RegionReserves,
     /// The buckets that have a limit of their own.
     pub overrides: Arc<Overrides>,
+    /// Whether this only stands for an invalid budget, and refuses the requests that it covers.
+    pub(crate) is_invalid: bool,
+    pub(crate) rank: Rank,
 }
 
 /// How much of a budget an in-flight request reserves, and how the reservation is settled.
@@ -70,115 +71,12 @@ pub(crate) enum MissingDimension {
     Skip,
 }
 
-/// All budgets.
-#[derive(Debug, Default)]
-pub struct BudgetTable {
-    all: Vec<CompiledBudget>,
-    /// Invalid budgets, except for shadow budgets. Requests that they match are refused, because the balance is
-    /// unknown.
-    invalid: Vec<CompiledBudget>,
-    /// Indexes into `all`. A budget is in `by_value` if it has a matcher, else in `by_rule` if it is limited to some
-    /// rules, else in `unconditional`.
-    by_value: Vec<(Dimension, PatternIndex<IndexEntry>)>,
-    by_rule: HashMap<usize, Vec<u32>>,
-    unconditional: Vec<u32>,
-    /// The `namespace/name` of each rule's route, by rule index.
-    routes: Vec<String>,
-    backends: HashMap<ResourceName, String>,
-    uses_request_attributes: bool,
-    uses_end_user: bool,
-    #[cfg(test)]
-    pub(crate) checked_count: std::sync::atomic::AtomicUsize,
-}
-
-/// An index entry: one pattern of one matcher of a budget.
-#[derive(Clone, Copy, Debug)]
-struct IndexEntry {
-    budget: u32,
-    matcher: u32,
-    pattern: u32,
-}
-
-/// Builds a [`BudgetTable`].
+/// Collects the budgets of one [`Tier`].
 #[derive(Debug, Default)]
 pub(crate) struct BudgetBuilder {
     all: Vec<CompiledBudget>,
-    invalid: Vec<CompiledBudget>,
+
     last_group: u32,
-}
-
-impl BudgetTable {
-    /// Calls `visit` with each budget that applies to the request, and with the request's bucket key. If a key is too
-    /// long, refuse the request: truncating the key could merge the buckets of two clients.
-    ///
-    /// Does not allocate once `buffer` is large enough.
-    pub fn for_request(
-        &self,
-        request: &BudgetRequest<'_>,
-        buffer: &mut String,
-        mut visit: impl FnMut(&CompiledBudget, Result<&str, KeyTooLong>),
-    ) {
-        let address = AddressText::new(request.source);
-        let (label, header) = (|name: &str| request.label(name), |name: &str| request.header(name));
-        let attributes = to_limiter_attributes(request, self.names(request, &address), (&label, &header));
-        let mut check = |budget: &CompiledBudget| {
-            #[cfg(test)]
-            self.checked_count.fetch_add(1, std::sync::atomic::Ordering::Relaxed);
-            if budget.covers(request, &attributes)
-                && let Some(key) = budget.key(&attributes, buffer)
-            {
-                visit(budget, key);
-            }
-        };
-        for at in self.unconditional.iter().chain(self.by_rule.get(&request.rule.index).into_iter().flatten())
-        {
-            check(&self.all[*at as usize]);
-        }
-        for (dimension, index) in &self.by_value {
-            let Some(value) = attributes.value(dimension) else { continue };
-            index.for_each_match(value, |entry: IndexEntry| {
-                let budget = &self.all[entry.budget as usize];
-                if budget.is_first_match(entry, value) {
-                    check(budget);
-                }
-            });
-        }
-    }
-
-    /// Returns the resource name of an invalid budget that applies to the request.
-    pub fn find_invalid(&self, request: &BudgetRequest<'_>) -> Option<&str> {
-        if self.invalid.is_empty() {
-            return None;
-        }
-        let address = AddressText::new(request.source);
-        let (label, header) = (|name: &str| request.label(name), |name: &str| request.header(name));
-        let attributes = to_limiter_attributes(request, self.names(request, &address), (&label, &header));
-        self.invalid.iter().find(|budget| budget.covers(request, &attributes)).map(|budget| &*budget.resource)
-    }
-
-    /// Whether any budget depends on a request's headers, source address, method or path. If none does, requests with
-    /// the same consumer, key, model, rule and candidate match the same budgets.
-    pub fn uses_request_attributes(&self) -> bool {
-        self.uses_request_attributes
-    }
-
-    /// Whether any budget depends on the end user. If none does, the end user need not be read from the request.
-    pub fn uses_end_user(&self) -> bool {
-        self.uses_end_user
-    }
-
-    /// Returns all budgets in resource order, for registering them with the ledger.
-    pub fn all(&self) -> &[CompiledBudget] {
-        &self.all
-    }
-
-    fn names<'a>(&'a self, request: &BudgetRequest<'_>, address: &'a AddressText) -> FormattedValues<'a> {
-        FormattedValues {
-            route: self.routes.get(request.rule.index).map_or("", String::as_str),
-            backend: self.backends.get(&request.candidate.backend.name).map_or("", String::as_str),
-            source: address.get(),
-        }
-    }
 }
 
 impl CompiledBudget {
@@ -193,20 +91,31 @@ impl CompiledBudget {
         Ok(budget)
     }
 
+    /// The patterns that limit the budget to some models.
+    pub fn model_patterns(&self) -> impl Iterator<Item = &String> {
+        let matchers = self.budget.covers.matchers.iter();
+        matchers.filter(|matcher| matcher.dimension == Dimension::Model).flat_map(|matcher| &matcher.patterns)
+    }
+
+    /// Orders budgets as their resources are ordered in the files.
+    pub fn cmp_position(&self, other: &Self) -> std::cmp::Ordering {
+        self.rank.cmp(&other.rank)
+    }
+
     /// Returns all dimensions that the budget matches on or is split by.
-    fn dimensions(&self) -> impl Iterator<Item = &Dimension> {
+    pub(super) fn dimensions(&self) -> impl Iterator<Item = &Dimension> {
         self.budget.covers.matchers.iter().map(|matcher| &matcher.dimension).chain(&self.budget.per)
     }
 
     /// The end user counts as part of the client's identity, not as a request attribute.
-    fn uses_request_attributes(&self) -> bool {
+    pub(super) fn uses_request_attributes(&self) -> bool {
         self.conditions.iter().any(Condition::uses_request_attributes)
             || self
                 .dimensions()
                 .any(|dimension| matches!(dimension, Dimension::Header(_) | Dimension::Source))
     }
 
-    fn covers(&self, request: &BudgetRequest<'_>, attributes: &RequestAttributes<'_>) -> bool {
+    pub(super) fn covers(&self, request: &BudgetRequest<'_>, attributes: &RequestAttributes<'_>) -> bool {
         let rule_matches =
             self.rules.as_ref().is_none_or(|rules| rules.binary_search(&request.rule.index).is_ok());
         rule_matches
@@ -215,7 +124,7 @@ impl CompiledBudget {
     }
 
     /// Returns the request's bucket key, or `None` if the budget does not apply because a dimension is missing.
-    fn key<'b>(
+    pub(super) fn key<'b>(
         &self,
         attributes: &RequestAttributes<'_>,
         buffer: &'b mut String,
@@ -243,34 +152,6 @@ impl CompiledBudget {
             }
         }
     }
-
-    /// Whether this is the first of the matcher's patterns that matches `value`, so that the budget is visited only
-    /// once.
-    fn is_first_match(&self, entry: IndexEntry, value: &str) -> bool {
-        let patterns = &self.budget.covers.matchers[entry.matcher as usize].patterns;
-        !patterns[..entry.pattern as usize].iter().any(|earlier| selector::matches(earlier, value))
-    }
-
-    /// Returns the index of the most selective matcher.
-    fn most_selective_matcher(&self) -> Option<usize> {
-        let matchers = self.budget.covers.matchers.iter().enumerate();
-        let rank = |dimension: &Dimension| match dimension {
-            Dimension::Consumer | Dimension::ApiKey | Dimension::Source | Dimension::EndUser => 0,
-            Dimension::User => 1,
-            Dimension::Team => 2,
-            Dimension::Organization => 3,
-            Dimension::Label(_) | Dimension::Header(_) => 4,
-            Dimension::Model => 5,
-            Dimension::Backend => 6,
-            Dimension::Route => 7,
-        };
-        matchers
-            .min_by_key(|(_, matcher)| {
-                let has_leading_wildcard = matcher.patterns.iter().any(|pattern| pattern.starts_with('*'));
-                (has_leading_wildcard, rank(&matcher.dimension))
-            })
-            .map(|(at, _)| at)
-    }
 }
 
 impl BudgetBuilder {
@@ -280,7 +161,7 @@ impl BudgetBuilder {
 
     /// Adds an invalid budget.
     pub(crate) fn add_invalid(&mut self, budget: Option<CompiledBudget>) {
-        self.invalid.extend(budget);
+        self.all.extend(budget.map(|budget| CompiledBudget { is_invalid: true, ..budget }));
     }
 
     /// Allocates a group number for budgets that are alternatives.
@@ -289,55 +170,10 @@ impl BudgetBuilder {
         self.last_group
     }
 
-    /// Builds the index. `routes` has each rule's route, by rule index. `backends` are the backends of all rules.
-    pub(crate) fn build<'n>(
-        self,
-        routes: impl Iterator<Item = &'n ResourceName>,
-        backends: impl Iterator<Item = &'n ResourceName>,
-    ) -> BudgetTable {
-        let mut table = BudgetTable {
-            routes: routes.map(ToString::to_string).collect(),
-            backends: backends.map(|name| (name.clone(), name.to_string())).collect(),
-            ..BudgetTable::default()
-        };
-        for budget in self.all.iter().chain(&self.invalid) {
-            table.uses_request_attributes |= budget.uses_request_attributes();
-            table.uses_end_user |= budget.dimensions().any(|dimension| *dimension == Dimension::EndUser);
-        }
-        for (number, budget) in (0..).zip(self.all) {
-            table.index(number, &budget);
-            table.all.push(budget);
-        }
-        table.invalid = self.invalid;
-        table
+    pub(crate) fn build(self, tier: &Tier) -> Box<[Arc<CompiledBudget>]> {
+        let ranked = (0..).zip(self.all);
+        ranked
+            .map(|(number, budget)| Arc::new(CompiledBudget { rank: (tier.clone(), number), ..budget }))
+            .collect()
     }
 }
-
-impl BudgetTable {
-    fn index(&mut self, number: u32, budget: &CompiledBudget) {
-        let Some(matcher_index) = budget.most_selective_matcher() else {
-            match &budget.rules {
-                Some(rules) => {
-                    rules.iter().for_each(|rule| self.by_rule.entry(*rule).or_default().push(number));
-                }
-                None => self.unconditional.push(number),
-            }
-            return;
-        };
-        let matcher = &budget.budget.covers.matchers[matcher_index];
-        let known = self.by_value.iter().position(|(dimension, _)| *dimension == matcher.dimension);
-        let position = known.unwrap_or_else(|| {
-            self.by_value.push((matcher.dimension.clone(), PatternIndex::default()));
-            self.by_value.len() - 1
-        });
-        let matcher_number = u32::try_from(matcher_index).expect("a validated budget has few matchers");
-        for (pattern_number, pattern) in (0..).zip(&matcher.patterns) {
-            let entry = IndexEntry { budget: number, matcher: matcher_number, pattern: pattern_number };
-            self.by_value[position].1.insert(pattern, entry);
-        }
-    }
-}
-
-#[cfg(test)]
-#[path = "budgets_test.rs"]
-mod tests;

@@ -5,14 +5,16 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
 use http::{HeaderMap, Method};
-use tollgate_ratelimit::budget::{Enforcement, OnExhausted};
+use tollgate_ratelimit::budget::{Budget, Enforcement, OnExhausted};
+use tollgate_ratelimit::ledger::regions::RegionReserves;
 use tollgate_ratelimit::selector::{BudgetSelector, Matcher};
+use tollgate_ratelimit::time::Timestamp;
 use tollgate_ratelimit::unit::Unit;
-use tollgate_ratelimit::window::Period;
+use tollgate_ratelimit::window::{Fixed, Period, Window};
 
 use super::super::Consumer;
 use super::*;
-use crate::snapshot::Snapshot;
+use crate::snapshot::{BudgetBuilder, Condition, MissingDimension, ReservationMode, Tier};
 
 const ROUTES: &str = "
 apiVersion: gateway.networking.k8s.io/v1
@@ -77,7 +79,9 @@ fn compiled_budget(name: &str, of: &[(Dimension, &[&str])], per: &[Dimension]) -
         reserves_in_full: false,
         refusal_status: http::StatusCode::TOO_MANY_REQUESTS,
         reserved: RegionReserves::new(),
-        overrides: std::sync::Arc::default(),
+        overrides: Arc::default(),
+        is_invalid: false,
+        rank: (Tier::Policy, 0),
     }
 }
 
@@ -86,8 +90,10 @@ fn table(snapshot: &Snapshot, budgets: Vec<CompiledBudget>) -> BudgetTable {
     for budget in budgets {
         builder.add(budget);
     }
-    let rules = snapshot.routes.rules().iter().map(|rule| &rule.route);
-    builder.build(rules, snapshot.backends.iter().map(|backend| &backend.name))
+    let mut table = BudgetTable::default();
+    table.set_routing(snapshot);
+    table.replace(&[], &builder.build(&Tier::Policy));
+    table
 }
 
 fn alice() -> Arc<Consumer> {

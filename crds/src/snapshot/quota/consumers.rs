@@ -2,10 +2,12 @@
 //!
 //! Only hashes of keys are stored. They are compared in constant time, so timing does not reveal how close a guess was.
 
-use std::collections::{BTreeMap, HashMap};
+use std::collections::BTreeMap;
 use std::hash::{Hash, Hasher};
+use std::ops::Bound;
 use std::sync::Arc;
 
+use imbl::OrdMap;
 use ring::digest::{SHA256, digest};
 
 use super::Allowlist;
@@ -65,12 +67,13 @@ pub enum KeyRejection {
 /// All consumers.
 #[derive(Clone, Debug, Default)]
 pub struct ConsumerTable {
-    by_key: HashMap<Digest, KeyRecord>,
-    /// The keys that [`ConsumerTable::revoke`] has disabled.
-    revoked: HashMap<Digest, KeyRecord>,
-    by_subject: HashMap<String, HashMap<String, Arc<Consumer>>>,
-    by_name: HashMap<String, Arc<Consumer>>,
-    all: Vec<Arc<Consumer>>,
+    by_key: imbl::HashMap<Digest, Arc<KeyRecord>>,
+    /// By `KeyRecord::key`.
+    digests: OrdMap<Arc<str>, Digest>,
+    /// The hashes that [`ConsumerTable::revoke`] has disabled.
+    revoked: imbl::HashSet<Digest>,
+    by_subject: OrdMap<String, OrdMap<String, Arc<Consumer>>>,
+    by_name: OrdMap<Box<str>, Arc<Consumer>>,
     auth_required: bool,
 }
 
@@ -84,14 +87,10 @@ pub(crate) struct DuplicateCredential {
     pub(crate) owner: String,
 }
 
-/// Builds a [`ConsumerTable`].
-#[derive(Debug, Default)]
-pub(crate) struct ConsumerBuilder(ConsumerTable);
-
 impl ConsumerTable {
     /// Looks up an API key and checks its expiry against the Unix time `now_s`.
     pub fn find(&self, presented: &[u8], now_s: u64) -> Result<&KeyRecord, KeyRejection> {
-        let record = self.by_key.get(&Digest::of(presented)).ok_or(KeyRejection::Unknown)?;
+        let record = self.enabled(&Digest::of(presented)).ok_or(KeyRejection::Unknown)?;
         match record.not_after_s {
             Some(not_after_s) if not_after_s <= now_s => {
                 Err(KeyRejection::Expired { key: record.key.to_string() })
@@ -112,50 +111,76 @@ impl ConsumerTable {
 
     /// Whether a token can authenticate the consumer. Scans all subjects.
     pub fn has_subject(&self, consumer: &Consumer) -> bool {
-        self.by_subject.values().flat_map(HashMap::values).any(|one| one.name == consumer.name)
+        self.by_subject.values().flat_map(OrdMap::values).any(|one| one.name == consumer.name)
     }
 
-    /// Returns all consumers in resource order.
-    pub fn all(&self) -> &[Arc<Consumer>] {
-        &self.all
+    /// Returns all consumers, ordered by name.
+    pub fn all(&self) -> impl ExactSizeIterator<Item = &Arc<Consumer>> {
+        self.by_name.values()
+    }
+
+    /// The issuers that Consumers have had a subject of.
+    pub(crate) fn subject_issuers(&self) -> impl Iterator<Item = &String> {
+        self.by_subject.keys()
+    }
+
+    /// The names that start with `prefix`, in order.
+    pub(crate) fn names_from<'a>(&'a self, prefix: &'a str) -> impl Iterator<Item = &'a str> {
+        let later = self.by_name.range::<_, str>((Bound::Included(prefix), Bound::Unbounded));
+        later.map(|(name, _)| &**name).take_while(move |name| name.starts_with(prefix))
     }
 
     /// Returns all keys that are not revoked, in arbitrary order.
     pub fn keys(&self) -> impl Iterator<Item = &KeyRecord> {
-        self.by_key.values()
+        self.by_key.iter().filter(|(digest, _)| !self.revoked.contains(*digest)).map(|(_, record)| &**record)
+    }
+
+    /// Returns a consumer's keys that are not revoked, ordered by name.
+    pub fn keys_of(&self, consumer: &Consumer) -> impl Iterator<Item = &KeyRecord> + use<'_> {
+        let prefix = format!("{}/", consumer.full_name);
+        let later = self.digests.range::<_, Arc<str>>(Arc::<str>::from(prefix.as_str())..);
+        later
+            .take_while(move |(name, _)| name.starts_with(&prefix))
+            .filter_map(|(_, digest)| self.enabled(digest))
     }
 
     /// Returns the revoked keys in arbitrary order.
     pub fn revoked_keys(&self) -> impl Iterator<Item = &KeyRecord> {
-        self.revoked.values()
+        self.revoked.iter().filter_map(|digest| self.by_key.get(digest).map(Arc::as_ref))
     }
 
     /// Disables the key with this hash, so that it is rejected as unknown. Its consumer stays, so authentication stays
     /// on. Hashes are `sha256:` followed by 64 hex digits.
     pub fn revoke(&mut self, hash: &str) {
-        let removed = Digest::parse(hash).and_then(|digest| self.by_key.remove_entry(&digest));
-        self.revoked.extend(removed);
+        self.revoked.extend(Digest::parse(hash));
+    }
+
+    /// Disables the same hashes as `other`.
+    pub fn revoke_like(&mut self, other: &Self) {
+        self.revoked = other.revoked.clone();
     }
 
     /// Whether a key has this hash and is not revoked.
     pub fn is_enabled(&self, hash: &str) -> bool {
-        Digest::parse(hash).is_some_and(|digest| self.by_key.contains_key(&digest))
+        Digest::parse(hash).is_some_and(|digest| self.enabled(&digest).is_some())
     }
 
     /// Looks up a key by its hash, even if it is revoked.
     pub fn by_hash(&self, hash: &str) -> Option<&KeyRecord> {
-        let digest = Digest::parse(hash)?;
-        self.by_key.get(&digest).or_else(|| self.revoked.get(&digest))
+        self.by_digest(&Digest::parse(hash)?)
     }
 
     /// Returns the hash of the key named `namespace/consumer/key`, even if it is revoked.
     pub fn hash_of(&self, key: &str) -> Option<String> {
-        let (digest, _) = self.by_key.iter().chain(&self.revoked).find(|(_, record)| &*record.key == key)?;
-        Some(format!("sha256:{}", hex::encode(digest.0)))
+        Some(format!("sha256:{}", hex::encode(self.digests.get(key)?.0)))
     }
 
-    pub(super) fn key_count(&self, consumer: &Consumer) -> usize {
-        self.by_key.values().filter(|record| record.consumer.name == consumer.name).count()
+    pub(crate) fn by_digest(&self, digest: &Digest) -> Option<&KeyRecord> {
+        self.by_key.get(digest).map(Arc::as_ref)
+    }
+
+    fn enabled(&self, digest: &Digest) -> Option<&KeyRecord> {
+        self.by_digest(digest).filter(|_| !self.revoked.contains(digest))
     }
 
     /// Whether anonymous requests are allowed, which is the case only if no Consumer is defined. An invalid Consumer
@@ -202,26 +227,31 @@ impl Hash for Digest {
     }
 }
 
-impl ConsumerBuilder {
-    /// Requires authentication, because a Consumer is defined but invalid.
-    pub(crate) fn require_auth(&mut self) {
-        self.0.require_auth();
-    }
-
+impl ConsumerTable {
     /// Adds a consumer. Its credentials are added separately.
     pub(crate) fn add(&mut self, consumer: &Arc<Consumer>) {
-        self.0.auth_required |= !consumer.is_tenant;
-        self.0.by_name.insert(consumer.full_name.clone(), Arc::clone(consumer));
-        self.0.all.push(Arc::clone(consumer));
+        self.by_name.insert(consumer.full_name.as_str().into(), Arc::clone(consumer));
+    }
+
+    /// Removes a consumer. Its credentials are removed separately.
+    pub(crate) fn remove(&mut self, full_name: &str) -> Option<Arc<Consumer>> {
+        self.by_name.remove(full_name)
     }
 
     /// Adds an API key. If the key is already registered, the first owner keeps it.
     pub(crate) fn add_key(&mut self, digest: Digest, record: KeyRecord) -> Result<(), DuplicateCredential> {
-        if let Some(other) = self.0.by_key.get(&digest) {
+        if let Some(other) = self.by_key.get(&digest) {
             return Err(DuplicateCredential { owner: other.key.to_string() });
         }
-        self.0.by_key.insert(digest, record);
+        self.digests.insert(Arc::clone(&record.key), digest);
+        self.by_key.insert(digest, Arc::new(record));
         Ok(())
+    }
+
+    pub(crate) fn remove_key(&mut self, digest: &Digest) {
+        if let Some(record) = self.by_key.remove(digest) {
+            self.digests.remove(&record.key);
+        }
     }
 
     /// Adds a token subject. If the subject is already registered, the first owner keeps it.
@@ -230,7 +260,7 @@ impl ConsumerBuilder {
         (issuer, subject): (&str, &str),
         consumer: &Arc<Consumer>,
     ) -> Result<(), DuplicateCredential> {
-        let subjects = self.0.by_subject.entry(issuer.to_owned()).or_default();
+        let subjects = self.by_subject.entry(issuer.to_owned()).or_default();
         if let Some(other) = subjects.get(subject) {
             return Err(DuplicateCredential { owner: other.full_name.clone() });
         }
@@ -238,8 +268,8 @@ impl ConsumerBuilder {
         Ok(())
     }
 
-    pub(crate) fn build(self) -> ConsumerTable {
-        self.0
+    pub(crate) fn remove_subject(&mut self, issuer: &str, subject: &str) {
+        self.by_subject.get_mut(issuer).map(|subjects| subjects.remove(subject));
     }
 }
 
@@ -264,7 +294,7 @@ mod tests {
 
     #[test]
     fn a_key_is_found_by_its_hash_until_it_expires() {
-        let mut builder = ConsumerBuilder::default();
+        let mut builder = ConsumerTable::default();
         let record = |key: &str, not_after_s| KeyRecord {
             consumer: consumer("alice"),
             key: key.into(),
@@ -277,7 +307,7 @@ mod tests {
             Err(DuplicateCredential { owner: "one".into() })
         );
         builder.add_key(Digest::of(b"sk-2"), record("two", None)).unwrap();
-        let table = builder.build();
+        let table = builder;
         #[rustfmt::skip]
         let rows = [
             ("sk-1", 99,       Ok("one"),                                           "its last second"),
@@ -294,11 +324,12 @@ mod tests {
 
     #[test]
     fn revoking_the_only_key_keeps_authentication_on() {
-        let (mut builder, alice) = (ConsumerBuilder::default(), consumer("alice"));
+        let (mut builder, alice) = (ConsumerTable::default(), consumer("alice"));
         builder.add(&alice);
+        builder.require_auth();
         let record = KeyRecord { consumer: alice, key: "one".into(), not_after_s: None, allowlist: None };
         builder.add_key(Digest::of(b"sk-1"), record.clone()).unwrap();
-        let mut table = builder.build();
+        let mut table = builder;
         let hash = table.hash_of("one").unwrap();
         assert!(table.is_enabled(&hash));
         table.revoke(&hash);
@@ -319,12 +350,12 @@ mod tests {
 
     #[test]
     fn subjects_are_scoped_to_their_issuer() {
-        let mut builder = ConsumerBuilder::default();
+        let mut builder = ConsumerTable::default();
         builder.add_subject(("https://a", "1"), &consumer("alice")).unwrap();
         builder.add_subject(("https://b", "1"), &consumer("bob")).unwrap();
         let taken = builder.add_subject(("https://a", "1"), &consumer("eve"));
         assert_eq!(taken, Err(DuplicateCredential { owner: "default/alice".into() }));
-        let table = builder.build();
+        let table = builder;
         let name =
             |issuer, subject| table.by_subject(issuer, subject).map(|consumer| consumer.name.name.as_str());
         assert_eq!(name("https://a", "1"), Some("alice"));

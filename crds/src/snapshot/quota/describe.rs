@@ -19,12 +19,14 @@ use super::{
 impl Display for Quota {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         for consumer in self.consumers.all() {
-            write_consumer(f, consumer, self.consumers.key_count(consumer))?;
+            write_consumer(f, consumer, self.consumers.keys_of(consumer).count())?;
         }
         for issuer in self.issuers.all() {
             write_issuer(f, issuer)?;
         }
-        for budget in self.budgets.all() {
+        let mut budgets: Vec<_> = self.budgets.all().collect();
+        budgets.sort_by(|one, other| one.cmp_position(other));
+        for budget in budgets {
             writeln!(f, "{budget}")?;
         }
         self.prices.rows().try_for_each(|row| writeln!(f, "{row}"))

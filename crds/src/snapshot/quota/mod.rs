@@ -6,10 +6,13 @@
 //! backend, model, day ─ prices ─▶ the amount that a cost budget reserves and charges
 //! ```
 //!
-//! All tables are indexed, so a request scans neither all consumers nor all budgets, even with 10,000 of each.
+//! All tables are indexed, so a request scans neither all consumers nor all budgets, and a change copies only
+//! the parts of the tables that it touches.
 
 mod access;
 mod allowed;
+mod budget_index;
+mod budget_table;
 mod budgets;
 mod condition;
 mod consumers;
@@ -20,35 +23,40 @@ mod model;
 mod patterns;
 mod price;
 mod prices;
+mod rank;
 mod request;
 mod vendors;
 
+use std::sync::Arc;
+
 pub use access::{Access, ApiKeyAccess, ClaimHeader, Issuer, IssuerTable, Jwks, JwtAccess, KeySource};
 pub use allowed::{Allowlist, Forbidden};
-pub use budgets::{BudgetTable, CompiledBudget, ReservationMode};
+pub use budget_table::BudgetTable;
+pub use budgets::{CompiledBudget, ReservationMode};
 pub use consumers::{Consumer, ConsumerTable, KeyRecord, KeyRejection};
 pub use cors::Cors;
 pub use ext_auth::{ExtAuth, ExtAuthProtocol};
 pub use model::ModelFacts;
 pub use price::Price;
 pub use prices::PriceTable;
+pub(crate) use rank::{Position, Tier};
 pub use request::BudgetRequest;
 
 pub(crate) use budgets::{BudgetBuilder, MissingDimension};
 pub(crate) use condition::{Condition, Network, PathMatch};
-pub(crate) use consumers::{ConsumerBuilder, Digest, DuplicateCredential};
+pub(crate) use consumers::{Digest, DuplicateCredential};
 pub(crate) use price::PriceOverride;
 pub(crate) use prices::{PriceRow, PriceRows, PriceScope};
 
 /// The tables for authentication, admission and pricing.
-#[derive(Debug, Default)]
+#[derive(Clone, Debug, Default)]
 pub struct Quota {
     /// The consumers, indexed by credential.
     pub consumers: ConsumerTable,
     /// The JWT issuers.
-    pub issuers: IssuerTable,
+    pub issuers: Arc<IssuerTable>,
     /// The budgets.
     pub budgets: BudgetTable,
     /// The model prices.
-    pub prices: PriceTable,
+    pub prices: Arc<PriceTable>,
 }

@@ -1,28 +1,26 @@
 //! An index of wildcard patterns. Exact patterns are keyed by their text, and the others by the prefix before their
-//! first `*`. A lookup costs one hash map access for each distinct prefix length, not for each pattern.
+//! first `*`. A lookup costs one map access for each distinct prefix length, not for each pattern.
 
-use foldhash::fast::FixedState;
+use imbl::OrdMap;
+use smallvec::SmallVec;
 use tollgate_ratelimit::selector;
-
-/// A fixed seed is safe here: the keys come from the configuration, so clients cannot cause collisions.
-type HashMap<K, V> = std::collections::HashMap<K, V, FixedState>;
 
 /// Maps wildcard patterns to items.
 #[derive(Clone, Debug)]
 pub(super) struct PatternIndex<T> {
-    exact: HashMap<Box<str>, Vec<T>>,
-    by_prefix: HashMap<Box<str>, Vec<(Box<str>, T)>>,
-    /// The distinct prefix lengths, in ascending order.
+    exact: OrdMap<Box<str>, SmallVec<[T; 1]>>,
+    by_prefix: OrdMap<Box<str>, Vec<(Box<str>, T)>>,
+    /// The length of each prefix that was ever added, in ascending order. Patterns are short, so there are few.
     prefix_lengths: Vec<usize>,
 }
 
 impl<T> Default for PatternIndex<T> {
     fn default() -> Self {
-        Self { exact: HashMap::default(), by_prefix: HashMap::default(), prefix_lengths: Vec::new() }
+        Self { exact: OrdMap::new(), by_prefix: OrdMap::new(), prefix_lengths: Vec::new() }
     }
 }
 
-impl<T: Copy> PatternIndex<T> {
+impl<T: Clone> PatternIndex<T> {
     pub(super) fn insert(&mut self, pattern: &str, item: T) {
         let Some((prefix, _)) = pattern.split_once('*') else {
             self.exact.entry(pattern.into()).or_default().push(item);
@@ -34,14 +32,30 @@ impl<T: Copy> PatternIndex<T> {
         }
     }
 
+    /// Removes the items that were inserted with `pattern` and satisfy `is_item`, and perhaps others that satisfy it.
+    pub(super) fn remove(&mut self, pattern: &str, is_item: impl Fn(&T) -> bool) {
+        if let Some((prefix, _)) = pattern.split_once('*') {
+            let Some(items) = self.by_prefix.get_mut(prefix) else { return };
+            items.retain(|(_, item)| !is_item(item));
+            if items.is_empty() {
+                self.by_prefix.remove(prefix);
+            }
+        } else if let Some(items) = self.exact.get_mut(pattern) {
+            items.retain(|item| !is_item(item));
+            if items.is_empty() {
+                self.exact.remove(pattern);
+            }
+        }
+    }
+
     /// Calls `visit` with each item whose pattern matches `value`.
-    pub(super) fn for_each_match(&self, value: &str, mut visit: impl FnMut(T)) {
-        self.exact.get(value).into_iter().flatten().for_each(|item| visit(*item));
+    pub(super) fn for_each_match<'a>(&'a self, value: &str, mut visit: impl FnMut(&'a T)) {
+        self.exact.get(value).into_iter().flatten().for_each(&mut visit);
         // Skip a length that splits a UTF-8 character. Longer prefixes may still match.
         for prefix in self.prefix_lengths.iter().filter_map(|length| value.get(..*length)) {
             for (pattern, item) in self.by_prefix.get(prefix).into_iter().flatten() {
                 if selector::matches(pattern, value) {
-                    visit(*item);
+                    visit(item);
                 }
             }
         }
@@ -61,7 +75,7 @@ mod tests {
         }
         for value in ["gpt-4o", "gpt-4o-mini", "gpt-", "ä", "äb", "é", "az", "a", "", "€uro"] {
             let mut found = Vec::new();
-            index.for_each_match(value, |at| found.push(at));
+            index.for_each_match(value, |at| found.push(*at));
             found.sort_unstable();
             let want: Vec<usize> =
                 (0..patterns.len()).filter(|at| selector::matches(patterns[*at], value)).collect();

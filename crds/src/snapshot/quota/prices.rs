@@ -234,7 +234,7 @@ impl PriceRows {
     /// The rows that apply, most specific first.
     fn matching<'t>(&'t self, query: Query<'_>) -> impl Iterator<Item = &'t PriceRow> + use<'t> {
         let mut indexes = Vec::new();
-        self.by_model.for_each_match(query.model, |index| {
+        self.by_model.for_each_match(query.model, |&index| {
             let row = &self.rows[index];
             if query.day.is_none_or(|day| row.applies_on(day)) && row.scope.applies_to(query) {
                 indexes.push(index);

@@ -1,0 +1,135 @@
+//! Compiles everything but Consumers and Budgets.
+//!
+//! ```text
+//! index ─▶ security ─▶ clients ─▶ gateways ─▶ attach (routes to listeners) ─┐
+//!      └─▶ credentials, tls ─▶ backends ─────────────┴─▶ rules ─▶ prices, policy budgets ─▶ Base
+//! ```
+//!
+//! Each step uses the output of earlier steps and appends to one list of problems.
+
+use std::collections::{BTreeMap, HashSet};
+use std::sync::Arc;
+
+use super::endpoints::UpstreamResolver;
+use super::http_routes::HttpTableBuilder;
+use super::index::Index;
+use super::quota::Reach;
+use super::traffic_policies::TrafficPolicies;
+use super::{
+    attach, backends, client_traffic, egress, gateways, http_routes, mcp_routes, quota, roles, rules,
+    security, tenants,
+};
+use crate::load::Loaded;
+use crate::problem::Problem;
+use crate::snapshot::{CompiledBudget, IssuerTable, ListenerTable, Quota, Snapshot, TableBuilder};
+
+/// The part of a configuration that Consumers and Budgets refer to.
+#[derive(Default)]
+pub(super) struct Base {
+    /// Has no consumers and budgets.
+    pub(super) snapshot: Snapshot,
+    /// The budgets of policies.
+    pub(super) budgets: Box<[Arc<CompiledBudget>]>,
+    pub(super) reach: Reach,
+    pub(super) problems: Vec<Problem>,
+}
+
+impl Base {
+    /// `tenants` are the tenant namespaces that have a Consumer.
+    pub(super) fn compile(
+        mut index: Index<'_>,
+        tenants: HashSet<String>,
+        mut problems: Vec<Problem>,
+    ) -> Self {
+        let routing = compile_routing(&mut index, tenants, &mut problems);
+        let prices = Arc::new(quota::compile_prices(&index, &mut problems));
+        let budgets = quota::compile_policies(&index, routing.routes.rules(), &mut problems);
+        let snapshot = Snapshot {
+            quota: Quota { prices, ..routing.quota },
+            sign_in: roles::sign_in(&index, &mut problems).map(Arc::new),
+            sign_in_issuers: roles::sign_in_issuers(&index),
+            admin_tokens: roles::admin_tokens(&index, &mut problems).into(),
+            ..routing
+        };
+        let reach = Reach::new(&index, &snapshot);
+        Self {
+            snapshot: Snapshot { references: index.into_references(), ..snapshot },
+            budgets,
+            reach,
+            problems,
+        }
+    }
+}
+
+/// Compiles the listeners, routes, backends and token issuers.
+fn compile_routing(
+    index: &mut Index<'_>,
+    with_consumers: HashSet<String>,
+    problems: &mut Vec<Problem>,
+) -> Snapshot {
+    let access_policies = security::compile(index, problems);
+    let body_limits = client_traffic::compile(index, problems);
+    let index = &*index;
+    let gateways = gateways::compile(index, &body_limits, problems);
+    let routes = attach::routes(index, &index.routes, &gateways, problems);
+    let http_routes = attach::routes(index, &index.http_routes, &gateways, problems);
+    let mcp_routes = attach::routes(index, &index.mcp_routes, &gateways, problems);
+    let upstreams = UpstreamResolver::new(index, problems);
+    let prepared = backends::prepare((index, &upstreams), problems);
+    let mut egress_by_backend = egress::by_backend(&routes, &prepared, problems);
+    let usable = prepared.into_iter().map(|(name, prepared)| {
+        let egress = egress_by_backend.remove(&name).unwrap_or_default();
+        (name, prepared.finish(egress))
+    });
+    let usable: BTreeMap<_, _> = usable.collect();
+    let mut table = TableBuilder::default();
+    let context = rules::Context {
+        index,
+        backends: &usable,
+        access_policies: &access_policies,
+        policies: &TrafficPolicies::new(index),
+    };
+    for route in &routes {
+        rules::compile(&context, route, &mut table, problems);
+    }
+    let unattached = routes.iter().filter(|route| route.parents.is_empty()).map(|route| route.loaded);
+    block_unserved_models(index, unattached, &mut table);
+    let context = http_routes::Context { index, upstreams: &upstreams, access_policies: &access_policies };
+    let mut http = HttpTableBuilder::default();
+    for route in &http_routes {
+        http_routes::compile(&context, route, (&mut table, &mut http), problems);
+    }
+    for route in &mcp_routes {
+        mcp_routes::compile(&context, route, (&mut table, &mut http), problems);
+    }
+    tenants::routes::remove_conflicts(index, (&mut table.entries, &mut http.entries), problems);
+    let table = table.build();
+    let (http, http_backends) = http.finish();
+    let backends = usable.values().map(|usable| Arc::clone(&usable.backend));
+    let backends: Vec<_> =
+        backends.chain(http_backends).chain(security::ext_auth::backends(table.rules())).collect();
+    let tenants = tenants::table(index, with_consumers, &gateways, &access_policies.issuers);
+    let first_tenant = gateways.iter().filter(|one| !one.is_tenant).map(|one| one.entries.len()).sum();
+    let listeners: Vec<_> =
+        gateways.into_iter().flat_map(|gateway| gateway.entries).map(|entry| entry.listener).collect();
+    Snapshot {
+        listener_table: ListenerTable::new(&listeners, first_tenant).into(),
+        listeners: listeners.into(),
+        backends: backends.into(),
+        routes: table.into(),
+        http: http.into(),
+        quota: Quota { issuers: IssuerTable::new(access_policies.issuers).into(), ..Quota::default() },
+        tenants: tenants.into(),
+        ..Snapshot::default()
+    }
+}
+
+fn block_unserved_models<'a>(
+    index: &Index<'a>,
+    unattached: impl Iterator<Item = &'a Loaded>,
+    table: &mut TableBuilder,
+) {
+    let unserved =
+        index.all().filter(|item| item.is_rejected()).chain(unattached).flat_map(Loaded::model_matches);
+    table.block_models(unserved.filter_map(|item| rules::read_header(&item).ok()));
+}

@@ -1,0 +1,254 @@
+//! Updates a compiled configuration at a cost that depends on the change, not on the number of Consumers and Budgets.
+//!
+//! There is one way to compile each resource. This module only decides which to compile again:
+//!
+//! | compiled again | if this changes |
+//! | --- | --- |
+//! | the base | another kind of resource, a Secret that it uses, or the set of tenants with Consumers |
+//! | a Consumer | itself, its Secrets, the token issuers, or a Consumer with the same key or subject |
+//! | a Budget | itself, the existence of a name that it matches, or what it depends on in [`Reach`](super::quota::Reach) |
+//!
+//! A full compilation is an update of the empty configuration.
+
+use std::collections::{BTreeMap, HashSet};
+use std::sync::Arc;
+
+use imbl::OrdMap;
+
+use super::base::Base;
+use super::index::{Index, Secrets, duplicate};
+use super::quota::{BudgetSet, Changes, ConsumerSet};
+use super::settings::CompileSettings;
+use super::tenants::shared::SharedNamespaces;
+use crate::load::Loaded;
+use crate::problem::Problem;
+use crate::snapshot::{BudgetTable, Position, ReferenceSet, Snapshot};
+
+/// A compiled configuration, with what is needed to update it. A clone is cheap.
+#[derive(Clone, Default)]
+pub struct Compilation {
+    /// `None` until the first update.
+    settings: Option<Arc<CompileSettings>>,
+    /// The resources of the base.
+    others: Arc<Vec<Arc<Loaded>>>,
+    secrets: Secrets,
+    /// The number of Consumers by tenant namespace, or by `None` for the platform.
+    consumer_counts: OrdMap<Option<String>, usize>,
+    shared: SharedNamespaces,
+    base: Arc<Base>,
+    consumers: ConsumerSet,
+    budgets: BudgetSet,
+    table: BudgetTable,
+}
+
+/// The change of one resource.
+#[derive(Clone)]
+pub struct Replacement {
+    /// The version that was compiled, if any.
+    pub old: Option<Arc<Loaded>>,
+    /// `None` removes the resource.
+    pub new: Option<Arc<Loaded>>,
+}
+
+/// The changes that are not compiled yet.
+#[derive(Default)]
+struct Pending {
+    is_base_outdated: bool,
+    secrets: Vec<Arc<Loaded>>,
+    consumers: Changes,
+    budgets: Changes,
+}
+
+impl Compilation {
+    /// Returns the configuration after `changes`. It equals a full compilation, in the order of files and lines.
+    #[must_use]
+    pub fn update(&self, changes: &[Replacement], settings: &CompileSettings) -> Self {
+        let mut pending = Pending::default();
+        let mut next = if self.settings.as_deref() == Some(settings) {
+            self.clone()
+        } else {
+            let mut empty = Self::empty(settings, &mut pending);
+            self.resources().for_each(|loaded| empty.add(loaded, &mut pending));
+            empty
+        };
+        let removed: Vec<_> = changes.iter().filter_map(|change| change.old.as_ref()).collect();
+        next.remove(&removed, &mut pending);
+        for loaded in changes.iter().filter_map(|change| change.new.as_ref()) {
+            next.add(loaded, &mut pending);
+        }
+        if pending.is_base_outdated {
+            Arc::make_mut(&mut next.others).sort_by_cached_key(|loaded| Position(Arc::clone(loaded)));
+        }
+        pending.is_base_outdated |= !next.has_tenants_of(self);
+        next.compile(pending);
+        next
+    }
+
+    /// Compiles a list in which names may repeat. Returns the problems of repeated names, too.
+    pub(super) fn of_list(
+        resources: impl Iterator<Item = Arc<Loaded>>,
+        settings: &CompileSettings,
+    ) -> (Self, Vec<Problem>) {
+        let (mut pending, mut problems, mut by_name) = (Pending::default(), Vec::new(), BTreeMap::new());
+        let mut compilation = Self::empty(settings, &mut pending);
+        for loaded in resources {
+            if !["Secret", "Consumer", "Budget"].contains(&loaded.kind) {
+                compilation.add(&loaded, &mut pending);
+                continue;
+            }
+            let first =
+                by_name.entry((loaded.kind, loaded.name.clone())).or_insert_with(|| Arc::clone(&loaded));
+            if first.is_rejected() {
+                *first = loaded;
+            } else if !loaded.is_rejected() && !Arc::ptr_eq(first, &loaded) {
+                problems.push(duplicate(&loaded));
+            }
+        }
+        for loaded in by_name.values() {
+            compilation.add(loaded, &mut pending);
+        }
+        compilation.compile(pending);
+        (compilation, problems)
+    }
+
+    /// The configuration that requests use.
+    pub fn snapshot(&self) -> Snapshot {
+        let mut snapshot = self.base.snapshot.clone();
+        snapshot.quota.consumers = self.consumers.table.clone();
+        snapshot.quota.budgets = self.table.clone();
+        // An invalid Consumer or SignIn counts too.
+        if self.consumer_counts.contains_key(&None) || !snapshot.sign_in_issuers.is_empty() {
+            snapshot.quota.consumers.require_auth();
+        }
+        snapshot.references = ReferenceSet::of_secrets(self.consumers.secrets.clone());
+        snapshot.references.include(&self.base.snapshot.references);
+        snapshot
+    }
+
+    /// The budgets of the snapshot.
+    pub const fn budgets(&self) -> &BudgetTable {
+        &self.table
+    }
+
+    /// The problems that do not arise from a resource alone.
+    pub fn problems(&self) -> Vec<Problem> {
+        let all = self
+            .shared
+            .warnings()
+            .chain(&self.base.problems)
+            .chain(self.consumers.problems())
+            .chain(self.budgets.problems());
+        // Each resource that uses an invalid Secret reports it.
+        let mut of_secrets = HashSet::new();
+        all.filter(|problem| !problem.resource.starts_with("Secret ") || of_secrets.insert(*problem))
+            .cloned()
+            .collect()
+    }
+
+    /// Finds a resource that can define budgets by its name as in [`Problem::resource`].
+    pub fn find(&self, resource: &str) -> Option<&Arc<Loaded>> {
+        match resource.split_once(' ')? {
+            ("Consumer", name) => self.consumers.get(name),
+            ("Budget", name) => self.budgets.get(name),
+            (kind, name) => {
+                self.others.iter().find(|other| other.kind == kind && other.name.to_string() == name)
+            }
+        }
+    }
+
+    fn empty(settings: &CompileSettings, pending: &mut Pending) -> Self {
+        pending.is_base_outdated = true;
+        Self { settings: Some(Arc::new(settings.clone())), ..Self::default() }
+    }
+
+    fn resources(&self) -> impl Iterator<Item = &Arc<Loaded>> {
+        self.others
+            .iter()
+            .chain(self.secrets.values())
+            .chain(self.consumers.resources())
+            .chain(self.budgets.resources())
+    }
+
+    fn has_tenants_of(&self, other: &Self) -> bool {
+        self.consumer_counts.ptr_eq(&other.consumer_counts)
+            || self.consumer_counts.keys().flatten().eq(other.consumer_counts.keys().flatten())
+    }
+
+    fn tenant_of(&self, loaded: &Loaded) -> Option<String> {
+        self.settings
+            .as_ref()
+            .filter(|settings| settings.is_tenant(loaded))
+            .map(|_| loaded.name.namespace.clone())
+    }
+
+    fn add(&mut self, loaded: &Arc<Loaded>, pending: &mut Pending) {
+        if self.settings.as_ref().is_some_and(|settings| settings.platform_namespaces.is_empty()) {
+            self.shared.add(loaded);
+        }
+        let (name, loaded) = (&loaded.name, Arc::clone(loaded));
+        match loaded.kind {
+            "Secret" => {
+                self.secrets.insert(name.clone(), Arc::clone(&loaded));
+                pending.secrets.push(loaded);
+            }
+            "Consumer" => {
+                *self.consumer_counts.entry(self.tenant_of(&loaded)).or_default() += 1;
+                pending.consumers.insert(String::from(name).into(), Some(loaded));
+            }
+            "Budget" => _ = pending.budgets.insert(String::from(name).into(), Some(loaded)),
+            _ => {
+                Arc::make_mut(&mut self.others).push(loaded);
+                pending.is_base_outdated = true;
+            }
+        }
+    }
+
+    fn remove(&mut self, resources: &[&Arc<Loaded>], pending: &mut Pending) {
+        let mut others = HashSet::new();
+        for loaded in resources {
+            self.shared.remove(loaded);
+            match loaded.kind {
+                "Secret" => pending.secrets.extend(self.secrets.remove(&loaded.name)),
+                "Consumer" => {
+                    let tenant = self.tenant_of(loaded);
+                    self.consumer_counts = self
+                        .consumer_counts
+                        .alter(|count| count.filter(|count| *count > 1).map(|count| count - 1), tenant);
+                    pending.consumers.insert(String::from(&loaded.name).into(), None);
+                }
+                "Budget" => _ = pending.budgets.insert(String::from(&loaded.name).into(), None),
+                _ => _ = others.insert(Arc::as_ptr(loaded)),
+            }
+        }
+        if !others.is_empty() {
+            Arc::make_mut(&mut self.others).retain(|loaded| !others.contains(&Arc::as_ptr(loaded)));
+            pending.is_base_outdated = true;
+        }
+    }
+
+    fn compile(&mut self, Pending { is_base_outdated, secrets, mut consumers, mut budgets }: Pending) {
+        let (settings, old) = (self.settings.clone().unwrap_or_default(), Arc::clone(&self.base));
+        if is_base_outdated || secrets.iter().any(|secret| old.snapshot.references.contains(secret)) {
+            let mut problems = Vec::new();
+            let index = Index::new(&self.others, &self.secrets, &settings, &mut problems);
+            let tenants = self.consumer_counts.keys().flatten().cloned().collect();
+            self.base = Arc::new(Base::compile(index, tenants, problems));
+            self.table.set_routing(&self.base.snapshot);
+            self.table.replace(&old.budgets, &self.base.budgets);
+            self.consumers.mark_after_base_change(&old, &self.base, &mut consumers);
+            self.budgets.mark_after_base_change(&old, &self.base, &mut budgets);
+        }
+        for secret in secrets {
+            self.consumers.mark_users_of(&secret.name, &mut consumers);
+        }
+        let index = Index::new(&[], &self.secrets, &settings, &mut Vec::new());
+        let changed_values = self.consumers.update(consumers, &index, &self.base, &mut self.table);
+        self.budgets.mark_matching(&changed_values, &mut budgets);
+        let context = super::quota::BudgetContext::new(&index, &self.base, &self.consumers);
+        self.budgets.update(budgets, &context, &mut self.table);
+    }
+}
+
+#[cfg(test)]
+#[path = "incremental_test.rs"]
+mod tests;

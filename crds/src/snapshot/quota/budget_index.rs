@@ -1,0 +1,109 @@
+//! Indexes each budget by its most selective condition, so that a lookup checks only the budgets of the request's user,
+//! team or model instead of all budgets.
+
+use std::sync::Arc;
+
+use imbl::OrdMap;
+use smallvec::SmallVec;
+use tollgate_ratelimit::selector::{Dimension, Matcher, RequestAttributes};
+
+use super::budgets::CompiledBudget;
+use super::patterns::PatternIndex;
+
+/// A budget is in `by_value` if it has a matcher, else in `by_rule` if it is limited to some rules, else in
+/// `unconditional`.
+#[derive(Clone, Debug, Default)]
+pub(super) struct BudgetIndex {
+    by_value: Vec<(Dimension, PatternIndex<Arc<CompiledBudget>>)>,
+    by_rule: OrdMap<usize, Vec<Arc<CompiledBudget>>>,
+    unconditional: Arc<Vec<Arc<CompiledBudget>>>,
+    count: usize,
+}
+
+impl BudgetIndex {
+    pub(super) const fn is_empty(&self) -> bool {
+        self.count == 0
+    }
+
+    /// The budgets that may cover a request: first those without conditions, then those of its rule, then the others,
+    /// each in the order of their resources.
+    pub(super) fn candidates(
+        &self,
+        rule: usize,
+        attributes: &RequestAttributes<'_>,
+    ) -> SmallVec<[&Arc<CompiledBudget>; 16]> {
+        let mut all: SmallVec<[_; 16]> =
+            self.unconditional.iter().chain(self.by_rule.get(&rule).into_iter().flatten()).collect();
+        let first_by_value = all.len();
+        for (dimension, index) in &self.by_value {
+            if let Some(value) = attributes.value(dimension) {
+                index.for_each_match(value, |budget| all.push(budget));
+            }
+        }
+        all[first_by_value..].sort_unstable_by(|one, other| one.rank.cmp(&other.rank));
+        all.dedup_by(|one, other| Arc::ptr_eq(one, other)); // Several patterns of a budget may match.
+        all
+    }
+
+    pub(super) fn insert(&mut self, budget: &Arc<CompiledBudget>) {
+        self.count += 1;
+        let insert = |list: &mut Vec<Arc<CompiledBudget>>| {
+            list.insert(list.partition_point(|other| other.rank < budget.rank), Arc::clone(budget));
+        };
+        match (most_selective_matcher(budget), &budget.rules) {
+            (Some(Matcher { dimension, patterns }), _) => {
+                let index = self.patterns_of(dimension);
+                for pattern in patterns {
+                    index.insert(pattern, Arc::clone(budget));
+                }
+            }
+            (None, Some(rules)) => {
+                rules.iter().for_each(|rule| insert(self.by_rule.entry(*rule).or_default()));
+            }
+            (None, None) => insert(Arc::make_mut(&mut self.unconditional)),
+        }
+    }
+
+    /// Removes a budget that was inserted.
+    pub(super) fn remove(&mut self, budget: &Arc<CompiledBudget>) {
+        self.count -= 1;
+        let remove = |list: &mut Vec<Arc<CompiledBudget>>| list.retain(|other| !Arc::ptr_eq(other, budget));
+        match (most_selective_matcher(budget), &budget.rules) {
+            (Some(Matcher { dimension, patterns }), _) => {
+                let index = self.patterns_of(dimension);
+                for pattern in patterns {
+                    index.remove(pattern, |other| Arc::ptr_eq(other, budget));
+                }
+            }
+            (None, Some(rules)) => {
+                rules.iter().for_each(|rule| remove(self.by_rule.entry(*rule).or_default()));
+            }
+            (None, None) => remove(Arc::make_mut(&mut self.unconditional)),
+        }
+    }
+
+    fn patterns_of(&mut self, dimension: &Dimension) -> &mut PatternIndex<Arc<CompiledBudget>> {
+        let position = self.by_value.iter().position(|(known, _)| known == dimension).unwrap_or_else(|| {
+            self.by_value.push((dimension.clone(), PatternIndex::default()));
+            self.by_value.len() - 1
+        });
+        &mut self.by_value[position].1
+    }
+}
+
+fn most_selective_matcher(budget: &CompiledBudget) -> Option<&Matcher> {
+    let rank = |dimension: &Dimension| match dimension {
+        Dimension::Consumer | Dimension::ApiKey | Dimension::Source | Dimension::EndUser => 0,
+        Dimension::User => 1,
+        Dimension::Team => 2,
+        Dimension::Organization => 3,
+        Dimension::Label(_) | Dimension::Header(_) => 4,
+        Dimension::Model => 5,
+        Dimension::Backend => 6,
+        Dimension::Route => 7,
+    };
+    budget.budget.covers.matchers.iter().min_by_key(|matcher| {
+        let has_leading_wildcard = matcher.patterns.iter().any(|pattern| pattern.starts_with('*'));
+        (has_leading_wildcard, rank(&matcher.dimension))
+    })
+}

@@ -1,0 +1,179 @@
+//! Finds the budgets that apply to a request, and those that differ between two snapshots.
+
+use std::collections::HashMap;
+use std::sync::Arc;
+
+use imbl::OrdMap;
+use imbl::ordmap::DiffItem;
+use tollgate_ratelimit::key::KeyTooLong;
+use tollgate_ratelimit::selector::Dimension;
+
+use super::budget_index::BudgetIndex;
+use super::budgets::CompiledBudget;
+use super::request::{AddressText, BudgetRequest, FormattedValues, to_limiter_attributes};
+use crate::snapshot::{ResourceName, Snapshot};
+
+/// All budgets.
+#[derive(Clone, Debug, Default)]
+pub struct BudgetTable {
+    /// The valid budgets.
+    by_name: OrdMap<Box<str>, Shared>,
+    valid: BudgetIndex,
+    /// Invalid budgets, except for shadow budgets. Requests that they match are refused, because the balance is
+    /// unknown.
+    invalid: BudgetIndex,
+    names: Arc<Names>,
+    /// How many budgets use request attributes, and how many the end user.
+    attribute_users: usize,
+    end_user_users: usize,
+    /// The model patterns of the valid budgets, and how often each occurs.
+    model_patterns: OrdMap<String, usize>,
+    #[cfg(test)]
+    pub(crate) checked_count: Arc<std::sync::atomic::AtomicUsize>,
+}
+
+/// A budget that equals only itself. An unchanged budget is shared between snapshots.
+#[derive(Clone, Debug)]
+struct Shared(Arc<CompiledBudget>);
+
+impl PartialEq for Shared {
+    fn eq(&self, other: &Self) -> bool {
+        Arc::ptr_eq(&self.0, &other.0)
+    }
+}
+
+/// The names that budgets match, as `namespace/name`.
+#[derive(Debug, Default)]
+struct Names {
+    /// By rule index.
+    routes: Vec<String>,
+    backends: HashMap<ResourceName, String>,
+}
+
+impl BudgetTable {
+    /// Calls `visit` with each budget that applies to the request, and with the request's bucket key. If a key is too
+    /// long, refuse the request: truncating the key could merge the buckets of two clients.
+    ///
+    /// Does not allocate for up to 16 budgets, once `buffer` is large enough.
+    pub fn for_request(
+        &self,
+        request: &BudgetRequest<'_>,
+        buffer: &mut String,
+        mut visit: impl FnMut(&Arc<CompiledBudget>, Result<&str, KeyTooLong>),
+    ) {
+        let address = AddressText::new(request.source);
+        let (label, header) = (|name: &str| request.label(name), |name: &str| request.header(name));
+        let attributes = to_limiter_attributes(request, self.names(request, &address), (&label, &header));
+        for budget in self.valid.candidates(request.rule.index, &attributes) {
+            #[cfg(test)]
+            self.checked_count.fetch_add(1, std::sync::atomic::Ordering::Relaxed);
+            if budget.covers(request, &attributes)
+                && let Some(key) = budget.key(&attributes, buffer)
+            {
+                visit(budget, key);
+            }
+        }
+    }
+
+    /// Returns the resource name of an invalid budget that applies to the request.
+    pub fn find_invalid(&self, request: &BudgetRequest<'_>) -> Option<&str> {
+        if self.invalid.is_empty() {
+            return None;
+        }
+        let address = AddressText::new(request.source);
+        let (label, header) = (|name: &str| request.label(name), |name: &str| request.header(name));
+        let attributes = to_limiter_attributes(request, self.names(request, &address), (&label, &header));
+        let mut candidates = self.invalid.candidates(request.rule.index, &attributes).into_iter();
+        candidates.find(|budget| budget.covers(request, &attributes)).map(|budget| &*budget.resource)
+    }
+
+    /// Whether any budget depends on a request's headers, source address, method or path. If none does, requests with
+    /// the same consumer, key, model, rule and candidate match the same budgets.
+    pub const fn uses_request_attributes(&self) -> bool {
+        self.attribute_users > 0
+    }
+
+    /// Whether any budget depends on the end user. If none does, the end user need not be read from the request.
+    pub const fn uses_end_user(&self) -> bool {
+        self.end_user_users > 0
+    }
+
+    /// Returns the valid budgets, ordered by name.
+    pub fn all(&self) -> impl ExactSizeIterator<Item = &Arc<CompiledBudget>> {
+        self.by_name.values().map(|Shared(budget)| budget)
+    }
+
+    /// Returns the distinct model patterns of the valid budgets.
+    pub fn model_patterns(&self) -> impl Iterator<Item = &str> {
+        self.model_patterns.keys().map(String::as_str)
+    }
+
+    /// Looks up a valid budget by its name in the ledger.
+    pub fn get(&self, name: &str) -> Option<&Arc<CompiledBudget>> {
+        self.by_name.get(name).map(|Shared(budget)| budget)
+    }
+
+    /// The names of the budgets that were added, removed or compiled again since `earlier`. The time is proportional to
+    /// their number if this table was compiled from that one.
+    pub fn changed_since<'a>(&'a self, earlier: &'a Self) -> impl Iterator<Item = &'a str> {
+        earlier.by_name.diff(&self.by_name).map(|item| match item {
+            DiffItem::Add(name, _) | DiffItem::Remove(name, _) | DiffItem::Update { new: (name, _), .. } => {
+                &**name
+            }
+        })
+    }
+
+    fn names<'a>(&'a self, request: &BudgetRequest<'_>, address: &'a AddressText) -> FormattedValues<'a> {
+        FormattedValues {
+            route: self.names.routes.get(request.rule.index).map_or("", String::as_str),
+            backend: self.names.backends.get(&request.candidate.backend.name).map_or("", String::as_str),
+            source: address.get(),
+        }
+    }
+
+    /// Takes the names of the routes and backends from `snapshot`.
+    pub(crate) fn set_routing(&mut self, snapshot: &Snapshot) {
+        let routes = snapshot.routes.rules().iter().map(|rule| rule.route.to_string()).collect();
+        let backends =
+            snapshot.backends.iter().map(|backend| (backend.name.clone(), backend.name.to_string()));
+        self.names = Arc::new(Names { routes, backends: backends.collect() });
+    }
+
+    /// Removes the `old` budgets, which are in the table, and adds the `new` ones.
+    pub(crate) fn replace(&mut self, old: &[Arc<CompiledBudget>], new: &[Arc<CompiledBudget>]) {
+        let uses_end_user =
+            |budget: &CompiledBudget| budget.dimensions().any(|dimension| *dimension == Dimension::EndUser);
+        for budget in old {
+            self.attribute_users -= usize::from(budget.uses_request_attributes());
+            self.end_user_users -= usize::from(uses_end_user(budget));
+            if budget.is_invalid {
+                self.invalid.remove(budget);
+            } else {
+                self.valid.remove(budget);
+                self.by_name.remove(budget.budget.name.as_str());
+                for pattern in budget.model_patterns() {
+                    if let Some(count @ 2..) = self.model_patterns.remove(pattern) {
+                        self.model_patterns.insert(pattern.clone(), count - 1);
+                    }
+                }
+            }
+        }
+        for budget in new {
+            self.attribute_users += usize::from(budget.uses_request_attributes());
+            self.end_user_users += usize::from(uses_end_user(budget));
+            if budget.is_invalid {
+                self.invalid.insert(budget);
+            } else {
+                self.valid.insert(budget);
+                self.by_name.insert(budget.budget.name.as_str().into(), Shared(Arc::clone(budget)));
+                for pattern in budget.model_patterns() {
+                    *self.model_patterns.entry(pattern.clone()).or_default() += 1;
+                }
+            }
+        }
+    }
+}
+
+#[cfg(test)]
+#[path = "budgets_test.rs"]
+mod tests;
