@@ -156,7 +156,7 @@ fn named_caller(table: &ConsumerTable, request: &ExplainRequest) -> Result<Optio
         return Ok(at_most_one(found, "key")?.cloned().map(Named::Key));
     }
     let Some(name) = &request.consumer else { return Ok(None) };
-    let found = at_most_one(table.all().iter().filter(|one| matches_name(name, &one.full_name)), "name")?;
+    let found = at_most_one(table.all().filter(|one| matches_name(name, &one.full_name)), "name")?;
     Ok(Some(Named::Consumer(Arc::clone(found.ok_or(CallerError::Unknown)?))))
 }
 

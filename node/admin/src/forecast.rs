@@ -102,12 +102,9 @@ pub(super) async fn list(Call { admin, principal, uri, .. }: Call) -> JsonResult
 /// The selected buckets that the ledger has not opened yet.
 fn unused(cluster: &Cluster, selection: &Selection, used: &[BucketUsage]) -> Vec<BucketUsage> {
     let used: BTreeSet<&BucketName> = used.iter().map(|usage| &usage.bucket.1).collect();
-    let budgets: Vec<_> = cluster.with_state(|state| {
-        let active = state.quota().budgets().filter(|(_, budget)| !budget.is_retired());
-        active.map(|(id, budget)| (id, Arc::new(budget.clone()))).collect()
-    });
     let mut unused = Vec::new();
-    for (id, budget) in budgets {
+    for (id, budget) in survey::active_budgets(cluster) {
+        let budget = Arc::new(budget);
         let Some(window) = budget.window.span_at(clock::stamp()) else { continue };
         let names = selection.expected_keys(&budget).into_iter().map(|key| BucketName { budget: id, key });
         for name in names.filter(|name| !used.contains(name)) {

@@ -89,7 +89,7 @@ pub(super) fn authenticate<B>(admin: &Admin, request: &Request<B>) -> Result<Pri
     }
     // A SignIn counts even if it is invalid or not compiled yet.
     let replica = admin.gateway.member.node.replica();
-    if replica.with_state(|state| state.resources().all().any(|(key, _)| key.kind == "SignIn")) {
+    if replica.with_state(|state| state.resources().has_kind("tollgate.dev", "SignIn")) {
         return Err(ApiError::unauthorized(
             "sign in with `tollgate login`, or send an admin token as a bearer token",
         ));

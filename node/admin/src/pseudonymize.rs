@@ -83,7 +83,7 @@ pub(super) async fn pseudonymize(Call { admin, operator, body, .. }: Call) -> Js
     for name in pseudonyms.keys().filter(|name| name.contains('@') || config.snapshot.sign_in.is_some()) {
         person.claim_consumer(&full_consumer_name(name), name);
     }
-    let consumers = config.snapshot.quota.consumers.all().iter();
+    let consumers = config.snapshot.quota.consumers.all();
     let own = consumers
         .filter(|one| person.claim_consumer(&one.full_name, one.user.as_deref().unwrap_or_default()));
     let configured = own.map(|one| one.full_name.clone()).collect();

@@ -4,7 +4,7 @@
 //! configuration and the recent ledger supply that.
 
 use std::collections::BTreeSet;
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::{Arc, Mutex, OnceLock, PoisonError};
 use std::time::{Duration, Instant};
 
 use percent_encoding::percent_decode_str;
@@ -25,6 +25,9 @@ const MIN_CACHE_TTL: Duration = Duration::from_secs(2);
 /// The query runs at most a twentieth of the time.
 const CACHE_TTL_FACTOR: u32 = 20;
 const COLUMNS: [Column; 4] = [Column::Organization, Column::Team, Column::User, Column::Consumer];
+/// The same attributes, as budgets name them.
+static DIMENSIONS: [Dimension; 4] =
+    [Dimension::Organization, Dimension::Team, Dimension::User, Dimension::Consumer];
 
 /// A known caller. Missing values are empty.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -44,7 +47,9 @@ pub(super) struct CallerCache(Mutex<Option<(Instant, Arc<[Caller]>)>>);
 pub(super) struct Selection {
     filters: Vec<Filter>,
     /// The known callers that match the filters.
-    pub(super) callers: BTreeSet<Caller>,
+    pub(super) callers: Vec<Caller>,
+    /// For each of `COLUMNS`, the positions in `callers` in the order of that column.
+    orders: OnceLock<[Vec<usize>; COLUMNS.len()]>,
     teams: BTreeSet<String>,
     users: BTreeSet<String>,
     consumers: BTreeSet<String>,
@@ -64,7 +69,7 @@ impl Selection {
         filters.extend(principal.scope());
         let (config, recent) = (admin.gateway.config.latest(), recent_callers(admin));
         let text = |value: &Option<String>| value.clone().unwrap_or_default();
-        let configured = config.snapshot.quota.consumers.all().iter().map(|one| Caller {
+        let configured = config.snapshot.quota.consumers.all().map(|one| Caller {
             organization: text(&one.organization),
             team: text(&one.team),
             user: text(&one.user),
@@ -93,7 +98,14 @@ impl Selection {
         };
         let (teams, users, consumers) =
             (names(|one| &one.team), names(|one| &one.user), names(|one| &one.consumer));
-        Self { filters, callers, teams, users, consumers }
+        Self {
+            filters,
+            callers: callers.into_iter().collect(),
+            orders: OnceLock::new(),
+            teams,
+            users,
+            consumers,
+        }
     }
 
     /// A team has its own buckets and those of its users and consumers. A user has their own and their team's. Buckets
@@ -133,18 +145,38 @@ impl Selection {
         let mut keys: BTreeSet<Key> = if budget.per.is_empty() {
             [Key::default()].into()
         } else {
-            self.callers.iter().filter_map(key).collect()
+            self.possible_callers(budget).iter().map(|at| &self.callers[*at]).filter_map(key).collect()
         };
         keys.retain(|key| self.has_bucket(budget, key));
         keys
+    }
+
+    /// The positions of the callers that have the most selective exact value of the budget, or else of all callers. Each
+    /// of very many callers may have a budget of its own.
+    fn possible_callers(&self, budget: &Budget) -> &[usize] {
+        let value = |column: usize, at: usize| self.callers[at].column(COLUMNS[column]);
+        let orders = self.orders.get_or_init(|| {
+            std::array::from_fn(|column| {
+                let mut order: Vec<usize> = (0..self.callers.len()).collect();
+                order.sort_by_key(|at| value(column, *at));
+                order
+            })
+        });
+        let ranges = budget.covers.matchers.iter().filter_map(|matcher| {
+            let column = DIMENSIONS.iter().position(|dimension| *dimension == matcher.dimension)?;
+            let [only] = &matcher.patterns[..] else { return None };
+            let (order, only) = (&orders[column], Some(only.as_str()).filter(|only| !only.contains('*'))?);
+            let later = &order[order.partition_point(|at| value(column, *at) < Some(only))..];
+            Some(&later[..later.partition_point(|at| value(column, *at) == Some(only))])
+        });
+        ranges.min_by_key(|range| range.len()).unwrap_or(&orders[0])
     }
 }
 
 impl Caller {
     /// Returns `None` for a dimension that depends on the request.
     pub(super) fn value(&self, dimension: &Dimension) -> Option<&str> {
-        let dimensions = [Dimension::Organization, Dimension::Team, Dimension::User, Dimension::Consumer];
-        self.column(COLUMNS[dimensions.iter().position(|one| one == dimension)?])
+        self.column(COLUMNS[DIMENSIONS.iter().position(|one| one == dimension)?])
     }
 
     fn column(&self, column: Column) -> Option<&str> {

@@ -190,7 +190,7 @@ pub(super) fn unmatched(admin: &Admin, filter: &Filter) -> Option<String> {
 }
 
 fn configured(snapshot: &Snapshot, column: Column) -> Vec<String> {
-    let (consumers, rules) = (snapshot.quota.consumers.all().iter(), snapshot.routes.rules().iter());
+    let (consumers, rules) = (snapshot.quota.consumers.all(), snapshot.routes.rules().iter());
     match column {
         Column::Consumer => consumers.map(|one| one.full_name.clone()).collect(),
         Column::Key => snapshot

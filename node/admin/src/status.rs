@@ -122,7 +122,7 @@ pub(super) async fn ready(Call { admin, .. }: Call) -> Result<String, ApiError> 
 }
 
 fn has_strict_budgets(config: &ActiveConfig) -> bool {
-    config.snapshot.quota.budgets.all().iter().any(|kept| kept.budget.enforcement == Enforcement::Strict)
+    config.snapshot.quota.budgets.all().any(|kept| kept.budget.enforcement == Enforcement::Strict)
 }
 
 /// The liveness probe. Fails only if the node needs a restart.

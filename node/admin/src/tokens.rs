@@ -112,7 +112,7 @@ pub(super) async fn delete(Call { admin, principal, operator, path, .. }: Call) 
 /// Whether the SignIn's current rules no longer give the token's creator its role.
 pub(super) fn exceeds_creator(config: &ActiveConfig, token: &AdminToken) -> bool {
     let loaded = config.view.resources.get(&key(&token.name)).and_then(|stored| stored.written.as_ref());
-    let Some(claims) = loaded.and_then(|loaded| loaded.json["metadata"]["annotations"][CREATOR].as_str())
+    let Some(claims) = loaded.and_then(|loaded| loaded.json()["metadata"]["annotations"][CREATOR].as_str())
     else {
         return false;
     };

@@ -54,7 +54,8 @@ fn difference(
     let mut fields = Vec::new();
     let old = before.map_or(Value::Null, |before| content(before.redacted()));
     compare("", &old, &content(after.redacted()), &mut fields);
-    let loaded = |written: &ResourceSource| written.load().0.map(|loaded| content(loaded.json));
+    let loaded =
+        |written: &ResourceSource| written.load().0.map(|loaded| content(loaded.to_json().into_owned()));
     match before {
         None => Some(("created", fields.join("; "))),
         Some(_) if !fields.is_empty() => Some(("changed", fields.join("; "))),

@@ -1,164 +1,283 @@
-//! Reconciles the ledger's budgets with the configured ones. Only the leader does this.
+//! Reconciles the ledger's budgets with the configured ones. Only the leader does this. After a change it looks only at the
+//! changed budgets, and it reads the ledger in chunks, because a read delays Raft.
 
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use tollgate_cluster::raft::forward::Written;
 use tollgate_cluster::state::{Applied, Proposal, State};
 use tollgate_cluster::wallet::clock;
-use tollgate_crds::CompiledBudget;
+use tollgate_crds::{BudgetTable, CompiledBudget};
 use tollgate_member::Member;
+use tollgate_ratelimit::budget::Budget;
 use tollgate_ratelimit::ledger::outcome::Outcome;
 use tollgate_ratelimit::ledger::regions::RegionCommand;
-use tollgate_ratelimit::overrides::Definition;
 use tollgate_ratelimit::time::Timestamp;
+use tollgate_ratelimit::window::{self, Fixed, Period, Window};
 use tollgate_ratelimit::{Command, Ledger};
 
 use super::{ActiveConfig, Config};
 
-/// Number of calendar window boundaries to precompute: over a year of daily windows.
-const CALENDAR_BOUNDARIES: usize = 400;
-/// Interval between checks for a new configuration revision.
+/// Interval between checks whether this node has become the leader.
 const POLL_INTERVAL: Duration = Duration::from_millis(200);
-/// Budgets are reconciled this often even without a change, because the precomputed boundaries run out.
+/// All budgets are reconciled this often, because the precomputed boundaries run out.
 const RESYNC_INTERVAL: Duration = Duration::from_mins(1);
 /// Timeout for one call to the cluster.
 const RPC_TIMEOUT: Duration = Duration::from_secs(5);
 /// For this long after a configuration change, readers wait for the ledger to follow it.
 const RECONCILE_TIMEOUT: Duration = Duration::from_secs(5);
 const WAIT_POLL_INTERVAL: Duration = Duration::from_millis(20);
-/// Max commands in one Raft log entry.
-const MAX_COMMANDS: usize = 1_000;
+/// Max budgets in one read of the ledger, and in one Raft log entry.
+const CHUNK_BUDGETS: usize = 1_000;
+/// If an entry has more commands, only their number is logged.
+const MAX_LOGGED_COMMANDS: usize = 100;
 
-/// Returns the commands that make the ledger's budgets match `wanted`.
-pub fn commands(wanted: &[CompiledBudget], ledger: &Ledger, now: Timestamp) -> Vec<Command> {
-    let now = now.max(ledger.now());
-    // Skip budgets with an unknown time zone: `compile` has already reported them.
-    let wanted = wanted.iter().filter_map(|compiled| compiled.definition(now, CALENDAR_BOUNDARIES).ok());
-    ledger.reconcile(wanted.collect(), now)
+/// The names of the budgets that changed within `RECONCILE_TIMEOUT`, with the time of each change.
+#[derive(Default)]
+pub(crate) struct RecentChanges(Vec<(Instant, Arc<[String]>)>);
+
+impl RecentChanges {
+    pub(crate) fn with(&self, names: Vec<String>) -> Self {
+        let new = (!names.is_empty()).then(|| (Instant::now(), names.into()));
+        Self(self.0.iter().filter(|(at, _)| at.elapsed() < RECONCILE_TIMEOUT).cloned().chain(new).collect())
+    }
 }
 
-/// Like [`commands`], but for the overrides too.
-fn commands_with_overrides(wanted: &[CompiledBudget], ledger: &Ledger, now: Timestamp) -> Vec<Command> {
-    let now = now.max(ledger.now());
-    let definition = |compiled: &CompiledBudget| {
-        let budget = compiled.definition(now, CALENDAR_BOUNDARIES).ok()?;
-        Some(Definition { budget, overrides: (*compiled.overrides).clone() })
-    };
-    ledger.reconcile_definitions(wanted.iter().filter_map(definition).collect(), now)
+/// What this node has reconciled in its current term as the leader.
+struct Reconciler {
+    term: u64,
+    supports_overrides: bool,
+    /// The ledger may have the budgets of this revision of the store, so an older configuration must not be applied.
+    min_revision: u64,
+    /// The budgets of the last pass, and when all budgets were last checked.
+    last: Option<(BudgetTable, Instant)>,
+    /// The budgets that the last pass retired. They may be deleted at once.
+    retired: Vec<String>,
 }
 
-/// Returns the commands that update regional reserves. They must be applied after the commands for their budgets.
-fn reserve_commands(wanted: &[CompiledBudget], ledger: &Ledger) -> impl Iterator<Item = Command> {
-    let differs = |compiled: &&CompiledBudget| match ledger.budget(&compiled.budget.name) {
+/// Updates the ledger's budgets after each configuration change, while this node is the leader.
+pub async fn reconcile(config: Config, member: Arc<Member>) {
+    let mut reconciler: Option<Reconciler> = None;
+    loop {
+        let _polls_on_timeout = tokio::time::timeout(POLL_INTERVAL, config.published.notified()).await;
+        if config.latest().revision == 0 || !member.node.is_leader() {
+            continue;
+        }
+        let inputs =
+            (member.node.metrics().current_term, member.node.replica().with_state(State::supports_overrides));
+        if reconciler.as_ref().is_none_or(|known| (known.term, known.supports_overrides) != inputs) {
+            reconciler = Reconciler::start(&member, inputs.0).await;
+        }
+        if let Some(reconciler) = &mut reconciler {
+            reconciler.update(&config.latest(), &member).await;
+        }
+    }
+}
+
+impl Reconciler {
+    async fn start(member: &Member, term: u64) -> Option<Self> {
+        // A new leader may not have applied all entries of the previous leader yet.
+        if let Err(error) = member.node.forward().catch_up(RPC_TIMEOUT).await {
+            tracing::info!("cannot catch up with the cluster, will retry the budget update: {error}");
+            return None;
+        }
+        let (min_revision, supports_overrides) = member
+            .node
+            .replica()
+            .with_state(|state| (state.resources().revision(), state.supports_overrides()));
+        Some(Self { term, supports_overrides, min_revision, last: None, retired: Vec::new() })
+    }
+
+    async fn update(&mut self, ActiveConfig { snapshot, view, .. }: &ActiveConfig, member: &Member) {
+        if view.revision < self.min_revision || !view.unreadable.is_empty() {
+            return;
+        }
+        let wanted = &snapshot.quota.budgets;
+        let (count, max) = member
+            .node
+            .replica()
+            .with_state(|state| (state.quota().budget_count(), state.quota().max_budgets()));
+        let changed =
+            self.last.as_ref().filter(|(_, at)| at.elapsed() < RESYNC_INTERVAL).map(|(last, at)| {
+                (wanted.changed_since(last).map(str::to_owned).collect::<BTreeSet<_>>(), *at)
+            });
+        let (mut obsolete, mut desired, checked_at): (Vec<String>, Vec<_>, _) = match changed {
+            Some((changed, _)) if changed.is_empty() => return,
+            // Near the limit, retired budgets must make room.
+            Some((mut changed, at)) if count + changed.len() <= max => {
+                changed.extend(self.retired.drain(..));
+                let desired = changed.iter().filter_map(|name| wanted.get(name)).collect();
+                (changed.into_iter().collect(), desired, at)
+            }
+            Some(_) | None => (names_in_ledger(member), wanted.all().collect(), Instant::now()),
+        };
+        obsolete.retain(|name| wanted.get(name).is_none());
+        // Budgets get their IDs, by which they are listed, in the order of the files.
+        desired.sort_by(|one, other| one.cmp_position(other));
+        let surplus = (wanted.all().len() + obsolete.len()).saturating_sub(max);
+        let is_done = self.remove(&obsolete, surplus, member).await.is_some()
+            && self.define(&desired, member).await.is_some();
+        self.last = is_done.then(|| (wanted.clone(), checked_at));
+    }
+
+    async fn remove(&mut self, names: &[String], mut surplus: usize, member: &Member) -> Option<()> {
+        for chunk in names.chunks(CHUNK_BUDGETS) {
+            let commands: Vec<Command> = member.node.replica().with_state(|state| {
+                chunk.iter().filter_map(|name| state.quota().reconcile_obsolete(name, &mut surplus)).collect()
+            });
+            let retired = commands.iter().filter(|command| matches!(command, Command::SetBudget(_)));
+            self.retired.extend(retired.filter_map(budget_name).map(str::to_owned));
+            self.write(commands, member).await?;
+        }
+        Some(())
+    }
+
+    async fn define(&self, budgets: &[&Arc<CompiledBudget>], member: &Member) -> Option<()> {
+        let mut calendars =
+            Calendars::new(member.node.replica().with_state(|state| clock::stamp().max(state.quota().now())));
+        for chunk in budgets.chunks(CHUNK_BUDGETS) {
+            // Skip budgets with an unknown time zone: `compile` has already reported them.
+            let definitions: Vec<_> = chunk
+                .iter()
+                .filter_map(|compiled| Some((calendars.complete(&compiled.budget)?, compiled)))
+                .collect();
+            let commands = member.node.replica().with_state(|state| {
+                let (ledger, mut commands) = (state.quota(), Vec::new());
+                for (budget, compiled) in definitions {
+                    if !self.supports_overrides && !compiled.overrides.is_empty() {
+                        tracing::warn!("the overrides of {} need data format 7", compiled.resource);
+                    }
+                    let overrides = self.supports_overrides.then_some(&*compiled.overrides);
+                    ledger.reconcile_desired(budget, overrides, calendars.now, &mut commands);
+                    commands.extend(reserve_command(compiled, ledger).filter(|_| state.supports_regions()));
+                }
+                commands
+            });
+            self.write(commands, member).await?;
+        }
+        Some(())
+    }
+
+    /// Returns `None` if the commands may not have been applied.
+    async fn write(&self, commands: Vec<Command>, member: &Member) -> Option<()> {
+        if commands.is_empty() {
+            tokio::task::yield_now().await;
+            return Some(());
+        }
+        let proposal = Proposal::Quota { at: clock::stamp(), commands: commands.clone() };
+        match member.node.forward().write_as_leader(proposal, self.term, RPC_TIMEOUT).await {
+            Ok(Written { applied: Applied::Quota(outcomes), .. }) => {
+                log_outcomes(&commands, &outcomes);
+                return Some(());
+            }
+            Ok(written) => tracing::error!("the cluster rejected the budget update: {:?}", written.applied),
+            Err(error) => tracing::info!("budget update failed, will retry: {error}"),
+        }
+        None
+    }
+}
+
+/// The upcoming boundaries of each calendar that budgets use.
+struct Calendars {
+    now: Timestamp,
+    known: BTreeMap<(Period, String), Option<Vec<Timestamp>>>,
+}
+
+impl Calendars {
+    const fn new(now: Timestamp) -> Self {
+        Self { now, known: BTreeMap::new() }
+    }
+
+    /// Returns the budget with its boundaries, unless its time zone is unknown.
+    fn complete(&mut self, budget: &Budget) -> Option<Budget> {
+        let mut budget = budget.clone();
+        if let Window::Fixed(Fixed { every, zone, boundaries }) = &mut budget.window {
+            // Each budget stores its boundaries, and gets more a week before they run out.
+            let count = match every {
+                Period::Second | Period::Minute | Period::Hour => 400,
+                Period::Day => 64,
+                Period::Week | Period::Month | Period::Year => 14,
+            };
+            let known = self.known.entry((*every, zone.clone()));
+            *boundaries =
+                known.or_insert_with(|| window::upcoming(*every, zone, self.now, count).ok()).clone()?;
+        }
+        Some(budget)
+    }
+}
+
+/// The command that updates a budget's regional reserves, if they differ. It must follow the budget's own commands.
+fn reserve_command(compiled: &CompiledBudget, ledger: &Ledger) -> Option<Command> {
+    let differs = match ledger.budget(&compiled.budget.name) {
         Some((id, current)) if let Some(reserved) = ledger.reserved(id) => {
             current.is_retired() || *reserved != compiled.reserved
         }
         Some(_) | None => !compiled.reserved.is_empty(),
     };
-    let command = |compiled: &CompiledBudget| {
+    differs.then(|| {
         RegionCommand::Reserve { name: compiled.budget.name.clone(), reserved: compiled.reserved.clone() }
             .into()
-    };
-    wanted.iter().filter(differs).map(command)
+    })
 }
 
-/// Updates the ledger's budgets after each configuration change, while this node is the leader.
-pub async fn reconcile(config: Config, member: Arc<Member>) {
-    let mut last: Option<((u64, bool), Instant)> = None;
-    loop {
-        tokio::time::sleep(POLL_INTERVAL).await;
-        let active = config.latest();
-        if active.revision == 0 || !member.node.is_leader() {
-            last = None; // Another leader may change the budgets meanwhile.
-            continue;
-        }
-        let inputs = (active.revision, member.node.replica().with_state(State::supports_overrides));
-        let is_up_to_date = last.is_some_and(|(known, at)| known == inputs && at.elapsed() < RESYNC_INTERVAL);
-        if is_up_to_date {
-            continue;
-        }
-        let updated = update_ledger(&active, &member).await;
-        last = updated.then(|| (inputs, Instant::now()));
-    }
+/// The names of the ledger's budgets, oldest first.
+pub(crate) fn names_in_ledger(member: &Member) -> Vec<String> {
+    member
+        .node
+        .replica()
+        .with_state(|state| state.quota().budgets().map(|(_, budget)| budget.name.clone()).collect())
 }
 
 /// Waits until this node's replica has the configured budgets and limits, so that a client sees the change that it has
 /// just made. The timeout starts with the change, so a budget that the ledger never accepts does not delay every call.
 pub async fn wait_until_reconciled(config: &Config, member: &Member) {
-    let Some(changed_at) = config.latest().published_at else { return };
-    while changed_at.elapsed() < RECONCILE_TIMEOUT {
-        let active = config.latest();
-        let wanted = active.snapshot.quota.budgets.all();
-        if member.node.replica().with_state(|state| has_limits(state.quota(), wanted)) {
-            return;
-        }
-        tokio::time::sleep(WAIT_POLL_INTERVAL).await;
-    }
-}
-
-/// Whether the ledger has exactly these budgets, with their limits. This is much cheaper than [`commands`].
-fn has_limits(ledger: &Ledger, wanted: &[CompiledBudget]) -> bool {
-    let has_limit = |CompiledBudget { budget, .. }: &CompiledBudget| {
-        ledger
-            .budget(&budget.name)
-            .is_some_and(|(_, known)| !known.is_retired() && known.limit == budget.limit)
-    };
-    wanted.iter().all(has_limit)
-        && ledger.budgets().filter(|(_, known)| !known.is_retired()).count() == wanted.len()
-}
-
-async fn update_ledger(active: &ActiveConfig, member: &Member) -> bool {
-    // A new leader may not have applied all entries of the previous leader yet.
-    if let Err(error) = member.node.forward().catch_up(RPC_TIMEOUT).await {
-        tracing::info!("cannot catch up with the cluster, will retry the budget update: {error}");
-        return false;
-    }
-    // The configuration must be as recent as the ledger. Otherwise newer budgets would be deleted.
-    let ActiveConfig { snapshot, view, .. } = active;
-    let pending = member.node.replica().with_state(|state| {
-        let is_newest = state.resources().revision() == view.revision && view.unreadable.is_empty();
-        let wanted = snapshot.quota.budgets.all();
-        is_newest.then(|| {
-            let mut pending = if state.supports_overrides() {
-                commands_with_overrides(wanted, state.quota(), clock::stamp())
-            } else {
-                for budget in wanted.iter().filter(|budget| !budget.overrides.is_empty()) {
-                    tracing::warn!("the overrides of {} need data format 7", budget.resource);
-                }
-                commands(wanted, state.quota(), clock::stamp())
+    let recent = config.latest().recent_budgets.0.clone();
+    let chunks: Vec<_> = recent
+        .iter()
+        .flat_map(|(at, names)| names.chunks(CHUNK_BUDGETS).map(move |chunk| (at, chunk)))
+        .collect();
+    for (changed_at, chunk) in chunks {
+        while changed_at.elapsed() < RECONCILE_TIMEOUT {
+            let active = config.latest();
+            let has_limit = |ledger: &Ledger, name: &str| {
+                let known = ledger.budget(name).filter(|(_, known)| !known.is_retired());
+                known.map(|(_, known)| known.limit)
+                    == active.snapshot.quota.budgets.get(name).map(|wanted| wanted.budget.limit)
             };
-            pending.extend(reserve_commands(wanted, state.quota()).filter(|_| state.supports_regions()));
-            pending
-        })
-    });
-    let Some(pending) = pending else { return false };
-    for chunk in pending.chunks(MAX_COMMANDS) {
-        let proposal = Proposal::Quota { at: clock::stamp(), commands: chunk.to_vec() };
-        match member.node.forward().write(proposal, RPC_TIMEOUT).await {
-            Ok(Written { applied: Applied::Quota(outcomes), .. }) => {
-                for (command, outcome) in chunk.iter().zip(&outcomes) {
-                    log_outcome(command, outcome);
-                }
+            if member
+                .node
+                .replica()
+                .with_state(|state| chunk.iter().all(|name| has_limit(state.quota(), name)))
+            {
+                break;
             }
-            Ok(written) => {
-                tracing::error!("the cluster rejected the budget update: {:?}", written.applied);
-                return false;
-            }
-            Err(error) => {
-                tracing::info!("budget update failed, will retry: {error}");
-                return false;
-            }
+            tokio::time::sleep(WAIT_POLL_INTERVAL).await;
         }
     }
-    true
 }
 
-fn log_outcome(command: &Command, outcome: &Outcome) {
-    let name = match command {
-        Command::SetBudget(budget) => &budget.name,
-        Command::Define(definition) => &definition.budget.name,
-        Command::DeleteBudget { name } | Command::ExtendCalendar { name, .. } => name,
+fn log_outcomes(commands: &[Command], outcomes: &[Outcome]) {
+    let is_detailed = commands.len() <= MAX_LOGGED_COMMANDS;
+    for (name, outcome) in
+        commands.iter().zip(outcomes).filter_map(|(command, outcome)| Some((budget_name(command)?, outcome)))
+    {
+        if let Outcome::Rejected(reason) = outcome {
+            tracing::error!(budget = name, "the ledger rejected the budget: {reason}");
+        } else if is_detailed {
+            tracing::info!(budget = name, "budget updated in the ledger");
+        }
+    }
+    if !is_detailed {
+        tracing::info!(commands = commands.len(), "budgets updated in the ledger");
+    }
+}
+
+fn budget_name(command: &Command) -> Option<&str> {
+    match command {
+        Command::SetBudget(budget) => Some(&budget.name),
+        Command::Define(definition) => Some(&definition.budget.name),
+        Command::DeleteBudget { name } | Command::ExtendCalendar { name, .. } => Some(name),
         Command::OpenSession { .. }
         | Command::Batches(_)
         | Command::CloseSession { .. }
@@ -166,12 +285,7 @@ fn log_outcome(command: &Command, outcome: &Outcome) {
         | Command::Adjust(_)
         | Command::Job(_)
         | Command::Region(_)
-        | Command::Tick => return,
-    };
-    if let Outcome::Rejected(reason) = outcome {
-        tracing::error!(budget = name, "the ledger rejected the budget: {reason}");
-    } else {
-        tracing::info!(budget = name, "budget updated in the ledger");
+        | Command::Tick => None,
     }
 }
 
@@ -193,7 +307,15 @@ mod tests {
         assert!(problems.is_empty(), "{problems:?}");
         let loaded: Vec<_> = loaded.into_iter().map(Arc::new).collect();
         let (snapshot, _) = tollgate_crds::compile(&loaded);
-        snapshot.quota.budgets.all().to_vec()
+        snapshot.quota.budgets.all().map(|budget| CompiledBudget::clone(budget)).collect()
+    }
+
+    fn commands(wanted: &[CompiledBudget], ledger: &Ledger, now: Timestamp) -> Vec<Command> {
+        let mut calendars = Calendars::new(now);
+        ledger.reconcile(
+            wanted.iter().filter_map(|compiled| calendars.complete(&compiled.budget)).collect(),
+            now,
+        )
     }
 
     fn apply(ledger: &mut Ledger, commands: &[Command]) {
@@ -213,7 +335,7 @@ mod tests {
         apply(&mut ledger, &issued);
         assert_eq!(commands(&first, &ledger, NOW), [], "it is known");
 
-        let later = NOW.plus(396 * 24 * 3_600_000);
+        let later = NOW.plus(58 * 24 * 3_600_000);
         let issued = commands(&first, &ledger, later);
         assert!(matches!(&issued[..], [Command::ExtendCalendar { .. }]), "{issued:?}");
 

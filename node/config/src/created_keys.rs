@@ -42,7 +42,7 @@ impl ConsumerManifest {
         let keys = object.get_mut("spec")?.as_object_mut()?.remove("apiKeys");
         let mut keys = keys.and_then(|keys| keys.as_array().cloned()).unwrap_or_default();
         for (key, expanded) in
-            keys.iter_mut().zip(loaded.json["spec"]["apiKeys"].as_array().into_iter().flatten())
+            keys.iter_mut().zip(loaded.to_json()["spec"]["apiKeys"].as_array().into_iter().flatten())
         {
             // A default name depends on the key's position.
             key["name"] = expanded["name"].clone();
@@ -77,7 +77,8 @@ pub fn keep(request: &mut ApplyRequest, resources: &ResourceMap) -> Vec<String> 
     let revoked: BTreeSet<&str> = revoked_keys::hashes(resources).collect();
     let mut warnings = Vec::new();
     for loaded in request.loaded.iter_mut().filter(|loaded| loaded.kind == CONSUMER) {
-        for key in loaded.json["spec"]["apiKeys"].as_array().into_iter().flatten() {
+        let json = if revoked.is_empty() { Value::Null } else { loaded.to_json().into_owned() };
+        for key in json["spec"]["apiKeys"].as_array().into_iter().flatten() {
             if let Some(hash) = key["hash"].as_str().filter(|hash| revoked.contains(hash)) {
                 let (name, secret) =
                     (key["name"].as_str().unwrap_or_default(), revoked_keys::secret_name(hash));
@@ -88,7 +89,10 @@ pub fn keep(request: &mut ApplyRequest, resources: &ResourceMap) -> Vec<String> 
             }
         }
         let stored = resources.get(&key_of(loaded)).and_then(|stored| stored.written.as_deref());
-        let stored = stored.filter(|stored| !stored.json["metadata"]["annotations"][ANNOTATION].is_null());
+        let stored = stored.filter(|stored| {
+            stored.source() != loaded.source()
+                && !stored.to_json()["metadata"]["annotations"][ANNOTATION].is_null()
+        });
         match stored.map_or(Ok(None), |stored| merge(loaded, stored)) {
             Ok(Some(source)) => {
                 let (merged, problems) = source.load();

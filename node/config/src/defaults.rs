@@ -10,6 +10,7 @@ use serde_json::Value;
 use tollgate_cluster::state::resources::ResourceKey;
 
 use super::entry::{ResourceMap, Source, StoredResource};
+use super::resource_map::{infrastructure, of_kind};
 
 /// The namespace of all default resources.
 const NAMESPACE: &str = "default";
@@ -35,9 +36,7 @@ pub(super) fn referenced_providers<'a>(
         if key.kind == "AIServiceBackend" && key.namespace == NAMESPACE {
             written.insert(key.name.clone());
         } else if key.kind == "AIGatewayRoute" {
-            let rules = json["spec"]["rules"].as_array().into_iter().flatten();
-            let backends = rules.filter_map(|rule| rule["backendRefs"].as_array()).flatten();
-            referenced.extend(backends.filter_map(|backend| provider_name(key, backend)).map(str::to_owned));
+            referenced.extend(provider_names(key, json));
         }
     }
     referenced.difference(&written).cloned().collect()
@@ -45,13 +44,31 @@ pub(super) fn referenced_providers<'a>(
 
 /// Like `referenced_providers`, for stored resources. Provider copies do not count as definitions.
 fn stored_references(written: &ResourceMap) -> BTreeSet<String> {
-    referenced_providers(written.iter().filter(|(_, stored)| !is_provider_copy(stored)).filter_map(
-        |(key, stored)| {
-            let is_relevant = key.kind != "AIGatewayRoute" || can_use_defaults(stored);
-            let loaded = stored.written.as_ref().or(stored.good.as_ref()).filter(|_| is_relevant)?;
-            Some((key, &loaded.json))
-        },
-    ))
+    let counts = |stored: &StoredResource| {
+        !is_provider_copy(stored) && (stored.written.is_some() || stored.good.is_some())
+    };
+    let mut referenced = BTreeSet::new();
+    for (key, stored) in
+        of_kind(written, "AIGatewayRoute").filter(|(_, stored)| counts(stored) && can_use_defaults(stored))
+    {
+        let loaded = stored.written.iter().chain(&stored.good).take(1);
+        referenced.extend(
+            stored.providers.get_or_init(|| loaded.flat_map(|one| provider_names(key, one.json())).collect()),
+        );
+    }
+    for (key, stored) in of_kind(written, "AIServiceBackend") {
+        if key.namespace == NAMESPACE && counts(stored) {
+            referenced.remove(&key.name);
+        }
+    }
+    referenced.into_iter().cloned().collect()
+}
+
+/// The names in a route's `backendRefs` that can refer to a default provider.
+fn provider_names<'a>(route: &'a ResourceKey, json: &'a Value) -> impl Iterator<Item = String> + 'a {
+    let rules = json["spec"]["rules"].as_array().into_iter().flatten();
+    let backends = rules.filter_map(|rule| rule["backendRefs"].as_array()).flatten();
+    backends.filter_map(|backend| provider_name(route, backend)).map(str::to_owned)
 }
 
 /// Returns `written` plus the defaults that it needs, or `None` if it needs none.
@@ -59,12 +76,12 @@ pub(super) fn with_defaults(written: &ResourceMap, defaults: &ResourceMap) -> Op
     if defaults.is_empty() {
         return None;
     }
-    let of_kind = |kind: &'static str| written.iter().filter(move |(key, _)| key.kind == kind);
+    let of_kind = |kind: &'static str| of_kind(written, kind);
     let needs_gateway = of_kind("Gateway").next().is_none()
         && ROUTE_KINDS.into_iter().flat_map(of_kind).any(|(_, stored)| can_use_defaults(stored));
     let uses_default_class = |stored: &StoredResource| {
         let loaded = stored.written.as_ref().filter(|_| can_use_defaults(stored));
-        loaded.is_some_and(|resource| resource.json["spec"]["gatewayClassName"] == GATEWAY_NAME)
+        loaded.is_some_and(|resource| resource.json()["spec"]["gatewayClassName"] == GATEWAY_NAME)
     };
     let needs_class = needs_gateway || of_kind("Gateway").any(|(_, stored)| uses_default_class(stored));
     let referenced = stored_references(written);
@@ -93,13 +110,26 @@ pub(super) fn outdated_copies(written: &ResourceMap, defaults: &ResourceMap) -> 
             && !key.kind.starts_with("Gateway")
             && existing.is_none_or(|existing| existing.entry.written != stored.entry.written)
     };
-    complete.iter().filter(is_new).map(|(key, stored)| (key.clone(), stored.clone())).collect()
+    defaults
+        .keys()
+        .filter_map(|key| complete.get_key_value(key))
+        .filter(is_new)
+        .map(|(key, stored)| (key.clone(), stored.clone()))
+        .collect()
 }
 
 /// Returns the provider copies that no route references any more.
 pub(super) fn unused_copies(written: &ResourceMap) -> Vec<ResourceKey> {
-    let copies: Vec<_> =
-        written.iter().filter(|(_, stored)| is_provider_copy(stored)).map(|(key, _)| key).collect();
+    // A provider's resources, including its Secret, all have its name.
+    let secret = |name: &str| ResourceKey {
+        namespace: NAMESPACE.to_owned(),
+        name: name.to_owned(),
+        ..ResourceKey::first_of("", "Secret")
+    };
+    let others = infrastructure(written).filter(|(_, stored)| is_provider_copy(stored));
+    let copies = others.flat_map(|copy| [Some(copy), written.get_key_value(&secret(&copy.0.name))]).flatten();
+    let copies: BTreeSet<_> =
+        copies.filter(|(_, stored)| is_provider_copy(stored)).map(|(key, _)| key).collect();
     if copies.is_empty() {
         return Vec::new();
     }
@@ -188,7 +218,7 @@ mod tests {
             let all = with_defaults(&written, &offered).unwrap_or_default();
             let added = kinds(all.keys().filter(|key| !written.contains_key(*key)));
             assert_eq!(added, lacks.into_iter().collect(), "{why}");
-            let revision = revise(&written, CompileContext { defaults: &offered, ..CompileContext::EMPTY });
+            let revision = revise(&written, CompileContext { defaults: &offered, ..CompileContext::empty() });
             let fields: Vec<&str> = revision.problems.iter().map(|problem| &*problem.field).collect();
             assert_eq!(fields.join(" "), problem, "{why}: {:?}", revision.problems);
         }
@@ -203,7 +233,7 @@ mod tests {
             [FileText { name: "a.yaml".to_owned(), text: Ok(text.to_owned()), server_list: None }]
         };
         let read = |stored: &mut ResourceMap, content: &str, offered: &ResourceMap| {
-            let known = CompileContext { defaults: offered, ..CompileContext::EMPTY };
+            let known = CompileContext { defaults: offered, ..CompileContext::empty() };
             let texts = text(content);
             let files = PlanInput { texts: &texts, variable: &|_| None, written_at_s: 0, context: known };
             let changes = plan(stored, &files).changes;
@@ -215,7 +245,7 @@ mod tests {
         let mut stored = ResourceMap::new();
         assert_eq!(read(&mut stored, ROUTE, &first), 1 + OF_PROVIDER.len());
         assert_eq!(
-            revise(&stored, CompileContext::EMPTY).snapshot.backends.len(),
+            revise(&stored, CompileContext::empty()).snapshot.backends.len(),
             1,
             "a node that has no key"
         );
@@ -238,7 +268,7 @@ mod tests {
                 scope: EditScope::ApiOnly,
             };
             let changes =
-                apply(&stored, request, CompileContext { defaults: offered, ..CompileContext::EMPTY })
+                apply(&stored, request, CompileContext { defaults: offered, ..CompileContext::empty() })
                     .unwrap()
                     .changes;
             let count = changes.len();

@@ -1,6 +1,6 @@
 //! Turns an admin API request into an atomic set of store changes. This module does no I/O.
 
-use std::collections::{BTreeMap, BTreeSet, btree_map};
+use std::collections::{BTreeMap, HashSet, btree_map};
 use std::sync::Arc;
 
 use tollgate_cluster::state::resources::{Expected, ResourceKey};
@@ -78,8 +78,9 @@ pub fn apply(
     let ApplyRequest { loaded, mut problems, at_s, scope } = request;
     let mut edits = Edits::default();
     let mut after = resources.clone();
-    for item in &loaded {
-        let key = key_of(item);
+    let is_clean = problems.is_empty();
+    for item in loaded {
+        let key = key_of(&item);
         let stored = resources.get(&key);
         let entry =
             Entry { source: Source::Api, written_at_s: at_s, written: item.source().clone(), good: None };
@@ -88,7 +89,7 @@ pub fn apply(
             continue;
         };
         if let Some(other) = stored.filter(|stored| !scope.covers(stored) && !is_provider_copy(stored)) {
-            let problem = name_conflict(item, other);
+            let problem = name_conflict(&item, other);
             problems.push(Problem { expected: problem.expected.clone() + EditScope::hint(other), ..problem });
         } else if entry.encode().len() > MAX_ENTRY_BYTES {
             problems.push(item.problem("", "", format!("at most {MAX_ENTRY_BYTES} bytes")));
@@ -99,16 +100,25 @@ pub fn apply(
         } else {
             slot.insert(if stored.is_some() { EditAction::Changed } else { EditAction::Created });
             let expects = precondition(stored);
-            after.insert(key.clone(), Arc::new(StoredResource::parse(0, entry.clone())));
+            let parsed = if is_clean {
+                StoredResource::with_parsed(entry.clone(), Arc::new(item))
+            } else {
+                StoredResource::parse(0, entry.clone())
+            };
+            after.insert(key.clone(), Arc::new(parsed));
             edits.changes.push(Change { key, expects, entry: Some(entry) });
         }
     }
     edits.sync_provider_copies(resources, &mut after, context.defaults, at_s);
     // The requested resources must be valid, and must not make other resources invalid.
-    let names: BTreeSet<&String> = edits.actions.keys().collect();
-    let before = revise(resources, context).problems;
-    let found = revise(&after, context).problems.into_iter();
-    problems.extend(found.filter(|item| names.contains(&item.resource) || !before.contains(item)));
+    let (before, next) = (revise(resources, context), revise(&after, context));
+    problems.extend(next.too_many_budgets(&before, context));
+    let known: HashSet<&Problem> = before.problems.iter().collect();
+    problems.extend(
+        next.problems
+            .into_iter()
+            .filter(|item| edits.actions.contains_key(&item.resource) || !known.contains(item)),
+    );
     if rejected(&problems).is_empty() {
         edits.warnings = problems;
         Ok(edits)
@@ -178,7 +188,9 @@ pub fn delete(
         return Err(problems);
     }
     let mut after = resources.clone();
-    after.retain(|key, _| !keys.contains(key));
+    for key in keys {
+        after.remove(key);
+    }
     edits.sync_provider_copies(resources, &mut after, &ResourceMap::new(), 0);
     Ok(edits)
 }
@@ -199,7 +211,7 @@ mod tests {
     use super::*;
 
     fn apply(resources: &ResourceMap, request: ApplyRequest) -> Result<Edits, Vec<Problem>> {
-        super::apply(resources, request, CompileContext::EMPTY)
+        super::apply(resources, request, CompileContext::empty())
     }
 
     fn apply_request(text: &str) -> ApplyRequest {

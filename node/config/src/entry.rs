@@ -2,9 +2,8 @@
 //!
 //! Entries that may contain secrets are encrypted, and the ciphertext is bound to the resource's key.
 
-use std::collections::BTreeMap;
 use std::fmt;
-use std::sync::Arc;
+use std::sync::{Arc, OnceLock};
 
 use serde::{Deserialize, Serialize};
 use tollgate_cluster::identity::ClusterId;
@@ -75,10 +74,19 @@ pub struct StoredResource {
     pub good: Option<Arc<Loaded>>,
     /// Problems of this resource alone, independent of other resources.
     pub problems: Vec<Problem>,
+    /// The default providers that a route may refer to. Every change of any resource asks each route for them.
+    pub(crate) providers: OnceLock<Box<[String]>>,
 }
 
-/// Resources by key.
-pub type ResourceMap = BTreeMap<ResourceKey, Arc<StoredResource>>;
+/// Resources by key. A clone is cheap, and shares what later changes leave alone. See [`crate::resource_map`].
+pub type ResourceMap = imbl::OrdMap<ResourceKey, Arc<StoredResource>>;
+
+/// A resource equals only itself, so that comparing two maps skips what they share.
+impl PartialEq for StoredResource {
+    fn eq(&self, other: &Self) -> bool {
+        std::ptr::eq(self, other)
+    }
+}
 
 /// Why a stored entry cannot be read. It becomes `Problem::expected`, which is printed after the word "expected".
 #[derive(Debug, thiserror::Error)]
@@ -123,13 +131,33 @@ impl StoredResource {
     pub fn parse(revision: u64, entry: Entry) -> Self {
         let (written, problems) = entry.written.load();
         let good = entry.good.as_ref().and_then(|good| good.load().0).map(Arc::new);
-        Self { revision, written: written.map(Arc::new), good, problems, entry }
+        Self { revision, written: written.map(Arc::new), good, problems, entry, providers: OnceLock::new() }
     }
 
     /// Wraps a newly parsed resource that has no previous version.
     pub fn new(loaded: Loaded, problems: Vec<Problem>, source: Source, written_at_s: u64) -> Self {
         let entry = Entry { source, written_at_s, written: loaded.source().clone(), good: None };
-        Self { revision: 0, entry, written: Some(Arc::new(loaded)), good: None, problems }
+        Self {
+            revision: 0,
+            entry,
+            written: Some(Arc::new(loaded)),
+            good: None,
+            problems,
+            providers: OnceLock::new(),
+        }
+    }
+
+    /// Like `parse`, for an entry whose latest version is already parsed, without problems.
+    pub(crate) fn with_parsed(entry: Entry, written: Arc<Loaded>) -> Self {
+        let good = entry.good.as_ref().and_then(|good| good.load().0).map(Arc::new);
+        Self {
+            revision: 0,
+            entry,
+            written: Some(written),
+            good,
+            problems: Vec::new(),
+            providers: OnceLock::new(),
+        }
     }
 
     /// Returns a copy with a new source and timestamp.
@@ -141,6 +169,7 @@ impl StoredResource {
             written: self.written.clone(),
             good: self.good.clone(),
             problems: self.problems.clone(),
+            providers: self.providers.clone(),
         }
     }
 

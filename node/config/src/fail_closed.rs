@@ -21,6 +21,7 @@ use tollgate_crds::{API_SERVER, CompileSettings, Loaded};
 
 use super::entry::{Entry, ResourceMap, Source, key_of};
 use super::plan::Change;
+use super::resource_map::of_kind;
 
 /// The kind that enables authentication.
 pub(super) const CONSUMER: &str = "Consumer";
@@ -52,13 +53,21 @@ pub(super) fn placeholder_changes(
         .filter(|change| AUTH_KINDS.contains(&&*change.key.kind))
         .map(|change| (&change.key, &change.entry))
         .collect();
-    let (mut emptied, mut unaffected) = (BTreeSet::new(), BTreeSet::new());
-    for (key, stored) in before.iter().filter(|(key, _)| AUTH_KINDS.contains(&&*key.kind)) {
-        // Deleting the placeholder is how an operator disables authentication.
-        let is_lost = written.get(key).is_some_and(|entry| entry.is_none()) && key.name != PLACEHOLDER_NAME;
-        if is_lost { &mut emptied } else { &mut unaffected }.insert(tenant(key, &stored.entry));
+    // Deleting the placeholder is how an operator disables authentication.
+    let is_lost = |key: &ResourceKey| {
+        written.get(key).is_some_and(|entry| entry.is_none()) && key.name != PLACEHOLDER_NAME
+    };
+    let lost = written.keys().filter(|key| is_lost(key));
+    let mut emptied: BTreeSet<_> =
+        lost.filter_map(|key| Some(tenant(key, &before.get(*key)?.entry))).collect();
+    let kept = AUTH_KINDS.iter().flat_map(|kind| of_kind(before, kind)).filter(|(key, _)| !is_lost(key));
+    let added = written.iter().filter_map(|(key, entry)| Some((*key, entry.as_ref()?)));
+    for (key, entry) in added.chain(kept.map(|(key, stored)| (key, &stored.entry))) {
+        if emptied.is_empty() {
+            break;
+        }
+        emptied.remove(&tenant(key, entry));
     }
-    unaffected.extend(written.iter().filter_map(|(key, entry)| Some(tenant(key, entry.as_ref()?))));
     let placeholder = |tenant: &Option<String>| {
         let placeholder = match tenant {
             Some(namespace) => {
@@ -70,7 +79,7 @@ pub(super) fn placeholder_changes(
             Entry { source: Source::Api, written_at_s: 0, written: placeholder.source().clone(), good: None };
         Change { key: key_of(&placeholder), expects: Expected::Any, entry: Some(entry) }
     };
-    emptied.difference(&unaffected).map(placeholder).collect()
+    emptied.iter().map(placeholder).collect()
 }
 
 #[cfg(test)]
@@ -103,7 +112,7 @@ mod tests {
             let loaded = keyless_consumer(API_SERVER, &format!("a, namespace: {namespace}"));
             (key_of(&loaded), Arc::new(StoredResource::new(loaded, Vec::new(), Source::Api, 0)))
         };
-        let before: ResourceMap = ["default", "apps"].map(consumer).into();
+        let before: ResourceMap = ["default", "apps"].into_iter().map(consumer).collect();
         for (namespace, is_tenant) in [("default", false), ("apps", true)] {
             let deletion = Change { key: consumer(namespace).0, expects: Expected::Any, entry: None };
             let [Change { key, entry, .. }] = &placeholder_changes(&before, &settings, &[deletion])[..]

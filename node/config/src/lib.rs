@@ -13,6 +13,7 @@
 #![allow(clippy::missing_panics_doc, reason = "each `expect` says why it cannot fail")]
 
 mod audit;
+pub mod batches;
 pub mod budgets;
 pub mod clusters;
 pub mod created_keys;
@@ -26,9 +27,11 @@ mod fail_closed;
 mod files;
 mod local_objects;
 pub mod mcp_servers;
+mod parallel;
 pub mod plan;
 mod publisher;
 mod reload;
+pub mod resource_map;
 pub mod revision;
 pub mod revocation;
 pub mod revoked_keys;
@@ -37,10 +40,10 @@ mod watch;
 
 use std::path::Path;
 use std::sync::Arc;
-use std::time::Instant;
 
 use arc_swap::ArcSwap;
 use hashbrown::HashMap;
+use tokio::sync::Notify;
 use tollgate_crds::{Candidate, Problem, ResourceName, Snapshot};
 use tollgate_upstream::Upstream;
 
@@ -55,14 +58,15 @@ pub use store::Store;
 #[derive(Default)]
 pub struct ActiveConfig {
     pub snapshot: Snapshot,
-    pub upstreams: HashMap<ResourceName, Arc<Upstream>>,
+    pub upstreams: Arc<HashMap<ResourceName, Arc<Upstream>>>,
     /// Incremented each time this node publishes a configuration.
     pub revision: u64,
-    /// `None` before the first revision.
-    pub(crate) published_at: Option<Instant>,
+    /// The budgets that the ledger may not have followed yet.
+    pub(crate) recent_budgets: budgets::RecentChanges,
     /// The resources that it was compiled from.
     pub view: Arc<store::StoreView>,
-    /// When the newest manifest was written, in Unix seconds. Without manifests, when this revision was built.
+    /// When the newest manifest other than a Consumer, Budget or Secret was written, in Unix seconds. Without one, when
+    /// this revision was built.
     pub written_at_s: u64,
     /// Problems in the latest resources. An invalid resource is served in its last valid version.
     pub problems: Vec<Problem>,
@@ -79,6 +83,8 @@ impl ActiveConfig {
 #[derive(Clone)]
 pub struct Config {
     active: Arc<ArcSwap<ActiveConfig>>,
+    /// Wakes the task that updates the ledger's budgets.
+    published: Arc<Notify>,
     /// The API keys that are disabled in every revision, although the store still has them.
     pub revocations: Arc<RevocationList>,
 }
@@ -86,7 +92,11 @@ pub struct Config {
 impl Config {
     /// Creates an empty configuration, with the revocations in the data folder.
     pub fn open(data: &Path) -> Result<Self, RevocationError> {
-        Ok(Self { active: Arc::default(), revocations: Arc::new(RevocationList::open(data)?) })
+        Ok(Self {
+            active: Arc::default(),
+            published: Arc::default(),
+            revocations: Arc::new(RevocationList::open(data)?),
+        })
     }
 
     /// Returns the newest revision.
@@ -96,5 +106,6 @@ impl Config {
 
     fn publish(&self, active: ActiveConfig) {
         self.active.store(Arc::new(active));
+        self.published.notify_one();
     }
 }

@@ -9,30 +9,34 @@ use tollgate_cluster::state::resources::ResourceKey;
 
 use super::clusters::{ClusterNumber, is_local_kind, split_key};
 use super::entry::{ResourceMap, Source, StoredResource};
+use super::resource_map::{Item, of_kind};
 
 /// The label by which an EndpointSlice names its Service.
 const SERVICE_LABEL: &str = "kubernetes.io/service-name";
 
 /// The stored resources, divided by scope. All keys are without a cluster's number.
-#[derive(Debug, Default)]
+#[derive(Clone, Debug, Default)]
 pub struct ScopedResources {
     /// The config cluster's global resources, and everything from files and the admin API.
     global: ResourceMap,
     local: BTreeMap<ClusterNumber, ResourceMap>,
 }
 
-type Item<'a> = (&'a ResourceKey, &'a Arc<StoredResource>);
-
 impl ScopedResources {
-    pub(super) fn new(stored: &ResourceMap) -> Self {
-        let mut scoped = Self::default();
-        for (key, stored) in stored {
-            let (key, cluster) = split_key(key);
-            let is_local = is_local_kind(&key.kind) && matches!(stored.entry.source, Source::Kubernetes(_));
-            let scope = if is_local { scoped.local.entry(cluster).or_default() } else { &mut scoped.global };
-            scope.insert(key, Arc::clone(stored));
+    /// Replaces or deletes the resource with this key in the store.
+    pub(super) fn set(&mut self, stored_key: &ResourceKey, stored: Option<Arc<StoredResource>>) {
+        let (key, cluster) = split_key(stored_key);
+        if cluster == 0 {
+            self.global.remove(&key);
         }
-        scoped
+        if self.local.get_mut(&cluster).is_some_and(|local| local.remove(&key).is_some() && local.is_empty())
+        {
+            self.local.remove(&cluster);
+        }
+        let Some(stored) = stored else { return };
+        let is_local = is_local_kind(&key.kind) && matches!(stored.entry.source, Source::Kubernetes(_));
+        let scope = if is_local { self.local.entry(cluster).or_default() } else { &mut self.global };
+        scope.insert(key, stored);
     }
 
     /// The global resources and the local objects of one cluster.
@@ -43,7 +47,7 @@ impl ScopedResources {
     }
 
     pub(super) fn local_keys(&self, cluster: ClusterNumber) -> impl Iterator<Item = &ResourceKey> {
-        self.local.get(&cluster).into_iter().flat_map(BTreeMap::keys)
+        self.local.get(&cluster).into_iter().flat_map(ResourceMap::keys)
     }
 
     /// The resources for a node. Each Service and pool has the endpoints of the first cluster in `preference` in which
@@ -69,7 +73,8 @@ impl ScopedResources {
             );
         }
         add_missing(&mut all, clusters.iter().flat_map(|cluster| of_kind(cluster, "InferencePool")));
-        let pods: Vec<Item<'_>> = of_kind(&all, "InferencePool")
+        let with_pools = all.clone();
+        let pods: Vec<Item<'_>> = of_kind(&with_pools, "InferencePool")
             .filter_map(|pool| {
                 clusters.iter().map(|cluster| pods_of(pool, cluster)).find(|pods| pods.iter().any(is_ready))
             })
@@ -86,12 +91,8 @@ fn add_missing<'a>(all: &mut ResourceMap, items: impl Iterator<Item = Item<'a>>)
     }
 }
 
-fn of_kind<'a>(resources: &'a ResourceMap, kind: &'static str) -> impl Iterator<Item = Item<'a>> {
-    resources.iter().filter(move |(key, _)| key.kind == kind)
-}
-
 fn json((_, stored): Item<'_>) -> &Value {
-    stored.written.as_ref().map_or(&Value::Null, |written| &written.json)
+    stored.written.as_ref().map_or(&Value::Null, |written| written.json())
 }
 
 /// A cluster's EndpointSlices, by the namespace and name of their Service.
@@ -174,8 +175,10 @@ mod tests {
             ([false, false],   [1, 0],     "111"),
         ];
         for (ready, preference, expected) in rows {
-            let all = objects(0, ready[0]).chain(objects(1, ready[1])).collect();
-            let selected = ScopedResources::new(&all).select(&preference);
+            let all: crate::entry::ResourceMap = objects(0, ready[0]).chain(objects(1, ready[1])).collect();
+            let mut scoped = ScopedResources::default();
+            all.iter().for_each(|(key, stored)| scoped.set(key, Some(Arc::clone(stored))));
+            let selected = scoped.select(&preference);
             let cluster = |stored: &Arc<StoredResource>| match &stored.entry.source {
                 Source::Kubernetes(origin) => origin.uid.clone(),
                 Source::Files | Source::Api | Source::Environment => unreachable!(),

@@ -2,21 +2,28 @@
 //!
 //! A resource that came from a file is deleted when no file defines it any more, unless its file is unreadable.
 
-use std::collections::{BTreeMap, BTreeSet, btree_map};
+use std::collections::{BTreeMap, BTreeSet, HashMap, HashSet, btree_map};
 use std::path::Path;
 use std::sync::Arc;
 
 use tollgate_cluster::state::resources::{Expected, ResourceKey};
 use tollgate_crds::{Loaded, Problem, SourceLocation};
 
+use super::batches;
 use super::defaults::{is_provider_copy, referenced_providers};
 use super::entry::{Entry, MAX_ENTRY_BYTES, ResourceMap, Source, StoredResource, key_of, name_of, rejection};
 use super::fail_closed::{AUTH_KINDS, keyless_consumer};
 use super::files::FileError;
-use super::revision::{CompileContext, rejected, revise};
+use super::parallel::map_in_parallel;
+use super::resource_map::{differences, infrastructure};
+use super::revision::{CompileContext, Revision, layer_of, rejected, revise};
 
 /// Name of the keyless Consumer that stands in for any Consumers in an unreadable file.
 const UNREADABLE_PLACEHOLDER: &str = "unread";
+
+/// Unchanged documents whose line has changed are stored again, for the locations in messages. One new line may move very
+/// many, so each reload stores at most this number.
+const MAX_MOVED: usize = 1_000;
 
 /// A file's name, and its contents or read error.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -47,21 +54,48 @@ pub struct Plan {
     pub(crate) retained: usize,
     /// Number of resources whose name is already used by another source.
     pub conflicts: usize,
+    /// The resources after the changes.
+    after: ResourceMap,
+}
+
+impl Plan {
+    /// The changes in parts that each fit into one write.
+    pub(crate) fn batches(&self) -> Vec<Vec<&Change>> {
+        let mut changes: Vec<&Change> = self.changes.iter().collect();
+        // A Consumer is deleted before its Budgets.
+        changes.sort_by_key(|change| layer_of(&change.key.kind));
+        let items = changes.iter().map(|change| {
+            (
+                self.after.get(&change.key).and_then(|stored| stored.written.as_deref()),
+                batches::stored_bytes(&change.entry),
+            )
+        });
+        let parts = batches::split(&items.collect::<Vec<_>>());
+        parts.into_iter().map(|part| part.into_iter().map(|at| changes[at]).collect()).collect()
+    }
 }
 
 /// The files to synchronize, and what is needed to interpret them.
 pub struct PlanInput<'a> {
     pub texts: &'a [FileText],
-    pub variable: &'a dyn Fn(&str) -> Option<String>,
+    pub variable: Variable<'a>,
     /// Latest modification time of the files, in Unix seconds.
     pub written_at_s: u64,
     pub context: CompileContext<'a>,
 }
 
+/// Resolves an environment variable.
+pub type Variable<'a> = &'a (dyn Fn(&str) -> Option<String> + Sync);
+
+/// Parsed documents by file and text.
+type KnownDocuments<'a> = HashMap<(&'a str, &'a str), &'a Arc<Loaded>>;
+
 /// The resources that the files define, and the parts of the files that could not be parsed.
 #[derive(Default)]
 struct DesiredState {
-    resources: BTreeMap<ResourceKey, Loaded>,
+    resources: BTreeMap<ResourceKey, Arc<Loaded>>,
+    /// How many unchanged documents were parsed again because they have moved.
+    moved: usize,
     problems: Vec<Problem>,
     conflicts: usize,
     /// Files that could not be fully parsed. Their stored resources are not deleted.
@@ -73,13 +107,14 @@ struct DesiredState {
 /// Computes the changes that make the store match the files.
 pub fn plan(resources: &ResourceMap, files: &PlanInput<'_>) -> Plan {
     let mut desired = DesiredState::default();
+    let known = known_documents(resources);
     for text in files.texts {
-        desired.read(text, resources, files.variable);
+        desired.read(text, resources, &known, files.variable);
     }
     let referenced = desired.copy_providers(resources, files.context.defaults);
     let current = revise(resources, files.context);
     let mut plan = Plan::default();
-    let mut after = resources.clone();
+    let (mut after, is_clean) = (resources.clone(), desired.problems.is_empty());
     for (key, stored) in resources.iter().filter(|(_, stored)| stored.entry.source == Source::Files) {
         // Keep a provider copy if routes still reference it and this node lacks the API key, or if this node could not
         // read all routes.
@@ -110,25 +145,51 @@ pub fn plan(resources: &ResourceMap, files: &PlanInput<'_>) -> Plan {
             desired.problems.push(loaded.problem("", "", expected));
             continue;
         }
-        after.insert(key.clone(), Arc::new(StoredResource::parse(0, entry)));
+        let stored = if is_clean {
+            StoredResource::with_parsed(entry, Arc::clone(loaded))
+        } else {
+            StoredResource::parse(0, entry)
+        };
+        after.insert(key.clone(), Arc::new(stored));
     }
     let next = revise(&after, files.context);
-    plan.changes.extend(changes(resources, &after, &next.invalid, |source| *source == Source::Files));
+    plan.changes.extend(changes(resources, &after, &next, |source| *source == Source::Files));
+    if let Some(problem) = next.too_many_budgets(&current, files.context) {
+        plan.changes.clear();
+        desired.problems.push(problem);
+    }
     plan.conflicts = desired.conflicts;
-    desired.problems.retain(|problem| !next.problems.contains(problem));
-    plan.problems = desired.problems;
-    plan
+    let stored: HashSet<&Problem> = next.problems.iter().collect();
+    desired.problems.retain(|problem| !stored.contains(problem));
+    Plan { problems: desired.problems, after, ..plan }
+}
+
+fn known_documents(resources: &ResourceMap) -> KnownDocuments<'_> {
+    let sound = resources.values().filter(|stored| {
+        stored.entry.source == Source::Files && stored.problems.is_empty() && stored.is_valid()
+    });
+    sound
+        .filter_map(|stored| {
+            Some((
+                (&*stored.entry.written.file, stored.entry.written.constant_document()?),
+                stored.written.as_ref()?,
+            ))
+        })
+        .collect()
 }
 
 /// Returns the changed entries whose source matches `ours`. Valid resources drop their saved last valid version.
 pub fn changes<'a>(
     before: &'a ResourceMap,
     after: &'a ResourceMap,
-    invalid: &'a BTreeSet<String>,
+    next: &'a Revision,
     ours: fn(&Source) -> bool,
 ) -> impl Iterator<Item = Change> + 'a {
-    after.iter().filter_map(move |(key, stored)| {
-        let stale = stored.entry.good.is_some() && !invalid.contains(&name_of(key));
+    let keys: BTreeSet<&ResourceKey> =
+        differences(before, after).map(|change| change.key).chain(next.irregular.keys()).collect();
+    keys.into_iter().filter_map(move |key| {
+        let stored = after.get(key)?;
+        let stale = stored.entry.good.is_some() && !next.invalid.contains(&name_of(key));
         let existing = before.get(key);
         let changed = existing.is_none_or(|existing| !Arc::ptr_eq(existing, stored));
         if !ours(&stored.entry.source) || !(changed || stale) {
@@ -150,19 +211,26 @@ pub fn precondition(stored: Option<&Arc<StoredResource>>) -> Expected {
 }
 
 impl DesiredState {
-    fn read(&mut self, file: &FileText, resources: &ResourceMap, variable: &dyn Fn(&str) -> Option<String>) {
+    fn read(
+        &mut self,
+        file: &FileText,
+        resources: &ResourceMap,
+        known: &KnownDocuments<'_>,
+        variable: Variable<'_>,
+    ) {
         let (mut loaded, mut found) = match &file.text {
-            Ok(text) => tollgate_crds::parse(&file.name, text, variable),
+            Ok(text) => self.parse(&file.name, text, known, variable),
             Err(reason) => (Vec::new(), vec![unreadable(file, &reason.to_string())]),
         };
         let is_from_file = |stored: &Arc<StoredResource>| stored.entry.written.file == file.name;
         if file.text.is_err() && !resources.values().any(|stored| is_from(stored, file)) {
-            loaded.push(keyless_consumer(&file.name, UNREADABLE_PLACEHOLDER));
+            loaded.push(Arc::new(keyless_consumer(&file.name, UNREADABLE_PLACEHOLDER)));
         }
         // A Budget without a readable name would refuse all requests. If the file has loaded before, skip that Budget,
         // so that the file's last valid version stays active.
-        if resources.values().any(is_from_file) {
-            loaded.retain(|resource| resource.kind != "Budget" || !resource.name.name.is_empty());
+        let is_unnamed = |resource: &Arc<Loaded>| resource.kind == "Budget" && resource.name.name.is_empty();
+        if loaded.iter().any(is_unnamed) && resources.values().any(is_from_file) {
+            loaded.retain(|resource| !is_unnamed(resource));
         }
         let is_empty = file.text.as_ref().is_ok_and(|text| text.trim().is_empty());
         if is_empty
@@ -170,16 +238,16 @@ impl DesiredState {
         {
             found.push(unreadable(file, "an empty file"));
         }
-        let known: BTreeSet<String> = resources
-            .iter()
-            .filter(|(_, stored)| is_from_file(stored))
-            .map(|(key, _)| name_of(key))
-            .chain(loaded.iter().map(|resource| name_of(&key_of(resource))))
-            .collect();
         let rejected = rejected(&found);
-        // A problem that names no known resource may belong to any resource of the file.
-        if rejected.iter().any(|name| !known.contains(name)) {
-            self.unreadable_files.insert(file.name.clone());
+        if !rejected.is_empty() {
+            let stored =
+                resources.iter().filter(|(_, stored)| is_from_file(stored)).map(|(key, _)| name_of(key));
+            let known: BTreeSet<String> =
+                stored.chain(loaded.iter().map(|resource| name_of(&key_of(resource)))).collect();
+            // A problem that names no known resource may belong to any resource of the file.
+            if !rejected.is_subset(&known) {
+                self.unreadable_files.insert(file.name.clone());
+            }
         }
         self.rejected_resources.extend(rejected);
         self.problems.extend(found.into_iter().chain(file.server_list.iter().flatten().cloned()));
@@ -188,7 +256,32 @@ impl DesiredState {
         }
     }
 
-    fn add(&mut self, resource: Loaded, resources: &ResourceMap) {
+    /// Parses the documents of a file. Those that are stored unchanged and have no problems are not parsed again.
+    fn parse(
+        &mut self,
+        file: &str,
+        text: &str,
+        known: &KnownDocuments<'_>,
+        variable: Variable<'_>,
+    ) -> (Vec<Arc<Loaded>>, Vec<Problem>) {
+        let documents = tollgate_crds::documents(file, text).map(|document| {
+            let known = known.get(&(file, document.text)).copied();
+            let has_moved = known.is_some_and(|known| !document.is_at(known.source()));
+            self.moved += usize::from(has_moved);
+            (document, known.filter(|_| !has_moved || self.moved > MAX_MOVED))
+        });
+        let parsed = map_in_parallel(&documents.collect::<Vec<_>>(), |(document, known)| {
+            if let Some(known) = known {
+                return (vec![Arc::clone(known)], Vec::new());
+            }
+            let (loaded, problems) = document.parse(variable);
+            (loaded.into_iter().map(Arc::new).collect(), problems)
+        });
+        let (loaded, problems): (Vec<_>, Vec<_>) = parsed.into_iter().unzip();
+        (loaded.concat(), problems.concat())
+    }
+
+    fn add(&mut self, resource: Arc<Loaded>, resources: &ResourceMap) {
         let key = key_of(&resource);
         let other = resources
             .get(&key)
@@ -204,7 +297,8 @@ impl DesiredState {
                 self.problems.push(resource.problem("metadata.name", resource.name.to_string(), expected));
                 // The duplicate may be a stored resource whose name was edited by mistake.
                 self.unreadable_files.insert(resource.source().file.clone());
-                self.resources.extend(blocker_for(&resource).map(|blocker| (key_of(&blocker), blocker)));
+                self.resources
+                    .extend(blocker_for(&resource).map(|blocker| (key_of(&blocker), Arc::new(blocker))));
             }
             btree_map::Entry::Vacant(slot) => _ = slot.insert(resource),
         }
@@ -212,21 +306,21 @@ impl DesiredState {
 
     /// Adds copies of the referenced providers that this node has. Returns the names of all referenced providers.
     fn copy_providers(&mut self, resources: &ResourceMap, defaults: &ResourceMap) -> BTreeSet<String> {
-        let others = resources.iter().filter(|(key, stored)| {
+        let others = infrastructure(resources).filter(|(key, stored)| {
             // Routes from Kubernetes cannot use default providers.
             let is_relevant = key.kind != "AIGatewayRoute" || stored.entry.source == Source::Api;
             stored.entry.source != Source::Files && !is_provider_copy(stored) && is_relevant
         });
-        let others = others.filter_map(|(key, stored)| Some((key, &stored.written.as_ref()?.json)));
-        let referenced = referenced_providers(
-            others.chain(self.resources.iter().map(|(key, resource)| (key, &resource.json))),
-        );
+        let others = others.filter_map(|(key, stored)| Some((key, stored.written.as_ref()?.json())));
+        let own = self.resources.iter().filter(|(key, _)| key.kind.starts_with("AI"));
+        let referenced =
+            referenced_providers(others.chain(own.map(|(key, resource)| (key, resource.json()))));
         for (key, stored) in defaults.iter().filter(|(key, _)| referenced.contains(&key.name)) {
             let is_free = resources
                 .get(key)
                 .is_none_or(|stored| stored.entry.source == Source::Files || is_provider_copy(stored));
             if let (true, btree_map::Entry::Vacant(slot)) = (is_free, self.resources.entry(key.clone())) {
-                _ = stored.entry.written.load().0.map(|copy| slot.insert(copy));
+                _ = stored.entry.written.load().0.map(|copy| slot.insert(Arc::new(copy)));
             }
         }
         referenced

@@ -1,12 +1,12 @@
 //! Compiles the stored resources into the next configuration revision, publishes it and logs its problems.
 
+use std::collections::HashSet;
 use std::path::PathBuf;
 use std::sync::Arc;
-use std::time::Instant;
 
 use tollgate_api::bound;
 use tollgate_cluster::state::resources::ResourceKey;
-use tollgate_crds::{CompiledBudget, Loaded, Problem, ReservationMode, Severity};
+use tollgate_crds::{CompiledBudget, ConsumerTable, Loaded, Problem, ReservationMode, Severity};
 use tollgate_ratelimit::unit::Unit;
 use tollgate_runtime::clock;
 use tollgate_telemetry::metrics::Gauges;
@@ -15,6 +15,7 @@ use tollgate_upstream::Upstreams;
 use super::defaults::{ENVIRONMENT_FILE, with_defaults};
 use super::entry::{Entry, ResourceMap, Source, StoredResource, key_of};
 use super::fail_closed::AUTH_KINDS;
+use super::resource_map::{differences, infrastructure, of_kind};
 use super::revision::{Revision, revise};
 use super::store::{Store, StoreView};
 use super::{ActiveConfig, Config, environment, read_files, revoked_keys};
@@ -33,6 +34,8 @@ const NON_ROUTING_KINDS: [&str; 10] = [
     "Backend",
     "BackendTLSPolicy",
 ];
+
+const MAX_LOGGED_PROBLEMS: usize = 1_000;
 
 /// The state of this node's files that is not recorded in the store.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -55,6 +58,8 @@ pub(super) struct Publisher {
     pub(super) published: Option<(Arc<StoreView>, FileStatus, Vec<Revocation>)>,
     /// The published revision omits a budget that the ledger may accept soon.
     pub(super) has_deferred_budget: bool,
+    /// The number of backends that cannot be used.
+    pub(super) unusable_backends: usize,
 }
 
 impl Publisher {
@@ -80,17 +85,16 @@ impl Publisher {
         let resources = if self.generated.is_empty() || defines_routing(&view) {
             with_defaults(&view.resources, &self.store.defaults)
         } else {
-            let mut resources = self.generated.clone();
-            resources.extend(view.resources.iter().map(|(key, stored)| (key.clone(), Arc::clone(stored))));
+            let mut resources = view.resources.clone();
+            for (key, stored) in &self.generated {
+                resources.entry(key.clone()).or_insert_with(|| Arc::clone(stored));
+            }
             Some(resources)
         };
         let serving =
             resources.map_or_else(|| Arc::clone(&view), |resources| Arc::new(view.with_resources(resources)));
         let mut revision = self.store.with_context(&view, |context| revise(&serving.resources, context));
-        let local = revocations.iter().map(|revocation| revocation.hash.as_str());
-        for hash in local.chain(revoked_keys::hashes(&view.resources)) {
-            revision.snapshot.quota.consumers.revoke(hash);
-        }
+        self.revoke(&mut revision.snapshot.quota.consumers, &view, &revocations);
         let has_deferred_budget = revision.has_deferred_budget;
         if !(is_published && has_deferred_budget) {
             self.publish(revision, &serving, file_status);
@@ -100,30 +104,50 @@ impl Publisher {
         is_complete && !has_deferred_budget
     }
 
-    fn publish(&self, revision: Revision, view: &Arc<StoreView>, file_status: &FileStatus) {
+    /// Disables the keys that the store or this node has revoked.
+    fn revoke(&self, consumers: &mut ConsumerTable, view: &StoreView, local: &[Revocation]) {
+        let is_unchanged = self.published.as_ref().is_some_and(|(last_view, _, last_local)| {
+            let mut changed = differences(&last_view.resources, &view.resources);
+            last_local == local && !changed.any(|change| revoked_keys::is_revocation(change.key))
+        });
+        if is_unchanged {
+            return consumers.revoke_like(&self.config.latest().snapshot.quota.consumers);
+        }
+        for hash in local
+            .iter()
+            .map(|revocation| revocation.hash.as_str())
+            .chain(revoked_keys::hashes(&view.resources))
+        {
+            consumers.revoke(hash);
+        }
+    }
+
+    fn publish(&mut self, revision: Revision, view: &Arc<StoreView>, file_status: &FileStatus) {
         let Revision { mut snapshot, problems: found, fallbacks, .. } = revision;
         let is_consumer =
             |problem: &Problem| AUTH_KINDS.iter().any(|kind| problem.resource.starts_with(kind));
         if view.unreadable.iter().any(is_consumer) {
             snapshot.quota.consumers.require_auth();
         }
-        let required_auth = !self.config.latest().snapshot.quota.consumers.allows_anonymous();
+        let previous = self.config.latest();
+        let required_auth = !previous.snapshot.quota.consumers.allows_anonymous();
         if required_auth && snapshot.quota.consumers.allows_anonymous() {
             tracing::warn!(
                 "no Consumer is left: authentication is now disabled and requests need no API key"
             );
         }
         let problems = [file_status.problems.clone(), view.unreadable.clone(), found].concat();
-        let (upstreams, unusable) = self.upstreams.resolve(&snapshot);
-        for entry in &unusable {
-            tracing::error!(backend = %entry.backend, "backend is unusable: {}", entry.reason);
-        }
-        for problem in &problems {
-            match problem.severity {
-                Severity::Rejected => tracing::error!("{problem}"),
-                Severity::NotHonoured => tracing::warn!("{problem}"),
+        let upstreams = if previous.revision > 0 && Arc::ptr_eq(&previous.snapshot.routes, &snapshot.routes) {
+            Arc::clone(&previous.upstreams)
+        } else {
+            let (upstreams, unusable) = self.upstreams.resolve(&snapshot);
+            for entry in &unusable {
+                tracing::error!(backend = %entry.backend, "backend is unusable: {}", entry.reason);
             }
-        }
+            self.unusable_backends = unusable.len();
+            Arc::new(upstreams)
+        };
+        log_new_problems(&problems, &previous.problems);
         let fallbacks = fallbacks + file_status.retained;
         if fallbacks > 0 {
             tracing::error!(
@@ -132,13 +156,21 @@ impl Publisher {
             );
         }
         // The node is ready with its first revision, so no request waits for this.
-        if snapshot.quota.budgets.all().iter().any(counts_tokens) {
+        let budgets = &snapshot.quota.budgets;
+        let mut changed: Vec<String> =
+            budgets.changed_since(&previous.snapshot.quota.budgets).map(str::to_owned).collect();
+        if changed.iter().filter_map(|name| budgets.get(name)).any(|budget| counts_tokens(budget)) {
             bound::load_tokenizers();
         }
-        let number = self.config.latest().revision + 1;
+        if previous.revision == 0 {
+            changed.extend(
+                self.store.budgets_in_ledger().into_iter().filter(|name| budgets.get(name).is_none()),
+            );
+        }
+        let number = previous.revision + 1;
         #[expect(clippy::cast_precision_loss, reason = "both stay far below 2^52")]
         {
-            self.gauges.config_problems.set((problems.len() + unusable.len()) as f64);
+            self.gauges.config_problems.set((problems.len() + self.unusable_backends) as f64);
             self.gauges.config_revision.set(number as f64);
         }
         tracing::info!(
@@ -148,17 +180,33 @@ impl Publisher {
             problems = problems.len(),
             "configuration loaded"
         );
-        let written =
-            view.resources.values().map(|stored| stored.entry.written_at_s).filter(|at| *at > 0).max();
+        let written = infrastructure(&view.resources)
+            .map(|(_, stored)| stored.entry.written_at_s)
+            .filter(|at| *at > 0)
+            .max();
         self.config.publish(ActiveConfig {
             snapshot,
             upstreams,
             revision: number,
-            published_at: Some(Instant::now()),
+            recent_budgets: previous.recent_budgets.with(changed),
             view: Arc::clone(view),
             written_at_s: written.unwrap_or_else(|| clock::unix_ms() / 1_000),
             problems,
         });
+    }
+}
+
+fn log_new_problems(problems: &[Problem], known: &[Problem]) {
+    let known: HashSet<&Problem> = known.iter().collect();
+    let mut new = problems.iter().filter(|problem| !known.contains(problem));
+    for problem in new.by_ref().take(MAX_LOGGED_PROBLEMS) {
+        match problem.severity {
+            Severity::Rejected => tracing::error!("{problem}"),
+            Severity::NotHonoured => tracing::warn!("{problem}"),
+        }
+    }
+    if let more @ 1.. = new.count() {
+        tracing::error!("the configuration has {more} more new problems; `tollgate get` lists them");
     }
 }
 
@@ -170,9 +218,10 @@ fn counts_tokens(budget: &CompiledBudget) -> bool {
 /// Whether the store defines routing, or may do so in an unreadable entry. Other resources, such as a Budget, are added
 /// to the generated routes instead of replacing them.
 fn defines_routing(view: &StoreView) -> bool {
-    let mut kinds = view.resources.keys().map(|key| key.kind.as_str());
     !view.unreadable.is_empty()
-        || kinds.any(|kind| matches!(kind, "Gateway" | "AIGatewayRoute" | "HTTPRoute"))
+        || ["Gateway", "AIGatewayRoute", "HTTPRoute"]
+            .iter()
+            .any(|kind| of_kind(&view.resources, kind).next().is_some())
 }
 
 /// Whether the files contain only `NON_ROUTING_KINDS`, so that routes are generated from the environment as if there
@@ -182,11 +231,18 @@ pub fn omits_routing(files: &[PathBuf]) -> bool {
     let no_routing = read_files(files).into_iter().all(|file| {
         let Ok(text) = file.text else { return false };
         let any = |_name: &str| Some("0".to_owned()); // Only the kinds matter, not the values.
-        let (resources, problems) = tollgate_crds::parse(&file.path.display().to_string(), &text, &any);
-        count += resources.len();
-        let named = problems.iter().map(|problem| problem.resource.split(' ').next().unwrap_or_default());
-        let mut kinds = resources.iter().map(|resource| resource.kind).chain(named);
-        kinds.all(|kind| NON_ROUTING_KINDS.contains(&kind))
+        tollgate_crds::documents(&file.path.display().to_string(), &text).all(|document| {
+            // These may be very many, and parsing is slow.
+            if document.text.lines().any(|line| matches!(line, "kind: Consumer" | "kind: Budget")) {
+                count += 1;
+                return true;
+            }
+            let (resources, problems) = document.parse(&any);
+            count += resources.len();
+            let named = problems.iter().map(|problem| problem.resource.split(' ').next().unwrap_or_default());
+            let mut kinds = resources.iter().map(|resource| resource.kind).chain(named);
+            kinds.all(|kind| NON_ROUTING_KINDS.contains(&kind))
+        })
     });
     no_routing && count > 0
 }
@@ -219,12 +275,12 @@ pub fn add_defaults(loaded: Vec<Loaded>) -> Vec<Arc<Loaded>> {
     let stored = |resource: &Arc<Loaded>| {
         let entry =
             Entry { source: Source::Files, written_at_s: 0, written: resource.source().clone(), good: None };
-        let written = Some(Arc::clone(resource));
-        let stored = StoredResource { revision: 0, entry, written, good: None, problems: Vec::new() };
+        let stored = StoredResource::with_parsed(entry, Arc::clone(resource));
         (key_of(resource), Arc::new(stored))
     };
-    let stored: ResourceMap = loaded.iter().map(stored).collect();
+    let stored: ResourceMap =
+        loaded.iter().filter(|one| !["Consumer", "Budget"].contains(&one.kind)).map(stored).collect();
     let complete = with_defaults(&stored, &default_resources()).unwrap_or_default();
-    let added = complete.iter().filter(|(key, _)| !stored.contains_key(key));
+    let added = complete.iter().filter(|(key, _)| !stored.contains_key(*key));
     loaded.into_iter().chain(added.filter_map(|(_, resource)| resource.written.clone())).collect()
 }

@@ -96,6 +96,7 @@ impl Setup {
             generated,
             published: None,
             has_deferred_budget: false,
+            unusable_backends: 0,
         };
         let source =
             FileSource { paths, store, status: status.clone(), loaded: Vec::new(), needs_retry: true };
@@ -221,14 +222,9 @@ impl FileSource {
         self.loaded = texts;
         for _ in 0..MAX_CONFLICTS {
             let plan = self.plan();
-            let written = if plan.changes.is_empty() {
-                Ok(0)
-            } else {
-                let author = self.store.files_author();
-                self.store.runtime().block_on(self.store.write(&plan.changes, &author, RPC_TIMEOUT))
-            };
+            let written = self.write(&plan);
             match written {
-                Ok(_) => return self.report(plan, None),
+                Ok(()) => return self.report(plan, None),
                 Err(StoreWriteError::Conflict(reason)) => {
                     tracing::info!("conflict while storing configuration files, will retry: {reason}");
                 }
@@ -238,6 +234,19 @@ impl FileSource {
             }
         }
         self.needs_retry = true;
+    }
+
+    /// Stores the changes atomically, unless they are too large for that.
+    fn write(&self, plan: &Plan) -> Result<(), StoreWriteError> {
+        let (author, batches) = (self.store.files_author(), plan.batches());
+        for (number, batch) in (1..).zip(&batches) {
+            if batches.len() > 1 {
+                tracing::info!("storing the configuration files: part {number} of {}", batches.len());
+            }
+            let changes: Vec<_> = batch.iter().map(|change| (*change).clone()).collect();
+            self.store.runtime().block_on(self.store.write(&changes, &author, RPC_TIMEOUT))?;
+        }
+        Ok(())
     }
 
     fn plan(&self) -> Plan {

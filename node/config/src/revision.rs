@@ -1,14 +1,20 @@
 //! Compiles the stored resources into a snapshot, using the last valid version of each invalid resource.
 //!
+//! The time depends on the difference from a [`Baseline`] and on the number of problems, not on the number of resources.
 //! This module does no I/O.
 
-use std::collections::BTreeSet;
-use std::sync::Arc;
+use std::collections::{BTreeMap, BTreeSet, HashSet};
+use std::sync::{Arc, LazyLock};
 
-use tollgate_crds::{CompileSettings, CompiledBudget, Loaded, Problem, ReferenceSet, Severity, Snapshot};
+use tollgate_crds::{
+    Compilation, CompileSettings, CompiledBudget, Loaded, Problem, ReferenceSet, Replacement, Severity,
+    Snapshot,
+};
+use tollgate_ratelimit::ledger::limits::MAX_BUDGETS;
 
 use super::defaults;
-use super::entry::{ResourceMap, StoredResource, name_of};
+use super::entry::{ResourceMap, StoredResource, name_of, rejection};
+use super::resource_map::{Difference, differences};
 
 /// Checks a budget against the ledger. If existing usage was counted in an incompatible way, returns the offending
 /// field and its expected value.
@@ -18,15 +24,22 @@ pub(crate) type BudgetCheck<'a> = &'a dyn Fn(&CompiledBudget) -> Option<(String,
 #[derive(Clone, Copy)]
 pub struct CompileContext<'a> {
     pub(crate) check_budget: BudgetCheck<'a>,
+    /// The ledger's limit.
+    pub(crate) max_budgets: usize,
     /// The default resources: see `defaults`.
     pub defaults: &'a ResourceMap,
     pub settings: &'a CompileSettings,
+    /// Does not affect the result.
+    pub(crate) baseline: &'a Baseline,
 }
 
 impl CompileContext<'static> {
     /// No budget conflicts and no default resources.
-    pub const EMPTY: Self =
-        Self { check_budget: &|_| None, defaults: &ResourceMap::new(), settings: &CompileSettings::NONE };
+    pub fn empty() -> Self {
+        static NOTHING: LazyLock<(ResourceMap, CompileSettings, Baseline)> = LazyLock::new(Default::default);
+        let (defaults, settings, baseline) = &*NOTHING;
+        Self { check_budget: &|_| None, max_budgets: MAX_BUDGETS, defaults, settings, baseline }
+    }
 }
 
 /// The result of compiling the stored resources.
@@ -42,9 +55,28 @@ pub struct Revision {
     pub references: ReferenceSet,
     /// A budget is omitted until the ledger has dropped a deleted budget that conflicts with it.
     pub(crate) has_deferred_budget: bool,
+    /// See [`Baseline::irregular`].
+    pub(crate) irregular: ResourceMap,
 }
 
-/// A resource and the version of it that is compiled.
+/// Some resources, compiled in their latest versions that are valid on their own. A clone is cheap.
+#[derive(Clone, Default)]
+pub(crate) struct Baseline {
+    resources: ResourceMap,
+    /// The resources that have problems of their own, or a last valid version.
+    irregular: ResourceMap,
+    attempt: Attempt,
+}
+
+/// One choice of versions, compiled.
+#[derive(Clone, Default)]
+struct Attempt {
+    compilation: Compilation,
+    /// By budget name, the problems of the budgets that conflict with the ledger.
+    conflicts: BTreeMap<String, Problem>,
+}
+
+/// A resource that has a last valid version, and the version of it that is compiled.
 #[derive(Clone)]
 struct SelectedVersion<'h> {
     stored: &'h StoredResource,
@@ -52,70 +84,122 @@ struct SelectedVersion<'h> {
 }
 
 /// Compiles the next revision.
-pub fn revise(
-    resources: &ResourceMap,
-    context @ CompileContext { check_budget, defaults, .. }: CompileContext<'_>,
-) -> Revision {
-    let complete = defaults::with_defaults(resources, defaults);
-    let resources = complete.as_ref().unwrap_or(resources);
-    let (mut problems, mut invalid, mut fallbacks) = (Vec::new(), BTreeSet::new(), 0);
-    let mut selected = Vec::with_capacity(resources.len());
-    for (key, stored) in resources {
+pub fn revise(resources: &ResourceMap, context: CompileContext<'_>) -> Revision {
+    let Baseline { irregular, mut attempt, .. } = context.baseline.update(resources, context);
+    let (mut problems, mut invalid, mut fallbacks, mut selected) =
+        (Vec::new(), BTreeSet::new(), 0, Vec::new());
+    for (key, stored) in &irregular {
         problems.extend(stored.problems.iter().cloned());
-        let last_good = stored.good.as_ref().filter(|_| !stored.is_valid());
-        fallbacks += usize::from(last_good.is_some());
         if !stored.is_valid() {
+            fallbacks += usize::from(stored.good.is_some());
             invalid.insert(name_of(key));
         }
-        // Rejected resources are compiled too, so that an invalid policy still protects its targets.
-        let version = last_good.or(stored.written.as_ref());
-        selected.extend(version.map(|version| SelectedVersion { stored, version: Arc::clone(version) }));
+        let version = first_choice(stored).filter(|_| stored.good.is_some());
+        selected.extend(version.map(|version| SelectedVersion { stored, version }));
     }
-    // Report problems in file and line order.
-    selected.sort_by(|a, b| location(a).cmp(&location(b)));
-
-    let (mut snapshot, mut found) = compile(&selected, context);
-    let mut references = snapshot.references.clone();
-    let takeovers = takeovers(&selected, &found, context);
-    if !takeovers.is_empty() {
-        fallbacks += fall_back(&mut selected, &rejected(&takeovers));
-        invalid.extend(rejected(&takeovers));
-        problems.extend(takeovers);
-        (snapshot, found) = compile(&selected, context);
-        references.extend(&snapshot.references);
-    }
-    problems.extend(found.iter().cloned());
-    for layer in 0..LAYERS {
-        let of_layer = rejected(&found).into_iter().filter(|name| layer_of_resource(name) == layer).collect();
-        let swapped = fall_back(&mut selected, &of_layer);
-        invalid.extend(of_layer);
-        if swapped > 0 {
-            fallbacks += swapped;
-            (snapshot, found) = compile(&selected, context);
-            references.extend(&snapshot.references);
+    let mut found = attempt.problems();
+    let mut references = attempt.compilation.snapshot().references;
+    let takeovers = takeovers(&attempt, &selected, &found, context);
+    let mut swap = |names: &BTreeSet<String>, found: &mut Vec<Problem>| {
+        let swaps = fall_back(&mut selected, names);
+        if !swaps.is_empty() {
+            fallbacks += swaps.len();
+            attempt = attempt.update(&swaps, context);
+            *found = attempt.problems();
+            references.extend(&attempt.compilation.snapshot().references);
         }
+    };
+    swap(&rejected(&takeovers), &mut found);
+    invalid.extend(rejected(&takeovers));
+    problems.extend(takeovers.into_iter().chain(found.iter().cloned()));
+    for layer in 0..LAYERS {
+        let of_layer = found.iter().filter(|problem| layer_of_resource(&problem.resource) == layer);
+        let of_layer = rejected(of_layer);
+        swap(&of_layer, &mut found);
+        invalid.extend(of_layer);
     }
 
-    let conflicts = budget_conflicts(&snapshot, check_budget);
-    let has_deferred_budget = !conflicts.is_empty();
+    let has_deferred_budget = !attempt.conflicts.is_empty();
     if has_deferred_budget {
-        selected.retain(|item| conflicts.iter().all(|(name, _)| display_name(&item.version) != *name));
-        (snapshot, _) = compile(&selected, context);
+        let omitted = rejected(attempt.conflicts.values()).into_iter();
+        let omitted =
+            omitted.map(|name| Replacement { old: attempt.compilation.find(&name).cloned(), new: None });
+        attempt = attempt.update(&omitted.collect::<Vec<_>>(), context);
     }
-    let problems = deduplicate(problems);
-    Revision { snapshot, problems, invalid, fallbacks, references, has_deferred_budget }
+    let (snapshot, problems) = (attempt.compilation.snapshot(), deduplicate(problems));
+    Revision { snapshot, problems, invalid, fallbacks, references, has_deferred_budget, irregular }
+}
+
+impl Revision {
+    /// The problem of a change from `before` that adds budgets past the ledger's limit.
+    pub(crate) fn too_many_budgets(&self, before: &Self, context: CompileContext<'_>) -> Option<Problem> {
+        let [count, before] = [self, before].map(|revision| revision.snapshot.quota.budgets.all().len());
+        let expected =
+            || format!("at most {} budgets and concurrency limits, not {count}", context.max_budgets);
+        (count > context.max_budgets.max(before))
+            .then(|| rejection("the configuration".to_owned(), expected()))
+    }
+}
+
+impl Baseline {
+    /// Returns the baseline of `resources` and the defaults that they need.
+    pub(crate) fn update(&self, resources: &ResourceMap, context: CompileContext<'_>) -> Self {
+        let resources =
+            defaults::with_defaults(resources, context.defaults).unwrap_or_else(|| resources.clone());
+        let (mut irregular, mut changes) = (self.irregular.clone(), Vec::new());
+        for Difference { key, before, after } in differences(&self.resources, &resources) {
+            match after.filter(|stored| {
+                stored.entry.good.is_some() || !stored.problems.is_empty() || !stored.is_valid()
+            }) {
+                Some(stored) => irregular.insert(key.clone(), Arc::clone(stored)),
+                None => irregular.remove(key),
+            };
+            let [old, new] = [before, after].map(|stored| first_choice(stored?));
+            if old.as_ref().map(Arc::as_ptr) != new.as_ref().map(Arc::as_ptr) {
+                changes.push(Replacement { old, new });
+            }
+        }
+        Self { attempt: self.attempt.update(&changes, context), resources, irregular }
+    }
+}
+
+/// Rejected resources are compiled too, so that an invalid policy still protects its targets.
+fn first_choice(stored: &StoredResource) -> Option<Arc<Loaded>> {
+    stored.good.as_ref().filter(|_| !stored.is_valid()).or(stored.written.as_ref()).cloned()
+}
+
+impl Attempt {
+    /// An unchanged budget cannot start to conflict with the ledger, but a conflict can end.
+    fn update(&self, changes: &[Replacement], context: CompileContext<'_>) -> Self {
+        let compilation = self.compilation.update(changes, context.settings);
+        let (budgets, known) = (compilation.budgets(), self.conflicts.keys().map(String::as_str));
+        let conflicts = budgets.changed_since(self.compilation.budgets()).chain(known).filter_map(|name| {
+            let budget = budgets.get(name)?;
+            let (field, expected) = (context.check_budget)(budget)?;
+            Some((
+                name.to_owned(),
+                compilation.find(&budget.resource)?.problem(&format!("spec.{field}"), "", expected),
+            ))
+        });
+        Self { conflicts: conflicts.collect(), compilation }
+    }
+
+    fn problems(&self) -> Vec<Problem> {
+        let mut problems = self.compilation.problems();
+        problems.extend(self.conflicts.values().cloned());
+        problems
+    }
 }
 
 /// Returns a problem for each edit by a tenant that takes a model, path, key or port from another namespace. The compiler
 /// gives these to the older object, even if the newer one had them first.
 fn takeovers(
+    attempt: &Attempt,
     selected: &[SelectedVersion<'_>],
     found: &[Problem],
     context: CompileContext<'_>,
 ) -> Vec<Problem> {
-    let edits = selected
-        .iter()
-        .filter(|item| item.stored.good.is_some() && context.settings.is_tenant(&item.version));
+    let edits = selected.iter().filter(|item| context.settings.is_tenant(&item.version));
     let conflicts = edits.flat_map(|edit| {
         found.iter().filter(|problem| lost_to(problem, &edit.version)).map(move |problem| (edit, problem))
     });
@@ -123,9 +207,11 @@ fn takeovers(
     if conflicts.is_empty() {
         return Vec::new();
     }
-    let mut before = selected.to_vec();
-    fall_back(&mut before, &conflicts.iter().map(|(edit, _)| display_name(&edit.version)).collect());
-    let (_, earlier) = compile(&before, context);
+    let undone = fall_back(
+        &mut selected.to_vec(),
+        &conflicts.iter().map(|(edit, _)| display_name(&edit.version)).collect(),
+    );
+    let earlier = attempt.update(&undone, context).problems();
     let new = conflicts.into_iter().filter(|(_, problem)| !earlier.contains(problem));
     let expected = |problem: &Problem| {
         format!("a change that takes no model, path, key or port from {}", problem.resource)
@@ -169,52 +255,29 @@ pub fn layer_of(kind: &str) -> usize {
     }
 }
 
-/// Switches rejected resources to their last valid version, if it differs. Returns how many were switched.
-fn fall_back(selected: &mut [SelectedVersion<'_>], rejected: &BTreeSet<String>) -> usize {
-    let mut swapped = 0;
-    for SelectedVersion { stored, version } in selected {
+/// Switches rejected resources to their last valid version, if it differs. Returns those changes.
+fn fall_back(selected: &mut [SelectedVersion<'_>], rejected: &BTreeSet<String>) -> Vec<Replacement> {
+    let swaps = selected.iter_mut().filter_map(|SelectedVersion { stored, version }| {
         let last_good = stored.good.as_ref().filter(|_| rejected.contains(&display_name(version)));
-        if let Some(last_good) = last_good.filter(|item| !item.is_rejected() && item.json != version.json) {
-            *version = Arc::clone(last_good);
-            swapped += 1;
-        }
-    }
-    swapped
-}
-
-fn compile(
-    selected: &[SelectedVersion<'_>],
-    CompileContext { check_budget, settings, .. }: CompileContext<'_>,
-) -> (Snapshot, Vec<Problem>) {
-    let all: Vec<Arc<Loaded>> = selected.iter().map(|item| Arc::clone(&item.version)).collect();
-    let (snapshot, mut problems) = tollgate_crds::compile_with(&all, settings);
-    for (name, (field, expected)) in budget_conflicts(&snapshot, check_budget) {
-        let written = all.iter().find(|item| display_name(item) == name);
-        problems.extend(written.map(|item| item.problem(&format!("spec.{field}"), "", expected)));
-    }
-    (snapshot, problems)
-}
-
-/// Returns the budgets that conflict with the ledger, each with the offending field and its expected value.
-fn budget_conflicts(snapshot: &Snapshot, check_budget: BudgetCheck<'_>) -> Vec<(String, (String, String))> {
-    let all = snapshot.quota.budgets.all().iter();
-    all.filter_map(|budget| Some((budget.resource.clone(), check_budget(budget)?))).collect()
-}
-
-fn location<'h>(item: &SelectedVersion<'h>) -> (&'h str, usize) {
-    let written = &item.stored.entry.written;
-    (&written.file, written.line)
+        let last_good =
+            last_good.filter(|item| !item.is_rejected() && item.to_json() != version.to_json())?;
+        Some(Replacement {
+            old: Some(std::mem::replace(version, Arc::clone(last_good))),
+            new: Some(Arc::clone(last_good)),
+        })
+    });
+    swaps.collect()
 }
 
 /// Removes duplicates: each resource of a document reports the problems of the whole document.
 pub(super) fn deduplicate(mut problems: Vec<Problem>) -> Vec<Problem> {
-    let mut seen = BTreeSet::new();
-    problems.retain(|problem| seen.insert(problem.to_string()));
+    let mut seen = HashSet::new();
+    problems.retain(|problem| seen.insert(problem.clone()));
     problems
 }
 
-pub(super) fn rejected(problems: &[Problem]) -> BTreeSet<String> {
-    let rejected = problems.iter().filter(|problem| problem.severity == Severity::Rejected);
+pub(super) fn rejected<'p>(problems: impl IntoIterator<Item = &'p Problem>) -> BTreeSet<String> {
+    let rejected = problems.into_iter().filter(|problem| problem.severity == Severity::Rejected);
     rejected.map(|problem| problem.resource.clone()).collect()
 }
 

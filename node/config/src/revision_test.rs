@@ -59,7 +59,7 @@ fn served(snapshot: &Snapshot) -> String {
 }
 
 fn revise(resources: &ResourceMap) -> Revision {
-    super::revise(resources, CompileContext::EMPTY)
+    super::revise(resources, CompileContext::empty())
 }
 
 /// A file's name, and its text or read error.
@@ -72,7 +72,7 @@ fn apply_files(resources: &mut ResourceMap, files: &[File]) -> Plan {
         .map(|(name, text)| FileText { name: (*name).to_owned(), text: text.clone(), server_list: None })
         .collect();
     let files =
-        PlanInput { texts: &texts, variable: &|_| None, written_at_s: 0, context: CompileContext::EMPTY };
+        PlanInput { texts: &texts, variable: &|_| None, written_at_s: 0, context: CompileContext::empty() };
     let planned = plan(resources, &files);
     for Change { key, expects, entry } in planned.changes.clone() {
         let there = resources.get(&key).map(|stored| stored.revision);
@@ -335,7 +335,7 @@ fn changing_a_budget_unit_keeps_the_previous_version() {
     };
     let mut resources = ResourceMap::new();
     let units = |revision: &Revision| -> Vec<String> {
-        let all = revision.snapshot.quota.budgets.all().iter();
+        let all = revision.snapshot.quota.budgets.all();
         all.map(|kept| format!("{:?}", kept.budget.unit)).collect()
     };
     #[rustfmt::skip]
@@ -350,13 +350,13 @@ fn changing_a_budget_unit_keeps_the_previous_version() {
             texts: &texts,
             variable: &|_| None,
             written_at_s: 0,
-            context: CompileContext { check_budget: &known, ..CompileContext::EMPTY },
+            context: CompileContext { check_budget: &known, ..CompileContext::empty() },
         };
         for Change { key, entry, .. } in plan(&resources, &files).changes {
             resources.insert(key, Arc::new(StoredResource::parse(1, entry.unwrap())));
         }
         let revision =
-            super::revise(&resources, CompileContext { check_budget: &known, ..CompileContext::EMPTY });
+            super::revise(&resources, CompileContext { check_budget: &known, ..CompileContext::empty() });
         assert_eq!(
             (units(&revision), revision.fallbacks, revision.has_deferred_budget),
             (in_force.iter().map(ToString::to_string).collect(), kept_back, waits),
@@ -370,11 +370,12 @@ fn changing_a_budget_unit_keeps_the_previous_version() {
         );
     }
     // A budget that is recreated under the same name has no fallback version.
-    for stored in resources.values_mut() {
-        *stored = Arc::new(StoredResource::parse(2, Entry { good: None, ..stored.entry.clone() }));
+    for (key, stored) in resources.clone() {
+        resources
+            .insert(key, Arc::new(StoredResource::parse(2, Entry { good: None, ..stored.entry.clone() })));
     }
     let revision =
-        super::revise(&resources, CompileContext { check_budget: &known, ..CompileContext::EMPTY });
+        super::revise(&resources, CompileContext { check_budget: &known, ..CompileContext::empty() });
     assert_eq!((units(&revision), revision.has_deferred_budget, revision.problems.len()), (vec![], true, 1));
 }
 
@@ -394,8 +395,7 @@ fn a_budget_outlives_a_typo_in_its_kind_or_syntax() {
         for (text, limits) in [(&*typo, vec![]), (good, vec![7]), (&*typo, vec![7])] {
             apply_files(&mut resources, &[base(), ("budget.yaml", Ok(text.to_owned()))]);
             let snapshot = revise(&resources).snapshot;
-            let in_force: Vec<_> =
-                snapshot.quota.budgets.all().iter().map(|kept| kept.budget.limit).collect();
+            let in_force: Vec<_> = snapshot.quota.budgets.all().map(|kept| kept.budget.limit).collect();
             assert_eq!(
                 (in_force, resources.keys().filter(|key| key.kind == "Budget").count()),
                 (limits, 1),

@@ -3,9 +3,11 @@
 //! Each revocation is a Secret that holds the key's hash. Nodes of every version can store a Secret.
 
 use serde_json::json;
+use tollgate_cluster::state::resources::ResourceKey;
 use tollgate_crds::ResourceSource;
 
 use super::entry::{ResourceMap, Source};
+use super::resource_map::of_kind;
 
 const PREFIX: &str = "revoked-key-";
 
@@ -26,10 +28,14 @@ pub(crate) fn secret_name(hash: &str) -> String {
     format!("{PREFIX}{}", hex::encode(&digest.as_ref()[..8]))
 }
 
+/// Whether the resource may revoke a key.
+pub(crate) fn is_revocation(key: &ResourceKey) -> bool {
+    key.kind == "Secret" && key.name.starts_with(PREFIX)
+}
+
 /// The hashes of all revoked keys.
 pub fn hashes(resources: &ResourceMap) -> impl Iterator<Item = &str> {
-    let secrets = resources.iter().filter(|(key, stored)| {
-        key.kind == "Secret" && key.name.starts_with(PREFIX) && stored.entry.source == Source::Api
-    });
-    secrets.filter_map(|(_, stored)| stored.written.as_ref()?.json["stringData"]["hash"].as_str())
+    let secrets = of_kind(resources, "Secret")
+        .filter(|(key, stored)| is_revocation(key) && stored.entry.source == Source::Api);
+    secrets.filter_map(|(_, stored)| stored.written.as_ref()?.json()["stringData"]["hash"].as_str())
 }

@@ -10,7 +10,7 @@ use tollgate_cluster::raft::forward::Written;
 use tollgate_cluster::run::Changes;
 use tollgate_cluster::state::ciphertext::Ciphertext;
 use tollgate_cluster::state::history::AuditEntry;
-use tollgate_cluster::state::resources::{Edit, Expected, Manifest, Resource};
+use tollgate_cluster::state::resources::{Edit, Expected, Manifest, Resource, Resources};
 use tollgate_cluster::state::{Applied, Proposal, Refused, State};
 use tollgate_cluster::transport::CallError;
 use tollgate_crds::{CompileSettings, CompiledBudget, Problem};
@@ -18,11 +18,12 @@ use tollgate_member::Member;
 use tollgate_ratelimit::ledger::outcome::Rejected;
 
 use super::clusters::{ClusterNumber, Registry, SINCE_FORMAT, stored_key};
-use super::entry::{EntryCodec, ResourceMap, StoredResource, name_of, rejection};
+use super::entry::{DecodeError, EntryCodec, ResourceMap, StoredResource, name_of, rejection};
 use super::fail_closed::placeholder_changes;
 use super::local_objects::ScopedResources;
+use super::parallel::map_in_parallel;
 use super::plan::Change;
-use super::revision::CompileContext;
+use super::revision::{Baseline, CompileContext};
 
 /// The audit log's author name for changes from Kubernetes.
 const KUBERNETES_AUTHOR: &str = "Kubernetes";
@@ -36,6 +37,8 @@ pub struct Store {
     /// This node's own settings. The registry's platform namespaces take precedence.
     settings: CompileSettings,
     cache: Mutex<Arc<StoreView>>,
+    /// The newest revision that was compiled. All compilations on this node start from it.
+    baseline: Mutex<(u64, Baseline)>,
     caught_up: AtomicBool,
 }
 
@@ -49,9 +52,10 @@ pub struct StoreView {
     pub registry: Registry,
     /// The registry's entry, if the store has one.
     registry_entry: Option<Arc<Resource>>,
-    /// The resources of all Kubernetes clusters, by their keys in the store and by scope.
-    stored: Arc<ResourceMap>,
-    pub scoped: Arc<ScopedResources>,
+    /// The entries that this view was decoded from.
+    entries: Resources,
+    /// The resources of all Kubernetes clusters, by scope.
+    pub scoped: ScopedResources,
     /// One problem for each entry that this node cannot decode.
     pub unreadable: Vec<Problem>,
 }
@@ -75,7 +79,15 @@ impl Store {
             EntryCodec { secret: identity.secret().clone(), cluster: identity.name().cluster }
         };
         let cache = Mutex::new(Arc::new(StoreView { settings: settings.clone(), ..StoreView::default() }));
-        Self { member, codec, defaults, settings, cache, caught_up: AtomicBool::new(false) }
+        Self {
+            member,
+            codec,
+            defaults,
+            settings,
+            cache,
+            baseline: Mutex::default(),
+            caught_up: AtomicBool::new(false),
+        }
     }
 
     /// Subscribes to changes of the replicated state.
@@ -96,42 +108,63 @@ impl Store {
     /// Returns the resources in this node's replica. Only entries that changed since the last call are decoded.
     pub fn view(&self) -> Arc<StoreView> {
         let mut cache = self.cache.lock().unwrap_or_else(PoisonError::into_inner);
-        let stored = self.member.node.replica().with_state(|state| {
-            let resources = state.resources();
-            let all = || {
-                resources.all().map(|(key, resource)| (key.clone(), Arc::clone(resource))).collect::<Vec<_>>()
-            };
-            (resources.revision() != cache.revision).then(|| (resources.revision(), all()))
-        });
-        let Some((revision, all)) = stored else { return Arc::clone(&cache) };
-        let mut view = StoreView { revision, settings: self.settings.clone(), ..StoreView::default() };
-        let (mut stored, registry_key) = (ResourceMap::new(), Registry::key());
-        for (key, resource) in all {
-            if key == registry_key {
-                view.set_registry(resource);
-                continue;
-            }
-            let cached = cache.stored.get(&key).filter(|parsed| parsed.revision == resource.revision);
-            let decode = || {
-                let entry = self.codec.decode(&key, &resource.manifest);
-                entry.map(|entry| Arc::new(StoredResource::parse(resource.revision, entry)))
-            };
-            let parsed = cached.cloned().map_or_else(decode, Ok);
-            match parsed {
-                Ok(parsed) => _ = stored.insert(key, parsed),
-                Err(reason) => view.unreadable.push(rejection(name_of(&key), reason.to_string())),
-            }
+        let entries = self.member.node.replica().with_state(|state| state.resources().clone());
+        if entries.revision() == cache.revision {
+            return Arc::clone(&cache);
         }
-        let (node, scoped) = (&self.member.node, ScopedResources::new(&stored));
-        view.resources = scoped.select(&view.registry.preference(node.id(), &node.member().region));
-        *cache = Arc::new(StoreView { stored: Arc::new(stored), scoped: Arc::new(scoped), ..view });
+        let mut view =
+            StoreView { revision: entries.revision(), entries: entries.clone(), ..StoreView::clone(&cache) };
+        let registry_key = Registry::key();
+        let (registry, changes): (Vec<_>, Vec<_>) =
+            entries.changes_since(&cache.entries).partition(|(key, _)| **key == registry_key);
+        for (key, _) in registry.iter().chain(&changes).take_while(|_| !cache.unreadable.is_empty()) {
+            let name = name_of(key);
+            view.unreadable.retain(|problem| problem.resource != name);
+        }
+        if let Some((_, entry)) = registry.first() {
+            view.set_registry(entry.cloned(), &self.settings);
+        }
+        let decoded = map_in_parallel(&changes, |(key, resource)| {
+            let Resource { revision, manifest } = &**(*resource)?;
+            Some(
+                self.codec
+                    .decode(key, manifest)
+                    .map(|entry| Arc::new(StoredResource::parse(*revision, entry))),
+            )
+        });
+        for ((key, _), decoded) in changes.iter().zip(decoded) {
+            let unreadable =
+                |reason: DecodeError| view.unreadable.push(rejection(name_of(key), reason.to_string()));
+            view.scoped.set(key, decoded.and_then(|decoded| decoded.map_err(unreadable).ok()));
+        }
+        let node = &self.member.node;
+        view.resources = view.scoped.select(&view.registry.preference(node.id(), &node.member().region));
+        *cache = Arc::new(view);
         Arc::clone(&cache)
     }
 
-    /// Calls `compile` with what compiling the resources of `view` needs.
+    /// Calls `compile` with what compiling the resources of `view`, or similar ones, needs.
     pub fn with_context<T>(&self, view: &StoreView, compile: impl FnOnce(CompileContext<'_>) -> T) -> T {
-        let check_budget = &|budget: &CompiledBudget| self.check_budget(budget);
-        compile(CompileContext { check_budget, defaults: &self.defaults, settings: &view.settings })
+        let context = CompileContext {
+            check_budget: &|budget| self.check_budget(budget),
+            max_budgets: self.member.node.replica().with_state(|state| state.quota().max_budgets()),
+            defaults: &self.defaults,
+            settings: &view.settings,
+            ..CompileContext::empty()
+        };
+        let baseline = {
+            let mut newest = self.baseline.lock().unwrap_or_else(PoisonError::into_inner);
+            if newest.0 < view.revision {
+                *newest = (view.revision, newest.1.update(&view.resources, context));
+            }
+            newest.1.clone()
+        };
+        compile(CompileContext { baseline: &baseline, ..context })
+    }
+
+    /// The names of the ledger's budgets, oldest first.
+    pub(crate) fn budgets_in_ledger(&self) -> Vec<String> {
+        crate::budgets::names_in_ledger(&self.member)
     }
 
     /// Checks a budget against the ledger: see `BudgetCheck`.
@@ -307,7 +340,9 @@ impl StoreView {
         Self { resources, ..self.clone() }
     }
 
-    fn set_registry(&mut self, entry: Arc<Resource>) {
+    fn set_registry(&mut self, entry: Option<Arc<Resource>>, own: &CompileSettings) {
+        (self.registry, self.registry_entry, self.settings) = (Registry::default(), None, own.clone());
+        let Some(entry) = entry else { return };
         let (Manifest::Plain(bytes) | Manifest::Encrypted(Ciphertext(bytes))) = &entry.manifest;
         match serde_json::from_slice(bytes) {
             Ok(registry) => {

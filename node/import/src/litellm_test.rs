@@ -64,7 +64,7 @@ pub(super) fn hash(number: usize) -> String {
 impl Imported {
     pub(super) fn spec(&self, kind: &str, name: &str) -> &Value {
         let found = self.loaded.iter().find(|one| one.kind == kind && one.name.name == name);
-        found.map_or(&Value::Null, |one| &one.json["spec"])
+        found.map_or(&Value::Null, |one| &one.json()["spec"])
     }
 
     fn rule(&self, model: &str) -> Option<&std::sync::Arc<tollgate_crds::Rule>> {

@@ -15,13 +15,14 @@
 //! 6. The mirror of a standby cluster changes only that cluster's local objects.
 
 use std::cell::LazyCell;
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use tollgate_cluster::state::resources::ResourceKey;
 use tollgate_config::clusters::is_local_kind;
 use tollgate_config::entry::{Entry, MAX_ENTRY_BYTES, ResourceMap, Source, StoredResource, name_of};
 use tollgate_config::plan::{Change, changes, last_good, name_conflict, precondition};
+use tollgate_config::resource_map;
 use tollgate_config::revision::{CompileContext, Revision, layer_of, revise};
 use tollgate_crds::{Problem, ReferenceSet};
 
@@ -86,6 +87,28 @@ pub(crate) struct Mirror {
     pub(super) is_standby: bool,
     /// The local objects of other clusters that this node uses. They can make a route valid.
     pub(super) foreign: ResourceMap,
+    /// Set while only Consumers and Budgets have changed since a plan without problems.
+    since_plan: Option<SincePlan>,
+}
+
+/// What a plan must look at, if it can leave the other objects alone.
+#[derive(Debug)]
+struct SincePlan {
+    /// The inputs of the last plan.
+    resources: ResourceMap,
+    foreign: ResourceMap,
+    /// The objects that it changed, and those with events since.
+    keys: BTreeSet<ResourceKey>,
+}
+
+/// The objects that a plan considers.
+#[derive(Clone, Copy)]
+enum Scope<'a> {
+    All,
+    /// Of the dependencies (rule 4), only these.
+    Referred(&'a ReferenceSet),
+    /// Only these Consumers and Budgets.
+    Keys(&'a BTreeSet<ResourceKey>),
 }
 
 /// The changes that bring the store in line with the API server.
@@ -109,6 +132,7 @@ impl Mirror {
             referred: None,
             is_standby: false,
             foreign: ResourceMap::new(),
+            since_plan: None,
         }
     }
 
@@ -119,6 +143,13 @@ impl Mirror {
         } else {
             true
         };
+        match (&event, &mut self.since_plan) {
+            (Event::Applied(object) | Event::Deleted(object), Some(since)) if is_numerous(&object.key) => {
+                since.keys.insert(object.key.clone());
+            }
+            _ if affects_store => self.since_plan = None,
+            _ => {}
+        }
         let Some(watched) = self.kinds.get_mut(kind) else { return false };
         match event {
             Event::Init => watched.staged.clear(),
@@ -167,10 +198,8 @@ impl Mirror {
         match self.kinds.get(kind).map(|watched| watched.state) {
             Some(SyncState::Synced) => true,
             Some(SyncState::Missing(misses)) => {
-                let is_stored = |(key, stored): (&ResourceKey, &Arc<StoredResource>)| {
-                    key.kind == kind && is_mirrored(stored)
-                };
-                misses >= MISSES_UNTIL_ABSENT || !resources.iter().any(is_stored)
+                misses >= MISSES_UNTIL_ABSENT
+                    || !resource_map::of_kind(resources, kind).any(|(_, stored)| is_mirrored(stored))
             }
             Some(SyncState::Unknown | SyncState::Stalled | SyncState::Forbidden) | None => false,
         }
@@ -188,14 +217,28 @@ impl Mirror {
         }
         // References rarely change, so first plan with only the objects that the previous plan referred to. If the new
         // plan refers to other objects, plan again with all objects.
-        let previous = self.referred.take();
-        let narrow = previous.map(|previous| (self.plan_with(resources, known, Some(&previous)), previous));
-        let (plan, referred) = match narrow {
-            Some(((plan, referred), previous)) if previous.covers(&referred) => (plan, referred),
-            Some(_) | None => self.plan_with(resources, known, None),
-        };
+        let (previous, keys) = (self.referred.take(), self.changed_keys(resources));
+        let narrow = previous.as_ref().and_then(|previous| {
+            let scope = keys.as_ref().map_or(Scope::Referred(previous), Scope::Keys);
+            let (plan, referred) = self.plan_with(resources, known, scope);
+            (previous.covers(&referred) && (keys.is_none() || referred.covers(previous)))
+                .then_some((plan, referred))
+        });
+        let (plan, referred) = narrow.unwrap_or_else(|| self.plan_with(resources, known, Scope::All));
         self.referred = Some(referred);
+        self.since_plan = (plan.problems.is_empty() && !self.is_standby).then(|| SincePlan {
+            resources: resources.clone(),
+            foreign: self.foreign.clone(),
+            keys: plan.changes.iter().map(|change| change.key.clone()).collect(),
+        });
         Some(plan)
+    }
+
+    /// The objects that may differ between the mirror and the store, if these are only Consumers and Budgets.
+    fn changed_keys(&mut self, resources: &ResourceMap) -> Option<BTreeSet<ResourceKey>> {
+        let SincePlan { resources: before, foreign, mut keys } = self.since_plan.take()?;
+        keys.extend(resource_map::differences(&before, resources).map(|change| change.key.clone()));
+        (foreign == self.foreign && !self.is_standby && keys.iter().all(is_numerous)).then_some(keys)
     }
 
     /// Plans the changes that a promotion to config cluster would make. Returns `None` unless all kinds are listed.
@@ -205,7 +248,7 @@ impl Mirror {
         known: CompileContext<'_>,
     ) -> Option<Plan> {
         let was_standby = std::mem::take(&mut self.is_standby);
-        let plan = self.may_delete(resources).then(|| self.plan_with(resources, known, None).0);
+        let plan = self.may_delete(resources).then(|| self.plan_with(resources, known, Scope::All).0);
         self.is_standby = was_standby;
         plan
     }
@@ -227,25 +270,27 @@ impl Mirror {
         if self.foreign.is_empty() {
             return revise(resources, known);
         }
-        let all = self.foreign.iter().chain(resources).map(|(key, stored)| (key.clone(), Arc::clone(stored)));
-        revise(&all.collect(), known)
+        let mut all = resources.clone();
+        for (key, stored) in &self.foreign {
+            all.entry(key.clone()).or_insert_with(|| Arc::clone(stored));
+        }
+        revise(&all, known)
     }
 
-    /// Plans with the dependencies (rule 4) that `filter` includes, or with all of them if `filter` is `None`.
     fn plan_with(
         &self,
         resources: &ResourceMap,
         known: CompileContext<'_>,
-        filter: Option<&ReferenceSet>,
+        scope: Scope<'_>,
     ) -> (Plan, ReferenceSet) {
-        let desired = self.desired_objects(resources, filter);
+        let desired = self.desired_objects(resources, scope);
         // Lazy, because it is needed only if a stored object has changed.
         let bad = LazyCell::new(|| self.compile(resources, known).invalid);
         let mut plan = Plan::default();
         let mut after = resources.clone();
         let is_synced = self.may_delete(resources);
         if is_synced {
-            after.retain(|key, stored| {
+            scope.retain(&mut after, |key, stored| {
                 !is_mirrored(stored)
                     || !self.manages(&key.kind)
                     || desired.contains_key(key)
@@ -259,7 +304,7 @@ impl Mirror {
             }
         }
         let compiled = self.compile(&after, known);
-        after.retain(|key, stored| {
+        scope.retain(&mut after, |key, stored| {
             let stays = !is_dependency_kind(&key.kind) || is_referred(&compiled.references, stored);
             stays
                 || !is_mirrored(stored)
@@ -267,14 +312,14 @@ impl Mirror {
                 || (!is_synced && resources.contains_key(key))
         });
         plan.problems.retain(|problem| !compiled.problems.contains(problem));
-        let removed = resources.iter().filter(|(key, _)| !after.contains_key(key));
-        plan.changes.extend(changes(resources, &after, &compiled.invalid, is_from_kubernetes));
+        let removed = resource_map::differences(resources, &after).filter(|change| change.after.is_none());
+        plan.changes.extend(changes(resources, &after, &compiled, is_from_kubernetes));
         plan.changes.retain(|change| self.manages(&change.key.kind));
         plan.changes.sort_by_key(|change| layer_of(&change.key.kind));
         let mut deleted: Vec<Change> = removed
-            .map(|(key, stored)| Change {
-                key: key.clone(),
-                expects: precondition(Some(stored)),
+            .map(|change| Change {
+                key: change.key.clone(),
+                expects: precondition(change.before),
                 entry: None,
             })
             .collect();
@@ -291,12 +336,20 @@ impl Mirror {
         self.kinds.iter().all(is_synced)
     }
 
-    /// The objects that this controller owns. Dependencies (rule 4) are restricted to `filter`, if given.
+    /// The objects in `scope` that this controller owns.
     fn desired_objects(
         &self,
         resources: &ResourceMap,
-        filter: Option<&ReferenceSet>,
+        scope: Scope<'_>,
     ) -> BTreeMap<ResourceKey, Arc<Object>> {
+        let filter = match scope {
+            Scope::All => None,
+            Scope::Referred(referred) => Some(referred),
+            Scope::Keys(keys) => {
+                let objects = keys.iter().filter_map(|key| self.kinds.get(&*key.kind)?.objects.get(key));
+                return objects.map(|object| (object.key.clone(), Arc::clone(object))).collect();
+            }
+        };
         let ours = Ownership::compute(self, resources);
         let is_included = |object: &Object| {
             let refers = |all| object.resource.as_ref().is_some_and(|stored| is_referred(all, stored));
@@ -307,6 +360,27 @@ impl Mirror {
         let ours = all.filter(|object| is_included(object) && ours.contains(object));
         ours.map(|object| (object.key.clone(), Arc::clone(object))).collect()
     }
+}
+
+impl Scope<'_> {
+    /// Removes the resources in this scope that do not satisfy `is_kept`.
+    fn retain(
+        self,
+        resources: &mut ResourceMap,
+        is_kept: impl Fn(&ResourceKey, &Arc<StoredResource>) -> bool,
+    ) {
+        let Self::Keys(keys) = self else { return resource_map::retain(resources, is_kept) };
+        for key in keys {
+            if resources.get(key).is_some_and(|stored| !is_kept(key, stored)) {
+                resources.remove(key);
+            }
+        }
+    }
+}
+
+/// Whether each API key may have its own object of this kind.
+fn is_numerous(key: &ResourceKey) -> bool {
+    matches!(&*key.kind, "Consumer" | "Budget")
 }
 
 impl WatchedKind {

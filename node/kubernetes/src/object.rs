@@ -106,7 +106,7 @@ impl Object {
 
     /// Returns the spec, if the object could be parsed.
     pub(crate) fn spec(&self) -> Option<&Value> {
-        self.resource.as_ref()?.written.as_ref()?.json.get("spec")
+        self.resource.as_ref()?.written.as_ref()?.json().get("spec")
     }
 }
 
@@ -192,8 +192,8 @@ mod tests {
         assert_eq!((first.origin.resource_version, second.origin.resource_version), (7, 8));
         let loaded = one.written.as_ref().unwrap();
         assert_eq!(key_of(loaded), first.key);
-        assert_eq!(loaded.json["data"]["a"], "$HOME", "no variables are put in");
-        assert_eq!(loaded.json["metadata"]["annotations"], json!({"tollgate.dev/x": "y"}));
+        assert_eq!(loaded.json()["data"]["a"], "$HOME", "no variables are put in");
+        assert_eq!(loaded.json()["metadata"]["annotations"], json!({"tollgate.dev/x": "y"}));
         assert_eq!(first.status, json!({"x": 1}));
         assert!(one.problems.is_empty(), "{:?}", one.problems);
     }
@@ -207,7 +207,7 @@ mod tests {
             let resource =
                 ObjectParser { api_version, kind, at_s: 7 }.parse(value, |_| None).unwrap().resource.unwrap();
             assert!(resource.problems.is_empty(), "{:?}", resource.problems);
-            let mut json = resource.written.as_ref().unwrap().json.clone();
+            let mut json = resource.written.as_ref().unwrap().json().clone();
             let fields = json.as_object_mut().unwrap();
             for name in ["apiVersion", "kind", "metadata"] {
                 fields.remove(name);

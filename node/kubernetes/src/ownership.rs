@@ -6,6 +6,7 @@ use std::collections::BTreeSet;
 
 use serde_json::Value;
 use tollgate_config::entry::ResourceMap;
+use tollgate_config::resource_map;
 
 use super::mirror::{Mirror, is_mirrored};
 use super::object::Object;
@@ -29,7 +30,7 @@ impl Ownership {
         // While the mirror is not authoritative for a kind, the previously mirrored objects still count.
         let stored = |kind: &'static str| {
             let is_authoritative = mirror.is_authoritative(kind, resources);
-            let of_kind = resources.iter().filter(move |(key, _)| key.kind == kind);
+            let of_kind = resource_map::of_kind(resources, kind);
             of_kind.filter(move |(_, stored)| !(is_authoritative && is_mirrored(stored))).map(|(key, _)| key)
         };
         let classes_of = |controller: &str| -> BTreeSet<String> {

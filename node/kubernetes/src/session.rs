@@ -9,6 +9,7 @@ use tokio::time::{MissedTickBehavior, interval};
 use tollgate_config::clusters::is_local_kind;
 use tollgate_config::entry::ResourceMap;
 use tollgate_config::plan::Change;
+use tollgate_config::resource_map::infrastructure;
 use tollgate_config::store::{StoreView, StoreWriteError};
 use tollgate_runtime::clock;
 
@@ -186,8 +187,8 @@ impl Session<'_> {
     /// Returns the global resources and this cluster's local objects, and gives the mirror those of other clusters.
     fn own_resources(&mut self, stored: &StoreView) -> ResourceMap {
         let own = stored.scoped.of_cluster(self.appointment.cluster());
-        let foreign =
-            stored.resources.iter().filter(|(key, _)| is_local_kind(&key.kind) && !own.contains_key(key));
+        let foreign = infrastructure(&stored.resources)
+            .filter(|(key, _)| is_local_kind(&key.kind) && !own.contains_key(*key));
         self.mirror.foreign = foreign.map(|(key, stored)| (key.clone(), Arc::clone(stored))).collect();
         own
     }

@@ -134,10 +134,10 @@ pub(super) fn mismatches(mirror: &Mirror, served: &ResourceMap, config_cluster: 
 
 /// Whether two versions of an object are equal, apart from what their API servers and deployment tools add.
 pub(super) fn is_same(one: &StoredResource, other: &StoredResource) -> bool {
-    one.written
-        .as_ref()
-        .zip(other.written.as_ref())
-        .is_some_and(|(one, other)| content(&one.json).eq(content(&other.json)))
+    one.written.as_ref().zip(other.written.as_ref()).is_some_and(|(one, other)| {
+        let (one, other) = (one.to_json(), other.to_json());
+        content(&one).eq(content(&other))
+    })
 }
 
 fn content(object: &Value) -> impl Iterator<Item = (&String, &Value)> {

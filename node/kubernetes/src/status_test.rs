@@ -96,7 +96,7 @@ impl Fixture {
     /// Applies the mirror's plan to the store.
     fn store(&mut self) {
         let Plan { changes, problems, .. } =
-            self.mirror.plan(&self.resources, CompileContext::EMPTY).unwrap();
+            self.mirror.plan(&self.resources, CompileContext::empty()).unwrap();
         for change in changes {
             match change.entry {
                 Some(entry) => {
@@ -106,7 +106,7 @@ impl Fixture {
             }
         }
         self.refused = problems;
-        self.found = revise(&self.resources, CompileContext::EMPTY).problems;
+        self.found = revise(&self.resources, CompileContext::empty()).problems;
     }
 
     fn put(&mut self, object: &Value) {

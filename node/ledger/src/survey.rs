@@ -99,22 +99,38 @@ impl BucketUsage {
     }
 }
 
+/// The budgets that are configured, oldest first. They are read in chunks, because a read delays Raft.
+pub fn active_budgets(cluster: &Cluster) -> Vec<(BudgetId, Budget)> {
+    let mut all: Vec<(BudgetId, Budget)> = Vec::new();
+    loop {
+        let (last, count) = (all.last().map_or(BudgetId(0), |(id, _)| *id), all.len());
+        cluster.with_state(|state| {
+            let chunk = state.quota().active_budgets_after(last).take(CHUNK_BUCKETS as usize);
+            all.extend(chunk.map(|(id, budget)| (id, budget.clone())));
+        });
+        if all.len() == count {
+            return all;
+        }
+    }
+}
+
 /// Visits the buckets of all current windows.
 pub fn for_each(cluster: &Cluster, mut visit: impl FnMut(BucketUsage)) {
-    let (now, budgets): (Timestamp, BTreeMap<BudgetId, _>) = cluster.with_state(|state| {
-        let active = state.quota().budgets().filter(|(_, budget)| !budget.is_retired());
-        (
-            clock::stamp().max(state.quota().now()),
-            active.map(|(id, budget)| (id, Arc::new(budget.clone()))).collect(),
-        )
-    });
+    let now = cluster.with_state(|state| clock::stamp().max(state.quota().now()));
     let mut next = Some(0);
     while let Some(offset) = next {
-        let (views, next_offset) = cluster
-            .with_state(|state| state.quota().buckets_at(now, offset..offset.saturating_add(CHUNK_BUCKETS)));
-        next = next_offset;
-        for view in views.iter().filter(|view| view.window.start <= now && now < view.window.end) {
-            if let Some(budget) = budgets.get(&view.name.budget) {
+        let (views, budgets) = cluster.with_state(|state| {
+            let mut views;
+            (views, next) = state.quota().buckets_at(now, offset..offset.saturating_add(CHUNK_BUCKETS));
+            views.retain(|view| view.window.start <= now && now < view.window.end);
+            let mut budgets = BTreeMap::new();
+            for id in views.iter().map(|view| view.name.budget) {
+                budgets.entry(id).or_insert_with(|| state.quota().active_budget(id).cloned().map(Arc::new));
+            }
+            (views, budgets)
+        });
+        for view in &views {
+            if let Some(budget) = &budgets[&view.name.budget] {
                 visit(BucketUsage::from_view(budget, view));
             }
         }

@@ -59,7 +59,7 @@ impl History {
             is_lazy: is_learner && export.is_none(),
             consumers: Box::new(move || {
                 let config = config.latest();
-                (config.revision > 0).then(|| Consumers::new(config.snapshot.quota.consumers.all()))
+                (config.revision > 0).then(|| Consumers::new(&config.snapshot.quota.consumers))
             }),
         })
         .map_err(HistoryError::Archive)?;

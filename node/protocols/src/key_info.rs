@@ -3,7 +3,7 @@
 //! The caller is authenticated for each rule as a model call would be. Buckets are then found as for a call to each of
 //! the rule's models and backends, so only buckets that the caller could spend from are ever read.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 
 use http::{HeaderValue, Method, Response, header};
 use serde::Serialize;
@@ -106,13 +106,13 @@ fn add_buckets(
 ) {
     let (table, mut buffer) = (&config.snapshot.quota.budgets, String::new());
     let named = named_model(call);
-    let patterns: BTreeSet<&str> = table.all().iter().flat_map(model_patterns).map(String::as_str).collect();
+
     for rule in grant.granted() {
         let is_served = |model: &&str| serves(ingress, Lookup { call, grant }, rule, model);
         let models: Vec<&str> = if let Some(model) = named.as_deref() {
             [model].into_iter().filter(is_served).collect()
         } else {
-            let patterns = patterns.iter().copied().filter(|_| rule.any_model);
+            let patterns = table.model_patterns().filter(|_| rule.any_model);
             let known = rule.models.iter().map(String::as_str).chain(patterns).filter(is_served);
             known.chain(rule.any_model.then_some(ANY_MODEL)).collect()
         };
@@ -150,11 +150,6 @@ fn serves(ingress: Ingress<'_>, Lookup { call, grant }: Lookup<'_>, rule: &Rule,
     found.is_some_and(|found| found.index == rule.index) && grant.caller().authorize(rule, model).is_ok()
 }
 
-fn model_patterns(compiled: &CompiledBudget) -> impl Iterator<Item = &String> {
-    let matchers = compiled.budget.covers.matchers.iter();
-    matchers.filter(|matcher| matcher.dimension == Dimension::Model).flat_map(|matcher| &matcher.patterns)
-}
-
 fn describe(member: &Member, compiled: &CompiledBudget, key: &str, model: &str) -> BucketInfo {
     let budget = &compiled.budget;
     let standing = quota::standing_of_key(member, compiled, key);
@@ -174,7 +169,7 @@ fn describe(member: &Member, compiled: &CompiledBudget, key: &str, model: &str) 
     BucketInfo {
         budget: budget.name.clone(),
         r#for: Key(key.into()).describe(&budget.per),
-        models: model_patterns(compiled).cloned().collect(),
+        models: compiled.model_patterns().cloned().collect(),
         unit: budget_headers::unit_name(&budget.unit).to_owned(),
         is_enforced: budget.enforcement != Enforcement::Shadow,
         limit: number(standing.map_or(budget.limit, |standing| standing.limit)),

@@ -32,7 +32,7 @@ impl Certificates {
     /// Replaces the certificates with those of the snapshot's listeners.
     pub(crate) fn load(&self, snapshot: &Snapshot) {
         let (mut by_port, mut own) = (BTreeMap::<u16, SniResolver>::new(), SniResolver::default());
-        for listener in &snapshot.listeners {
+        for listener in snapshot.listeners.iter() {
             for key in &listener.certificates {
                 let name = listener.hostname.as_ref().map(ToString::to_string);
                 by_port.entry(listener.port).or_default().add(name.clone(), Arc::clone(key));

@@ -176,7 +176,7 @@ impl Upstreams {
             Retained { workers: self.workers, transports: HashMap::new(), breakers: HashMap::new() };
         let mut resolved = HashMap::new();
         let mut unusable = Vec::new();
-        for backend in &snapshot.backends {
+        for backend in &*snapshot.backends {
             let upstream =
                 resolve(backend, &transports, &breakers, &mut retained).and_then(|mut upstream| {
                     for (endpoint, locality) in upstream.endpoints.iter_mut().zip(&backend.localities) {

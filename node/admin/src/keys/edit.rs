@@ -121,7 +121,7 @@ impl Editor<'_> {
     fn new_consumer(&self) -> Result<ConsumerManifest, ApiError> {
         let Target { name, organization, team, user, .. } = &self.target;
         let of_team =
-            self.snapshot.quota.consumers.all().iter().filter(|one| one.team == *team && one.user.is_none());
+            self.snapshot.quota.consumers.all().filter(|one| one.team == *team && one.user.is_none());
         if !self.is_admin() && user.is_none() && of_team.count() >= MAX_CONSUMERS_PER_TEAM {
             return Err(ApiError::unprocessable(format!(
                 "a team admin can create {MAX_CONSUMERS_PER_TEAM} Consumers"
@@ -223,7 +223,7 @@ impl Editor<'_> {
             .and_then(|own| self.stored(&own))
             .and_then(|stored| stored.good.as_ref().or(stored.written.as_ref()));
         for (field, allowed) in
-            own.and_then(|own| own.json["spec"]["limitedTo"].as_object()).into_iter().flatten()
+            own.and_then(|own| own.to_json()["spec"]["limitedTo"].as_object().cloned()).into_iter().flatten()
         {
             let texts = |list: &Value| {
                 list.as_array()
@@ -233,7 +233,7 @@ impl Editor<'_> {
                     .map(str::to_owned)
                     .collect::<Vec<_>>()
             };
-            let (requested, patterns) = (&mut key["limitedTo"][field], texts(allowed));
+            let (requested, patterns) = (&mut key["limitedTo"][&field], texts(&allowed));
             if requested.is_null() || *requested == json!([]) {
                 *requested = allowed.clone();
             }

@@ -39,7 +39,7 @@ pub(crate) struct Page {
 }
 
 pub(crate) async fn config(Call { admin, .. }: Call) -> Json<SignInConfig> {
-    Json(SignInConfig { login_url: settings(&admin).ok().map(|sign_in| sign_in.url + LOGIN_PATH) })
+    Json(SignInConfig { login_url: settings(&admin).ok().map(|sign_in| sign_in.url.clone() + LOGIN_PATH) })
 }
 
 pub(crate) async fn login(Call { admin, uri, .. }: Call) -> Page {

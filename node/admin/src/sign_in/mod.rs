@@ -12,6 +12,8 @@ pub(super) mod browser;
 pub mod cli;
 mod provider;
 
+use std::sync::Arc;
+
 use openidconnect::{PkceCodeChallenge, PkceCodeVerifier};
 use serde::{Deserialize, Serialize};
 use tollgate_crds::{Person, SignIn};
@@ -46,7 +48,7 @@ enum Client {
     Cli(Option<u16>),
 }
 
-fn settings(admin: &Admin) -> Result<SignIn, ApiError> {
+fn settings(admin: &Admin) -> Result<Arc<SignIn>, ApiError> {
     let sign_in = admin.gateway.config.latest().snapshot.sign_in.clone();
     sign_in.ok_or_else(|| ApiError::not_found("sign-in is not configured: there is no valid SignIn resource"))
 }

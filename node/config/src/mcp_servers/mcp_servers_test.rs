@@ -19,7 +19,8 @@ fn convert(text: &str) -> (Vec<(String, Value)>, Vec<String>) {
     let (manifests, problems) = converter.add(read(text).unwrap().unwrap());
     let (loaded, invalid) = tollgate_crds::parse("mcp.json", &(manifests + &converter.finish()), &|_| None);
     assert_eq!(invalid, []);
-    let objects = loaded.into_iter().map(|one| (format!("{} {}", one.kind, one.name.name), one.json));
+    let objects =
+        loaded.into_iter().map(|one| (format!("{} {}", one.kind, one.name.name), one.json().clone()));
     (objects.collect(), problems.iter().map(ToString::to_string).collect())
 }
 

@@ -8,10 +8,7 @@ mod read;
 mod rewrite;
 mod write;
 
-use std::collections::HashMap;
-use std::sync::Arc;
-
-use tollgate_crds::Consumer;
+use tollgate_crds::ConsumerTable;
 use tollgate_ratelimit::ledger::rows::{Column, ColumnValues, Entry};
 
 pub(crate) use self::read::scan;
@@ -29,7 +26,7 @@ const HOUR_MS: i64 = 3_600_000;
 
 /// The current consumers by name. They supply the organization, team and user of rows recorded without them.
 #[derive(Debug, Default)]
-pub struct Consumers(HashMap<String, Arc<Consumer>>);
+pub struct Consumers(ConsumerTable);
 
 /// A row in the column layout of a volume.
 #[derive(Clone, Debug)]
@@ -42,15 +39,15 @@ pub(crate) struct FlatRow<'a> {
 
 impl Consumers {
     /// Indexes the consumers of a configuration.
-    pub fn new(all: &[Arc<Consumer>]) -> Self {
-        Self(all.iter().map(|consumer| (consumer.full_name.clone(), Arc::clone(consumer))).collect())
+    pub fn new(all: &ConsumerTable) -> Self {
+        Self(all.clone())
     }
 
     pub(crate) fn flatten<'a>(&'a self, entry: &'a Entry) -> FlatRow<'a> {
         let mut texts = entry.values();
         // Only rows recorded without the detailed columns have no route.
         if texts[Column::Route as usize].is_empty()
-            && let Some(known) = self.0.get(texts[Column::Consumer as usize])
+            && let Some(known) = self.0.by_name(texts[Column::Consumer as usize])
         {
             for (column, value) in [
                 (Column::Organization, &known.organization),

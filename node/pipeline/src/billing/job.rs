@@ -256,12 +256,10 @@ impl JobMeter<'_> {
     /// API description, `cancelResponse`), so it is charged like a broken stream: what the model writes in that time, or
     /// everything if a budget reserves in full.
     pub(crate) fn background_usage(&self, stats: &ResponseStats, time: Duration) -> JobUsage {
-        let is_reserved_in_full = |budget: &CompiledBudget| {
-            bill::reserves_in_full(budget)
-                && self.charges.parts.iter().any(|(name, _)| *name == budget.budget.name)
-        };
+        let budgets = &self.config.snapshot.quota.budgets;
+        let mut charged = self.charges.parts.iter().filter_map(|(name, _)| budgets.get(name));
         let is_unreported = stats.usage.is_none() && !stats.free;
-        if is_unreported && self.config.snapshot.quota.budgets.all().iter().any(is_reserved_in_full) {
+        if is_unreported && charged.any(|budget| bill::reserves_in_full(budget)) {
             return self.charges.everything();
         }
         let mut total = self.charges.nothing();
@@ -294,7 +292,7 @@ impl JobMeter<'_> {
         total.rows[index].1.merge(&row);
         for part in &model.parts {
             let (name, reserved) = &self.charges.parts[*part];
-            let budget = quota.budgets.all().iter().find(|budget| budget.budget.name == *name);
+            let budget = quota.budgets.get(name);
             let actual = budget.and_then(|budget| bill.actual_charge(budget, &row));
             total.actual[*part] =
                 actual.map_or(*reserved, |actual| total.actual[*part].saturating_add(actual));

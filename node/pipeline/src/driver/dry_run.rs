@@ -102,7 +102,7 @@ fn arrive<'a>(
     sample: &Sample,
 ) -> Result<(Ingress<'a>, Call), Refusal> {
     let mut arrivals = Vec::new();
-    for listener in &config.snapshot.listeners {
+    for listener in config.snapshot.listeners.iter() {
         let port = InboundPort { port: listener.port, protocol: listener.protocol, is_node_address: false };
         let ingress =
             Ingress { gateway, config, listener: config.snapshot.find_listener(port, &sample.host) };

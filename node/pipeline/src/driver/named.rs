@@ -50,7 +50,7 @@ pub(super) async fn caller(
         Named::Key(key) if looks_up_keys => check(key).map(|()| key.clone())?,
         Named::Consumer(consumer) if takes_tokens && consumers.has_subject(consumer) => keyless(consumer),
         Named::Consumer(consumer) if looks_up_keys => {
-            let own = consumers.keys().filter(|key| key.consumer.name == consumer.name);
+            let own = consumers.keys_of(consumer);
             own.map(check).reduce(Result::or).unwrap_or(Err(refusal)).map(|()| keyless(consumer))?
         }
         Named::Key(_) | Named::Consumer(_) => return Err(refusal),

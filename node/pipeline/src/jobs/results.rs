@@ -170,8 +170,7 @@ impl Job {
     /// Writes one access log line per model, which also updates the metrics.
     fn log(&self, usage: &JobUsage, account: Option<&AccountClient>) {
         let (config, peer) = (self.gateway.config.latest(), SocketAddr::from((Ipv4Addr::UNSPECIFIED, 0)));
-        let consumer =
-            config.snapshot.quota.consumers.all().iter().find(|known| known.full_name == self.task.consumer);
+        let consumer = config.snapshot.quota.consumers.by_name(&self.task.consumer);
         let used = self.task.charges.models.iter().zip(&usage.rows).filter(|(_, (_, row))| row.requests > 0);
         for (model, (_, row)) in used {
             let mut context = RequestContext::new(

@@ -94,6 +94,8 @@ thread_local! {
 #[derive(Default)]
 struct WorkerCache {
     revision: u64,
+    /// The budgets of that revision.
+    table: BudgetTable,
     /// The wallet that owns the cached allotments.
     wallet: Option<NodeWallet>,
     /// How often the node had switched wallets when this cache was created.
@@ -233,8 +235,11 @@ impl WorkerCache {
     ) -> Result<Arc<Account>, AllotmentError> {
         let (revision, quota) = (config.revision, &config.snapshot.quota);
         let changes = member.wallet.changes();
-        if revision > self.revision || changes != self.changes || self.allotments >= MAX_CACHED_BUCKETS {
-            *self = Self { revision, changes, ..Self::default() };
+        if changes != self.changes || self.allotments >= MAX_CACHED_BUCKETS {
+            *self = Self { changes, ..Self::default() };
+        }
+        if revision > self.revision {
+            self.advance(revision, &quota.budgets);
         }
         if wallet.is_some() {
             self.wallet = wallet;
@@ -267,6 +272,19 @@ impl WorkerCache {
             self.accounts.insert(request, &account);
         }
         Ok(account)
+    }
+
+    /// Keeps the buckets of unchanged budgets, because keys may be created many times a second.
+    fn advance(&mut self, revision: u64, table: &BudgetTable) {
+        let mut changed = table.changed_since(&self.table);
+        while !self.budgets.is_empty()
+            && let Some(name) = changed.next()
+        {
+            self.allotments -= self.budgets.remove(name).map_or(0, |removed| removed.allotments.len());
+        }
+        drop(changed);
+        self.accounts.clear();
+        (self.revision, self.table) = (revision, table.clone());
     }
 
     fn shares(
@@ -304,16 +322,16 @@ impl WorkerCache {
 fn share(
     Source { member, wallet }: Source<'_>,
     Cached { budgets, count }: Cached<'_>,
-    compiled: &CompiledBudget,
+    compiled: &Arc<CompiledBudget>,
     key: &str,
 ) -> Result<Share, AllotmentError> {
     let name = compiled.budget.name.as_str();
-    if !budgets.contains_key(name) {
+    if budgets.get(name).is_none_or(|cached| !Arc::ptr_eq(&cached.compiled, compiled)) {
         let id = member.node.replica().with_state(|state| state.quota().budget(name).map(|(id, _)| id));
         let id = id.ok_or_else(|| AllotmentError::NotInLedger { budget: compiled.resource.clone() })?;
-        let cached_budget =
-            CachedBudget { compiled: Arc::new(compiled.clone()), id, allotments: HashMap::new() };
-        budgets.insert(name.to_owned(), cached_budget);
+        let cached_budget = CachedBudget { compiled: Arc::clone(compiled), id, allotments: HashMap::new() };
+        *count -=
+            budgets.insert(name.to_owned(), cached_budget).map_or(0, |outdated| outdated.allotments.len());
     }
     let cached_budget = budgets.get_mut(name).expect("the budget was inserted above if missing");
     if let Some(existing) = cached_budget.allotments.get(key) {

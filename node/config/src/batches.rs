@@ -1,0 +1,79 @@
+//! Splits a change that is too large for one write. After each part, every key that is valid has all its Budgets.
+
+use tollgate_crds::Loaded;
+
+use super::revision::layer_of;
+
+/// The max size of a change that is written at once. It leaves room for the audit log in a Raft entry.
+pub const MAX_ATOMIC_BYTES: usize = 12 << 20;
+/// The size of the parts of a larger change. Each must commit within a few seconds, beside the quota commands.
+const BATCH_BYTES: usize = 2 << 20;
+/// About what a stored resource needs besides its source.
+const OVERHEAD_BYTES: usize = 128;
+
+/// The approximate stored size of a value that consists mainly of a resource's source.
+pub fn stored_bytes(value: &impl serde::Serialize) -> usize {
+    OVERHEAD_BYTES + serde_json::to_vec(value).map_or(0, |json| json.len())
+}
+
+/// Returns the positions of the items in each part. An item is a resource and its size. Deletions have no resource,
+/// and come last in their given order.
+pub fn split(items: &[(Option<&Loaded>, usize)]) -> Vec<Vec<usize>> {
+    if items.iter().map(|(_, bytes)| bytes).sum::<usize>() <= MAX_ATOMIC_BYTES {
+        return if items.is_empty() { Vec::new() } else { vec![(0..items.len()).collect()] };
+    }
+    let (positions, resources): (Vec<usize>, Vec<&Loaded>) =
+        (0..).zip(items).filter_map(|(at, (loaded, _))| Some((at, (*loaded)?))).unzip();
+    let staged = tollgate_crds::stages(&resources)
+        .into_iter()
+        .zip(resources.iter().map(|loaded| layer_of(loaded.kind)));
+    let mut order: Vec<((usize, usize), usize)> = staged.zip(positions).collect();
+    order.sort_unstable();
+    order.extend((0..).zip(items).filter(|(_, (loaded, _))| loaded.is_none()).map(|(at, _)| ((0, 0), at)));
+    let (mut parts, mut bytes): (Vec<Vec<usize>>, _) = (Vec::new(), BATCH_BYTES);
+    for together in order.chunk_by(|((one, _), _), ((other, _), _)| one == other && *one > 0) {
+        if bytes >= BATCH_BYTES {
+            parts.push(Vec::new());
+            bytes = 0;
+        }
+        bytes += together.iter().map(|(_, at)| items[*at].1).sum::<usize>();
+        parts.last_mut().expect("the first round adds a part").extend(together.iter().map(|(_, at)| at));
+    }
+    parts
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_budget_travels_with_the_first_consumer_that_it_covers() {
+        let budget = |name, covers| {
+            format!(
+                "---\nkind: Budget\nmetadata: {{name: {name}}}\nspec: {{match: {{{covers}}}, limit: 1 USD, window: {{every: day}}}}\n"
+            )
+        };
+        let consumer =
+            |name, team| format!("---\nkind: Consumer\nmetadata: {{name: {name}}}\nspec: {{team: {team}}}\n");
+        let text = [
+            budget("own", "consumer: c"),
+            budget("team", "team: 'y*'"),
+            consumer("a", "x"),
+            consumer("b", "y"),
+            consumer("c", "y"),
+            budget("all", ""),
+        ];
+        let loaded = tollgate_crds::parse("a.yaml", &text.concat(), &|_| None).0;
+        let parts = |bytes| {
+            split(
+                &[None]
+                    .into_iter()
+                    .chain(loaded.iter().map(Some))
+                    .map(|loaded| (loaded, bytes))
+                    .collect::<Vec<_>>(),
+            )
+        };
+        assert_eq!(parts(1_000), [vec![0, 1, 2, 3, 4, 5, 6]], "a small change is atomic");
+        assert_eq!(parts(BATCH_BYTES), [vec![6], vec![3], vec![4, 2], vec![5, 1], vec![0]]);
+    }
+}
