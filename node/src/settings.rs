@@ -337,6 +337,9 @@ pub(crate) struct Apply {
     /// Show what would change without changing anything.
     #[arg(long)]
     pub(crate) dry_run: bool,
+    /// Split the change into parts if it is too large to be atomic. Each key comes together with its Budgets.
+    #[arg(long, conflicts_with = "dry_run")]
+    pub(crate) in_parts: bool,
     /// Also replace resources that came from a node's files. Use this when no node has those files any more.
     #[arg(long)]
     pub(crate) take_over: bool,

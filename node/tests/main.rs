@@ -49,6 +49,7 @@ mod listeners;
 mod litellm;
 mod llama;
 mod manual;
+mod many_keys;
 mod matrix;
 mod mcp_conformance;
 mod media;

@@ -6,6 +6,7 @@ use schemars::JsonSchema;
 use serde::Serialize;
 use tollgate_cluster::wallet::clock;
 use tollgate_config::budgets::wait_until_reconciled;
+use tollgate_ledger::survey;
 use tollgate_ratelimit::budget::{BucketName, Budget, Enforcement, OnExhausted};
 use tollgate_ratelimit::ledger::BucketView;
 use tollgate_ratelimit::overrides::BucketLimit;
@@ -13,8 +14,9 @@ use tollgate_ratelimit::time::Timestamp;
 use tollgate_ratelimit::unit::Unit;
 use tollgate_ratelimit::window::Window;
 
+use super::listing::Listing;
 use super::missing_regions::{self, MissingRegion};
-use super::reply::Json;
+use super::reply::{Json, JsonResult};
 use super::route::Call;
 use super::schemas;
 use super::selection::Selection;
@@ -29,6 +31,8 @@ const BUCKETS_PER_READ: u32 = 2_000;
 #[derive(Serialize, JsonSchema)]
 pub(super) struct BudgetList {
     budgets: Vec<BudgetStatus>,
+    /// The number of budgets on all pages.
+    total: usize,
     /// The regions whose recent usage is not included. Omitted if there are none.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     missing_regions: Vec<MissingRegion>,
@@ -101,16 +105,13 @@ struct SizedBudget<'a> {
 }
 
 /// Handles `/v1/budgets`.
-pub(super) async fn list(Call { admin, principal, .. }: Call) -> Json<BudgetList> {
+pub(super) async fn list(Call { admin, principal, uri, .. }: Call) -> JsonResult<BudgetList> {
+    let listing = Listing::parse(uri.query(), usize::MAX)?;
     wait_until_reconciled(&admin.gateway.config, &admin.gateway.member).await;
     let replica = admin.gateway.member.node.replica();
-    // The ledger retains deleted budgets. Do not list them.
-    let (now, budgets) = replica.with_state(|state| {
-        let ledger = state.quota();
-        let active = ledger.budgets().filter(|(_, budget)| !budget.is_retired());
-        let active: Vec<_> = active.map(|(id, budget)| (id, budget.clone())).collect();
-        (clock::stamp().max(ledger.now()), active)
-    });
+    let mut budgets = survey::active_budgets(&admin.gateway.history.cluster);
+    budgets.retain(|(_, budget)| listing.matches_search(|| budget.name.clone()));
+    let now = replica.with_state(|state| clock::stamp().max(state.quota().now()));
     let mut buckets: BTreeMap<_, Vec<BucketView>> = BTreeMap::new();
     let mut next = Some(0_u32);
     while let Some(index) = next {
@@ -121,7 +122,8 @@ pub(super) async fn list(Call { admin, principal, .. }: Call) -> Json<BudgetList
         }
         next = next_index;
     }
-    let selection = principal.scope().map(|_| Selection::new(&admin, &principal, Vec::new()));
+    let is_filtered = principal.scope().is_some() || !listing.filters.is_empty();
+    let selection = is_filtered.then(|| Selection::new(&admin, &principal, listing.filters.clone()));
     let all = budgets.iter().filter_map(|(id, budget)| {
         let mut buckets = buckets.remove(id).unwrap_or_default();
         let mut capacity = BucketLimit::of(budget).capacity;
@@ -135,13 +137,15 @@ pub(super) async fn list(Call { admin, principal, .. }: Call) -> Json<BudgetList
                 })?;
             }
         }
-        let reserved = replica.with_state(|state| state.quota().reserved(*id).cloned().unwrap_or_default());
-        Some(budget_status(SizedBudget { budget, capacity }, &buckets, reserved, now))
+        Some((*id, SizedBudget { budget, capacity }, buckets))
     });
-    Json(BudgetList {
-        budgets: all.collect(),
-        missing_regions: missing_regions::in_replica(&admin.gateway.member),
-    })
+    let all: Vec<_> = all.collect();
+    let page = listing.page(&all).map(|(id, budget, buckets)| {
+        let reserved = replica.with_state(|state| state.quota().reserved(*id).cloned().unwrap_or_default());
+        budget_status(*budget, buckets, reserved, now)
+    });
+    let missing_regions = missing_regions::in_replica(&admin.gateway.member);
+    Ok(Json(BudgetList { budgets: page.collect(), total: all.len(), missing_regions }))
 }
 
 /// Summarizes a budget. `remaining` and `left_for` describe the bucket with the lowest balance. Without buckets,

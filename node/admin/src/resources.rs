@@ -1,5 +1,6 @@
 //! Lists resources with their problems, and applies changes atomically.
 
+use std::collections::HashMap;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -11,12 +12,14 @@ use tokio::time::{Instant, sleep};
 use tollgate_cluster::state::resources::ResourceKey;
 use tollgate_config::edit::{ApplyRequest, EditScope, Edits, apply, delete};
 use tollgate_config::entry::{ResourceMap, StoredResource, key_of, name_of};
+use tollgate_config::resource_map::of_kind;
 use tollgate_config::store::StoreWriteError;
 use tollgate_config::{ActiveConfig, created_keys};
-use tollgate_crds::{Problem, ResourceSource, Role, Severity, Snapshot};
+use tollgate_crds::{Kind, Problem, ResourceSource, Role, Severity, Snapshot};
 use tollgate_runtime::clock;
 
 use super::Admin;
+use super::listing::Listing;
 use super::params::{only, pairs};
 use super::principal::{Credential, Principal};
 use super::reply::{ApiError, ConfigProblem, Content, JSON, Json, JsonResult, Location};
@@ -35,8 +38,15 @@ const MAX_ATTEMPTS: usize = 5;
 /// The interval between checks that a change is active on this node.
 const POLL_INTERVAL: Duration = Duration::from_millis(5);
 
-pub(super) const LIST_PARAMETERS: [Parameter; 1] =
-    [Parameter::new("kind", Values::Text, "Only resources of this kind.")];
+pub(super) const LIST_PARAMETERS: [Parameter; 3] = [
+    Parameter::new("kind", Values::Text, "Only resources of this kind."),
+    Parameter::new(
+        "limit",
+        Values::PositiveInteger,
+        "The size of a page. By default, all resources are on one page.",
+    ),
+    Parameter::new("page", Values::PositiveInteger, "The page to return. The first is 1."),
+];
 pub(super) const CHANGE_PARAMETERS: [Parameter; 3] = [
     Parameter::new("dry-run", Values::Boolean, "Validate the change without storing it."),
     Parameter::new("take-over", Values::Boolean, "Also change resources that come from configuration files."),
@@ -47,6 +57,8 @@ pub(super) const CHANGE_PARAMETERS: [Parameter; 3] = [
 pub(super) struct ResourceList {
     revision: u64,
     resources: Vec<ResourceStatus>,
+    /// The number of resources on all pages.
+    total: usize,
 }
 
 #[derive(Serialize, JsonSchema)]
@@ -296,28 +308,53 @@ fn rejected(problems: &[Problem]) -> ApiError {
 }
 
 pub(super) async fn list(Call { admin, principal, uri, .. }: Call) -> JsonResult<ResourceList> {
-    let kind = only(uri.query(), "kind", |_, kind| Ok(kind.to_owned())).map_err(ApiError::bad_request)?;
-    let active = admin.gateway.config.latest();
-    let is_match = |key: &ResourceKey| kind.as_ref().is_none_or(|kind| is_kind(kind, &key.kind));
-    let all = active.view.resources.iter().filter(|(key, _)| is_match(key));
-    let resources = all.map(|(key, stored)| resource_status(&active, &principal, key, stored)).collect();
-    Ok(Json(ResourceList { revision: active.view.revision, resources }))
+    let listing = Listing::parse(uri.query(), usize::MAX)?;
+    let others = uri
+        .query()
+        .unwrap_or_default()
+        .split('&')
+        .filter(|pair| !pair.starts_with("limit=") && !pair.starts_with("page="));
+    let kind = only(Some(&others.collect::<Vec<_>>().join("&")), "kind", |_, kind| Ok(kind.to_owned()));
+    let (kind, active) = (kind.map_err(ApiError::bad_request)?, admin.gateway.config.latest());
+    let resources = &active.view.resources;
+    let all: Vec<_> = match kind {
+        Some(kind) => known_kinds(&kind).flat_map(|known| of_kind(resources, known.kind)).collect(),
+        None => resources.iter().collect(),
+    };
+    let mut problems: HashMap<&str, Vec<&Problem>> = HashMap::new();
+    for problem in &active.problems {
+        problems.entry(&problem.resource).or_default().push(problem);
+    }
+    let page = listing.page(&all).map(|(key, stored)| {
+        resource_status(problems.remove(&*name_of(key)).unwrap_or_default(), &principal, key, stored)
+    });
+    Ok(Json(ResourceList { revision: active.view.revision, resources: page.collect(), total: all.len() }))
+}
+
+fn known_kinds(requested: &str) -> impl Iterator<Item = &'static Kind> {
+    tollgate_crds::kinds().iter().filter(move |known| is_kind(requested, known.kind))
 }
 
 pub(super) async fn get(Call { admin, principal, path, .. }: Call) -> JsonResult<ResourceStatus> {
     let active = admin.gateway.config.latest();
     let (key, stored) = find(&active, &path)?;
-    Ok(Json(resource_status(&active, &principal, &key, &stored)))
+    let name = name_of(&key);
+    let problems = active.problems.iter().filter(|one| one.resource == name).collect();
+    Ok(Json(resource_status(problems, &principal, &key, &stored)))
 }
 
 /// Finds a resource by `kind/namespace/name`, or by `kind/name` if it has no namespace.
 fn find(active: &ActiveConfig, segments: &[String]) -> Result<(ResourceKey, Arc<StoredResource>), ApiError> {
     let (kind, name) = (&segments[0], &segments[segments.len() - 1]);
     let namespace = if let [_, namespace, _] = segments { namespace } else { "" };
-    let is_match =
-        |key: &ResourceKey| is_kind(kind, &key.kind) && key.namespace == namespace && key.name == *name;
-    let found = active.view.resources.iter().find(|(key, _)| is_match(key));
-    let found = found.map(|(key, stored)| (key.clone(), Arc::clone(stored)));
+    let found = known_kinds(kind).find_map(|known| {
+        let key = ResourceKey {
+            namespace: namespace.to_owned(),
+            name: name.clone(),
+            ..ResourceKey::first_of(known.group, known.kind)
+        };
+        active.view.resources.get(&key).cloned().map(|stored| (key, stored))
+    });
     found.ok_or_else(|| {
         ApiError::not_found(if namespace.is_empty() {
             format!("there is no {kind} {name} without a namespace; use {kind}/NAMESPACE/{name}")
@@ -336,13 +373,11 @@ pub fn is_kind(requested: &str, kind: &str) -> bool {
 
 /// Returns a resource's status, without secrets.
 fn resource_status(
-    active: &ActiveConfig,
+    problems: Vec<&Problem>,
     principal: &Principal,
     key: &ResourceKey,
     stored: &StoredResource,
 ) -> ResourceStatus {
-    let name = name_of(key);
-    let problems: Vec<&Problem> = active.problems.iter().filter(|one| one.resource == name).collect();
     let is_rejected = problems.iter().any(|one| one.severity == Severity::Rejected);
     let status = match (is_rejected, stored.entry.good.is_some()) {
         (false, _) => "good",

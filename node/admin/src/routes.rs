@@ -72,7 +72,8 @@ fn usage() -> Vec<Route> {
             .query(refusals::PARAMETERS),
         Route::new(Method::POST, "/v1/explain", Readers, explain::explain, "Show the route and budgets of a model request without sending it.")
             .body([Content::of::<explain::ExplainRequest>(JSON)]),
-        Route::new(Method::GET, "/v1/budgets", AllRoles, budgets::list, "List the budgets and their balances."),
+        Route::new(Method::GET, "/v1/budgets", AllRoles, budgets::list, "List the budgets and their balances.")
+            .query(listing::parameters()),
         Route::new(Method::GET, "/v1/budgets/forecast", AllRoles, forecast::list, "Forecast when buckets run out, most used first.")
             .query(forecast::parameters()),
         Route::new(Method::POST, adjustments::GIVE_PATH, Managers, adjustments::adjust, "Add an amount to a budget for the current window.")

@@ -1,5 +1,7 @@
 //! Tests which store changes the mirror proposes for sequences of API server events and leadership terms.
 
+use rand::rngs::StdRng;
+use rand::{RngExt as _, SeedableRng as _};
 use serde_json::{Value, json};
 
 use super::*;
@@ -78,7 +80,7 @@ impl Fixture {
     /// Applies the proposed changes and returns a summary: `+` created, `~` updated, `-` deleted, `!` has a fallback
     /// version, `^` rolled back, `?` problem, `…` no plan yet.
     fn settle(&mut self) -> String {
-        let Some(plan) = self.mirror.plan(&self.resources, CompileContext::EMPTY) else {
+        let Some(plan) = self.mirror.plan(&self.resources, CompileContext::empty()) else {
             return "…".to_owned();
         };
         let mut summary: Vec<String> = plan.rolled_back.iter().map(|key| format!("^{}", key.name)).collect();
@@ -333,4 +335,47 @@ fn proposals_are_bounded() {
     let few: Vec<Change> = (0..6).map(|_| large.clone()).collect();
     assert_eq!(batches(&few).iter().map(|batch| batch.len()).collect::<Vec<_>>(), [4, 2]);
     assert!(batches(&[]).is_empty());
+}
+
+/// One random event of a Consumer or Budget, some of which are invalid or depend on each other.
+fn random_step(rng: &mut StdRng, version: u32) -> Step {
+    let (name, other) = (rng.random_range(0..5), rng.random_range(0..5));
+    let (kind, spec) = match rng.random_range(0..8) {
+        0 => ("Consumer", json!({"apiKeys": 7})),
+        1..4 => ("Consumer", json!({"apiKeys": [{"name": "k", "hash": format!("sha256:{other:064}")}]})),
+        4 => ("Budget", json!({"unit": "requests", "limit": "many"})),
+        _ => (
+            "Budget",
+            json!({"match": {"consumer": format!("n{other}")}, "unit": "requests", "limit": version, "window": {"every": "day"}}),
+        ),
+    };
+    let at = format!("{}.{version}", rng.random_range(0..9) / 8);
+    let object = object(("tollgate.dev/v1alpha1", kind), (&format!("n{name}"), &at), &json!({"spec": spec}));
+    if rng.random_ratio(1, 4) { Gone(object) } else { Put(object) }
+}
+
+#[test]
+fn a_plan_of_the_changed_keys_equals_a_plan_of_all_objects() {
+    let mut narrow_plans = 0;
+    for seed in 0..50 {
+        let mut fixtures = [(); 2].map(|()| {
+            let kinds = ["Consumer", "Budget"];
+            let mirror = Mirror::new(CONTROLLER, kinds.into_iter());
+            let mut fixture = Fixture { mirror, resources: ResourceMap::new(), revision: 1 };
+            for kind in kinds {
+                fixture.step(List(kind, Vec::new()));
+            }
+            (fixture, StdRng::seed_from_u64(seed))
+        });
+        for version in 1..40 {
+            for (fixture, rng) in &mut fixtures {
+                fixture.step(random_step(rng, version));
+            }
+            let [(narrow, _), (full, _)] = &mut fixtures;
+            narrow_plans += usize::from(narrow.mirror.since_plan.is_some());
+            full.mirror.since_plan = None;
+            assert_eq!(narrow.settle(), full.settle(), "seed {seed}, step {version}");
+        }
+    }
+    assert!(narrow_plans > 100, "{narrow_plans}");
 }

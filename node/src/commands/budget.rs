@@ -18,7 +18,7 @@ use crate::settings::{AdjustmentArgs, AdminArgs, BudgetCommand};
 pub(crate) fn run(command: &BudgetCommand) -> ExitCode {
     match command {
         BudgetCommand::List(query_args) => print_result(
-            fetch_budgets(&query_args.target).and_then(|text| render(query_args, text, format_budgets)),
+            fetch_budgets(&query_args.target, "").and_then(|text| render(query_args, text, format_budgets)),
         ),
         BudgetCommand::Forecast { search, limit, query_args } => {
             let path =
@@ -30,7 +30,7 @@ pub(crate) fn run(command: &BudgetCommand) -> ExitCode {
             })
         }
         BudgetCommand::Show { name, query_args } => {
-            let response = fetch_budgets(&query_args.target);
+            let response = fetch_budgets(&query_args.target, &format!("?search={}", escape_query(name)));
             let format = |budget: Value| {
                 if query_args.json { format!("{budget:#}\n") } else { format_budget(&budget) }
             };
@@ -45,8 +45,8 @@ pub(crate) fn run(command: &BudgetCommand) -> ExitCode {
 }
 
 /// Fetches all budgets, and warns if a region's usage is missing from them.
-fn fetch_budgets(target: &AdminArgs) -> Result<String, String> {
-    let text = call_admin(target, Method::GET, "/v1/budgets")?;
+fn fetch_budgets(target: &AdminArgs, query: &str) -> Result<String, String> {
+    let text = call_admin(target, Method::GET, &format!("/v1/budgets{query}"))?;
     print_warnings(&parse_response(&text).unwrap_or_default()["missing_regions"]);
     Ok(text)
 }

@@ -1,5 +1,6 @@
 //! `tollgate apply`, `get` and `delete`: manage resources through a node's admin API.
 
+use std::io::IsTerminal as _;
 use std::path::PathBuf;
 use std::process::ExitCode;
 
@@ -7,7 +8,7 @@ use http::Method;
 use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, utf8_percent_encode};
 use serde_json::Value;
 use tollgate_admin::resources::{PATH, WRITTEN_MEDIA_TYPE, is_kind};
-use tollgate_config as config;
+use tollgate_config::{self as config, batches};
 use tollgate_crds::{Loaded, ResourceSource, Severity, kinds};
 
 use super::admin_client::{RequestBody, call_admin, call_admin_with_body};
@@ -15,9 +16,37 @@ use super::fail;
 use super::inspect::{format_value, items, parse_response, print, print_result, table};
 use crate::settings::{AdminArgs, Apply, Delete, Get, Output};
 
+const PAGE_RESOURCES: usize = 20_000;
+
 pub(crate) fn apply(settings: &Apply) -> ExitCode {
     let query = query(&[("dry-run", settings.dry_run), ("take-over", settings.take_over)]);
-    print_changes(send(&settings.target, Method::PUT, &query, &settings.files))
+    let loaded = match read(&settings.files) {
+        Ok(loaded) => loaded,
+        Err(message) => return fail(&message),
+    };
+    let sizes: Vec<_> = loaded.iter().map(|one| (Some(one), batches::stored_bytes(one.source()))).collect();
+    let parts = batches::split(&sizes);
+    if parts.len() > 1 && !settings.in_parts {
+        let (count, max_mib) = (loaded.len(), batches::MAX_ATOMIC_BYTES >> 20);
+        return fail(&format!(
+            "nothing was changed: these {count} resources exceed the {max_mib} MiB of one atomic change; pass --in-parts"
+        ));
+    }
+    for (number, part) in (1..).zip(&parts) {
+        if parts.len() > 1 {
+            eprintln!("part {number} of {}", parts.len());
+        }
+        let printed =
+            print_changes(send(&settings.target, Method::PUT, &query, part.iter().map(|at| &loaded[*at])));
+        if printed != ExitCode::SUCCESS {
+            return if number > 1 {
+                fail("the earlier parts are applied; run the command again to continue")
+            } else {
+                printed
+            };
+        }
+    }
+    ExitCode::SUCCESS
 }
 
 /// Builds a query string from only the flags that are set, because older nodes do not know all of them.
@@ -30,7 +59,10 @@ fn query(flags: &[(&str, bool)]) -> String {
 pub(crate) fn delete(settings: &Delete) -> ExitCode {
     let query = query(&[("take-over", settings.take_over)]);
     if !settings.files.is_empty() {
-        return print_changes(send(&settings.target, Method::DELETE, &query, &settings.files));
+        let loaded = read(&settings.files);
+        return print_changes(
+            loaded.and_then(|loaded| send(&settings.target, Method::DELETE, &query, loaded.iter())),
+        );
     }
     let (Some(kind), Some(name)) = (&settings.kind, &settings.name) else {
         return fail("expected KIND NAME, or files after -f");
@@ -48,16 +80,15 @@ pub(crate) fn get(settings: &Get) -> ExitCode {
         let names: Vec<&str> = kinds().iter().map(|one| one.kind).collect();
         return fail(&format!("unknown kind `{kind}`; expected one of {}", names.join(", ")));
     }
-    let path = match (kind, name) {
-        (Some(kind), Some(name)) => path(target, kind, name),
-        (Some(kind), None) => format!("{PATH}?kind={}", escape_segment(kind)),
-        (None, _) => PATH.to_owned(),
+    let all = match (kind, name) {
+        (Some(kind), Some(name)) => fetch(target, &path(target, kind, name)).map(|one| vec![one]),
+        (Some(kind), None) => fetch_list(target, &format!("{PATH}?kind={}&", escape_segment(kind))),
+        (None, _) => fetch_list(target, &format!("{PATH}?")),
     };
-    let response = match call_admin(target, Method::GET, &path).and_then(|text| parse_response(&text)) {
-        Ok(response) => response,
+    let all = match all {
+        Ok(all) => all,
         Err(message) => return fail(&message),
     };
-    let all = response["resources"].as_array().cloned().unwrap_or_else(|| vec![response]);
     match output {
         Some(Output::Json) if name.is_some() => print(&format!("{:#}\n", all[0]["object"])),
         Some(Output::Json) => {
@@ -90,6 +121,32 @@ pub(crate) fn get(settings: &Get) -> ExitCode {
     }
 }
 
+fn fetch(target: &AdminArgs, path: &str) -> Result<Value, String> {
+    call_admin(target, Method::GET, path).and_then(|text| parse_response(&text))
+}
+
+/// Fetches all pages of a list, and shows the progress on a terminal. `path` ends where a parameter can start.
+fn fetch_list(target: &AdminArgs, path: &str) -> Result<Vec<Value>, String> {
+    let mut all: Vec<Value> = Vec::new();
+    for page in 1_usize.. {
+        let mut response = match fetch(target, &format!("{path}limit={PAGE_RESOURCES}&page={page}")) {
+            // Older nodes refuse these parameters.
+            Err(_) if page == 1 => fetch(target, path.trim_end_matches(['?', '&'])),
+            response => response,
+        }?;
+        all.append(response["resources"].as_array_mut().unwrap_or(&mut Vec::new()));
+        let total = response["total"].as_u64().unwrap_or(0);
+        if (page * PAGE_RESOURCES) as u64 >= total {
+            break;
+        } else if std::io::stderr().is_terminal() {
+            eprintln!("{} of {total} resources", all.len());
+        }
+    }
+    // A resource that is created meanwhile moves another one to the next page.
+    all.dedup_by(|one, other| ["kind", "namespace", "name"].iter().all(|field| one[field] == other[field]));
+    Ok(all)
+}
+
 /// Loads resources from files and substitutes environment variables. Reports problems before any request is sent.
 fn read(files: &[PathBuf]) -> Result<Vec<Loaded>, String> {
     let (mut loaded, mut rejected) = (Vec::new(), Vec::new());
@@ -115,10 +172,13 @@ fn read(files: &[PathBuf]) -> Result<Vec<Loaded>, String> {
     Ok(loaded)
 }
 
-/// Sends the resources that `files` define.
-fn send(target: &AdminArgs, method: Method, query: &str, files: &[PathBuf]) -> Result<String, String> {
-    let loaded = read(files)?;
-    let written: Vec<&ResourceSource> = loaded.iter().map(Loaded::source).collect();
+fn send<'a>(
+    target: &AdminArgs,
+    method: Method,
+    query: &str,
+    resources: impl Iterator<Item = &'a Loaded>,
+) -> Result<String, String> {
+    let written: Vec<&ResourceSource> = resources.map(Loaded::source).collect();
     let body = serde_json::to_vec(&written).map_err(|error| error.to_string())?;
     let body = RequestBody { content_type: WRITTEN_MEDIA_TYPE, body: body.into() };
     call_admin_with_body(target, method, &format!("{PATH}{query}"), Some(body))
