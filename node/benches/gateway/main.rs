@@ -25,6 +25,8 @@
 //! - cluster: three local nodes with the ledger, without and with API keys and four budgets that match every request
 //!   (organization, team, user, model; 10,000 users). Reports requests per second, CPU and Raft log entries per
 //!   request, and admission latency, also at a third of the load.
+//! - keys: three nodes with 10, 10,000 and 100,000 keys that have a budget each. Reports memory, the time and CPU of
+//!   creating and revoking a key, request latency beside fifty creations a second, and the time of a restart.
 //!
 //! Finally, the results are compared with the goals. A missed goal is only reported and never fails the run.
 
@@ -162,6 +164,11 @@ async fn measure(options: &Options) -> Result<(), String> {
         cluster::compare(options, &launcher)
             .await
             .unwrap_or_else(|reason| targets::warn_skipped("cluster", &reason));
+    }
+    if options.parts.contains(&Part::Keys) {
+        cluster::keys::compare(options, &launcher)
+            .await
+            .unwrap_or_else(|reason| targets::warn_skipped("keys", &reason));
     }
     goals::print(&results);
     println!("\nload average {} at the end", measure::load_average());

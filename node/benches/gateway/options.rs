@@ -70,6 +70,8 @@ pub(crate) enum Part {
     Agents,
     /// A three-node cluster, with and without API keys and budgets
     Cluster,
+    /// Changes of keys on three nodes with 10, 10,000 and 100,000 keys
+    Keys,
 }
 
 /// The resolved options.

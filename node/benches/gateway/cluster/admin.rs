@@ -1,4 +1,4 @@
-//! Reads metrics from the nodes' admin API.
+//! Calls the nodes' admin API, and reads their metrics.
 
 use std::net::SocketAddr;
 
@@ -69,6 +69,15 @@ pub(crate) async fn metric(admin: SocketAddr, name: &str) -> Result<f64, String>
 pub(crate) async fn get(address: SocketAddr, path: &str) -> Result<String, String> {
     let mut connection = Connection::connect(address).await?;
     connection.send(format!("GET {path} HTTP/1.1\r\nhost: {address}\r\n\r\n").as_bytes()).await?;
+    read_all(&mut connection).await
+}
+
+/// Sends JSON in a POST request and returns the response body.
+pub(crate) async fn post(address: SocketAddr, path: &str, json: &str) -> Result<String, String> {
+    let mut connection = Connection::connect(address).await?;
+    let headers =
+        format!("host: {address}\r\ncontent-type: application/json\r\ncontent-length: {}", json.len());
+    connection.send(format!("POST {path} HTTP/1.1\r\n{headers}\r\n\r\n{json}").as_bytes()).await?;
     read_all(&mut connection).await
 }
 

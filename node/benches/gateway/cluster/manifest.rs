@@ -57,7 +57,7 @@ fn budget(name: &str, selector: &str, limit: &str, window: &str) -> String {
     )
 }
 
-fn key(user: usize) -> String {
+pub(crate) fn key(user: usize) -> String {
     format!("sk-bench-{user}")
 }
 

@@ -1,6 +1,7 @@
 //! Measures the overhead of budgets on a local three-node cluster.
 
 mod admin;
+pub(crate) mod keys;
 mod manifest;
 mod nodes;
 

@@ -1,7 +1,7 @@
 //! Starts a three-node cluster with the commands that an operator would use.
 
 use std::net::SocketAddr;
-use std::path::Path;
+use std::path::{Path, PathBuf};
 use std::process::Command;
 use std::time::{Duration, Instant};
 
@@ -31,6 +31,8 @@ pub(crate) struct Nodes {
     pub(crate) clients: Vec<SocketAddr>,
     pub(crate) admins: Vec<SocketAddr>,
     processes: Vec<Process>,
+    /// The command of the last node, and the directory of its log.
+    last: Option<(Command, PathBuf)>,
 }
 
 impl Nodes {
@@ -41,7 +43,7 @@ impl Nodes {
         std::fs::create_dir_all(&folder)
             .and_then(|()| std::fs::write(&file, manifest))
             .map_err(|error| format!("{}: {error}", file.display()))?;
-        let mut nodes = Self { clients: Vec::new(), admins: Vec::new(), processes: Vec::new() };
+        let mut nodes = Self { clients: Vec::new(), admins: Vec::new(), processes: Vec::new(), last: None };
         let first = free_address()?;
         for number in 0..3 {
             let mut command = Command::new(binary);
@@ -59,6 +61,7 @@ impl Nodes {
             }
             let name = format!("{name}-{number}");
             nodes.add(&name, &mut command, (clients, admin), (launcher.workers, &folder)).await?;
+            nodes.last = Some((command, folder.clone()));
             wait_for_token(&folder.join("data-0/join-token")).await?;
         }
         nodes.wait_until_ready().await?;
@@ -103,6 +106,21 @@ impl Nodes {
             }
             sleep(Duration::from_millis(100)).await;
         }
+    }
+
+    /// Stops the last node, starts it again, and waits until it is ready.
+    pub(crate) async fn restart_last(&mut self) -> Result<(), String> {
+        let (command, folder) = self.last.as_mut().ok_or("there is no node")?;
+        self.processes.pop();
+        self.processes.push(Process::start("restarted", command, folder)?);
+        let start = Instant::now();
+        while let Err(reason) = admin::get(self.admins[self.admins.len() - 1], "/readyz").await {
+            if start.elapsed() > READY_TIMEOUT {
+                return Err(format!("the node is not ready after {READY_TIMEOUT:?}: {reason}"));
+            }
+            sleep(Duration::from_millis(20)).await;
+        }
+        Ok(())
     }
 
     pub(crate) fn pids(&self) -> Vec<u32> {
