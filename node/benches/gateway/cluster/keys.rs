@@ -163,15 +163,14 @@ async fn create_steadily(address: SocketAddr, window: Duration) -> Result<f64, S
     Ok(to_f64(created.len()) / start.elapsed().as_secs_f64())
 }
 
-/// Waits until every node responds to the key with this status.
+/// Waits until every node responds to a model request with this status.
 async fn wait_for_status(addresses: &[SocketAddr], key: &str, status: u16) -> Result<(), String> {
     let start = Instant::now();
     for address in addresses {
-        let request =
-            format!("GET /v1/models HTTP/1.1\r\nhost: {address}\r\nauthorization: Bearer {key}\r\n\r\n");
+        let request = manifest::request_with_key(*address, key);
         loop {
             let mut connection = Connection::connect(*address).await?;
-            connection.send(request.as_bytes()).await?;
+            connection.send(&request).await?;
             if connection.read_head().await?.is_some_and(|head| head.status == status) {
                 break;
             } else if start.elapsed() > TIMEOUT {

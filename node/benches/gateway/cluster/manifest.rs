@@ -63,8 +63,12 @@ pub(crate) fn key(user: usize) -> String {
 
 /// A 1 KB request with the user's API key.
 pub(crate) fn request(address: SocketAddr, user: usize) -> Vec<u8> {
+    request_with_key(address, &key(user))
+}
+
+pub(crate) fn request_with_key(address: SocketAddr, key: &str) -> Vec<u8> {
     let text = String::from_utf8(chat::request(address, Model::Small, 1)).expect("the request is UTF-8");
-    text.replacen(chat::CLIENT_KEY, &key(user), 1).into_bytes()
+    text.replacen(chat::CLIENT_KEY, key, 1).into_bytes()
 }
 
 /// A sequence of users that follows Zipf's law: the n-th user appears 1/n times as often as the first.
