@@ -74,9 +74,17 @@ impl World {
     }
 
     pub(super) fn flushed(&mut self, process: ProcessId) {
-        if self.is_alive(process) {
-            self.send_batch(process.0);
+        if !self.is_alive(process) {
+            return;
         }
+        let host = &mut self.nodes[process.0];
+        let now = host.clock(self.now_ms);
+        if host.send_count == 0
+            && let Some(amended) = host.serving().and_then(|serving| serving.wallet.amend(now))
+        {
+            host.in_flight = Some(amended);
+        }
+        self.send_batch(process.0);
     }
 
     /// Sends the batch that awaits a response, unless it is still being flushed.

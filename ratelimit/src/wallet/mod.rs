@@ -218,6 +218,12 @@ impl Wallet {
         lock(&self.reporter).poll(now)
     }
 
+    /// Adds the requests for first leases that have arisen since `poll`, so that they need not wait for another flush
+    /// of the journal. Returns the batch if it has grown. Call it only before the batch is first sent.
+    pub fn amend(&self, now: NodeTime) -> Option<Batch> {
+        lock(&self.reporter).amend(now)
+    }
+
     /// Applies the ledger's response. A duplicate, or a response for another session, is ignored.
     pub fn handle(&self, response: &BatchResponse, now: NodeTime) -> Vec<WaitResult> {
         lock(&self.reporter).handle(response, now)

@@ -2,7 +2,8 @@
 
 use super::pair_test::{Pair, budget, row};
 use super::*;
-use crate::budget::Enforcement;
+use crate::budget::{Budget, BudgetId, Enforcement, Key};
+use crate::selector::Dimension;
 use crate::window::Window;
 
 #[test]
@@ -102,4 +103,28 @@ fn waiter_is_registered_before_any_response() {
     pair.wallets[0].cancel(registered.expect("it waits"));
     assert_eq!(pair.wallets[0].stats().waiting, 0);
     assert!(pair.wallets[0].tick(pair.now().plus(1_000)).is_empty(), "nobody is woken who went away");
+}
+
+#[test]
+fn a_first_request_joins_the_batch_that_is_still_being_flushed() {
+    let budget = Budget { per: vec![Dimension::User], ..budget(100, Window::Lifetime, Enforcement::Strict) };
+    let mut pair = Pair::new(&budget, 1);
+    let (wallet, now) = (Arc::clone(&pair.wallets[0]), pair.now());
+    let enqueue = |user: &str| {
+        let name = BucketName { budget: BudgetId(1), key: Key(user.into()) };
+        let allotment = wallet.allotment(&name, &Terms::of(&budget)).unwrap();
+        let queued = wallet.enqueue(&[Part { allotment: &allotment, amount: 10 }], now.plus(250), now);
+        assert!(matches!(queued, Enqueued::Pending(_)));
+    };
+    enqueue("ann");
+    let first = wallet.poll(now).expect("a request waits");
+    assert_eq!(wallet.amend(now), None);
+    enqueue("ann");
+    enqueue("bob");
+    let amended = wallet.amend(now).expect("another bucket needs a lease");
+    assert_eq!((amended.sequence, amended.items.len()), (first.sequence, 2), "one item for each bucket");
+    assert_eq!(wallet.poll(now.plus(60_000)).as_ref(), Some(&amended), "a resend is the same batch");
+    let response = pair.respond(amended);
+    let admitted = wallet.handle(&response, now).into_iter().map(|woken| woken.result.unwrap().release());
+    assert_eq!(admitted.count(), 3);
 }

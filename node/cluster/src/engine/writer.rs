@@ -21,6 +21,7 @@
 
 use std::io;
 use std::mem;
+use std::ops::RangeInclusive;
 use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::sync::Arc;
 use std::thread::{self, JoinHandle};
@@ -34,6 +35,12 @@ use super::queue::{Job, Operation, Queue, clone_error, closed_error};
 const IDLE_TIMEOUT: Duration = Duration::from_millis(500);
 /// How often the engine does its housekeeping under load.
 const HOUSEKEEPING_INTERVAL: Duration = Duration::from_secs(1);
+
+/// After a slow batch, the next one waits for more jobs for 1/N of that time. A job that just misses a sync waits for two,
+/// and wallets on equally slow disks send their next batch just after the sync that follows their response.
+const LINGER_DIVISOR: u32 = 10;
+/// The minimum is the resolution of timers.
+const LINGER_RANGE: RangeInclusive<Duration> = Duration::from_millis(2)..=Duration::from_millis(50);
 
 /// Called when a job has become durable or has failed.
 pub type SyncCallback = Box<dyn FnOnce(io::Result<()>) + Send>;
@@ -100,7 +107,7 @@ impl Writer {
 
     async fn serve(mut self) {
         let mut last_housekeeping = Instant::now();
-        let mut is_flushed = true;
+        let (mut is_flushed, mut linger) = (true, Duration::ZERO);
         loop {
             let timed_out = tokio::time::timeout(IDLE_TIMEOUT, self.queue.wakeup.notified()).await.is_err();
             let (closed, idle) = {
@@ -113,7 +120,14 @@ impl Writer {
                 }
                 is_flushed = true;
             } else {
+                if linger >= *LINGER_RANGE.start() && !idle {
+                    tokio::time::sleep(linger.min(*LINGER_RANGE.end())).await;
+                }
+                let started = Instant::now();
                 self.run_batch();
+                if !idle && !self.unsynced {
+                    linger = started.elapsed() / LINGER_DIVISOR;
+                }
                 is_flushed = false;
                 if last_housekeeping.elapsed() >= HOUSEKEEPING_INTERVAL {
                     self.run_housekeeping();

@@ -41,11 +41,6 @@ const MAX_QUEUED_REPLIES: usize = 256;
 const COMMIT_TIMEOUT: Duration = Duration::from_secs(5);
 /// Maximum time that the next entry waits for the previous one. With a distant quorum, several entries are in flight.
 const FILL_TIMEOUT: Duration = Duration::from_millis(20);
-/// After a slow commit, an entry waits for more batches for 1/N of that time, up to `FILL_TIMEOUT`. A batch that just
-/// misses the log's flush waits for two, and wallets that got their responses together send their next batches together.
-const LINGER_DIVISOR: u32 = 10;
-/// The resolution of timers.
-const MIN_LINGER: Duration = Duration::from_millis(2);
 const MAX_IN_FLIGHT: usize = 32;
 /// Interval of the `Tick` command, which advances the quota ledger's time, while wallets are active.
 const TICK_INTERVAL: Duration = Duration::from_secs(1);
@@ -67,7 +62,6 @@ struct Inner {
     wallets: Mutex<BTreeMap<SessionId, mpsc::Sender<LeaderMessage>>>,
     entries: AtomicU64,
     batches: AtomicU64,
-    last_commit: Mutex<Duration>,
 }
 
 /// Counters since the node started.
@@ -106,7 +100,6 @@ impl Batcher {
             wallets: Mutex::default(),
             entries: AtomicU64::new(0),
             batches: AtomicU64::new(0),
-            last_commit: Mutex::default(),
         };
         let batcher = Self(Arc::new(inner));
         let proposing = batcher.clone().propose(queued);
@@ -264,12 +257,7 @@ impl Batcher {
                     continue;
                 }
             }
-            let linger = (*lock(&self.0.last_commit) / LINGER_DIVISOR).min(FILL_TIMEOUT);
-            if linger >= MIN_LINGER {
-                tokio::time::sleep(linger).await;
-                let room = MAX_BATCHES_PER_ENTRY - batches.len();
-                batches.extend(std::iter::from_fn(|| queued.try_recv().ok()).take(room));
-            }
+
             let Ok(permit) = Arc::clone(&in_flight).acquire_owned().await else { return };
             let this = self.clone();
             let commit = tokio::spawn(async move {
@@ -291,7 +279,7 @@ impl Batcher {
         };
         self.0.entries.fetch_add(1, Ordering::Relaxed);
         self.0.batches.fetch_add(count, Ordering::Relaxed);
-        *lock(&self.0.last_commit) = started.elapsed();
+
         metrics::histogram!(metric_names::COMMIT).record(started.elapsed());
         for (response, reply_to) in responses.into_iter().zip(reply_to) {
             // If the response is dropped, the wallet resends the batch.

@@ -229,6 +229,9 @@ impl Driver {
     fn handle_flush(&mut self, flushed_sequence: Option<u64>) {
         if let Some(sequence) = flushed_sequence {
             self.flushed_sequence = sequence;
+            if self.send_count == 0 {
+                self.in_flight = self.shared.wallet.amend(clock::now()).or(self.in_flight.take());
+            }
             self.send();
         }
     }

@@ -96,6 +96,27 @@ impl Reporter {
         Some(batch)
     }
 
+    /// See `Wallet::amend`. The added items report nothing, so the journal needs no record of them.
+    pub(in crate::wallet) fn amend(&mut self, now: NodeTime) -> Option<Batch> {
+        let flight = self.in_flight.as_mut().filter(|_| !self.urgent.is_empty())?;
+        let mut draft =
+            Draft { items: mem::take(&mut flight.batch.items), contexts: mem::take(&mut flight.contexts) };
+        let (before, drafts) = (draft.items.len(), self.drafts);
+        for index in mem::take(&mut self.urgent) {
+            let has_room = draft.items.len() < self.max_items;
+            match self.entry(index) {
+                Some(entry) if has_room && entry.last_draft != drafts && entry.has_nothing_to_report() => {
+                    entry.in_urgent = false;
+                    self.add_to(&mut draft, index, now);
+                }
+                Some(_) | None => self.urgent.push_back(index),
+            }
+        }
+        let flight = self.in_flight.as_mut()?;
+        (flight.batch.items, flight.contexts) = (draft.items, draft.contexts);
+        (flight.batch.items.len() > before).then(|| flight.batch.clone())
+    }
+
     /// Collects the allotments that requests have marked: those with a low balance immediately, and those with new
     /// spend when a report is due.
     fn collect_changes(&mut self, now: NodeTime) {
@@ -167,32 +188,40 @@ impl Reporter {
         while draft.items.len() < self.max_items {
             let next = self.urgent.pop_front();
             let Some(index) = next.or_else(|| self.reports.pop_front()) else { break };
-            let (round_trip_ms, draining) = (self.round_trip_ms, self.shared.is_draining());
-            let drafts = self.drafts;
+
             let Some(entry) = self.entry(index) else { continue };
             if next.is_some() {
                 entry.in_urgent = false;
             } else {
                 entry.in_reports = false;
             }
-            if entry.last_draft == drafts {
-                continue;
-            }
-            entry.last_draft = drafts;
-            if draining {
-                entry.retire();
-            }
-            entry.add_items(&mut draft, now, round_trip_ms);
-            self.reschedule(index, now);
+            self.add_to(&mut draft, index, now);
         }
         if !self.urgent.is_empty() {
             self.shared.set_urgent();
         }
         draft
     }
+
+    /// Adds an allotment's items, unless the draft has them.
+    fn add_to(&mut self, draft: &mut Draft, index: u32, now: NodeTime) {
+        let (round_trip_ms, draining, drafts) = (self.round_trip_ms, self.shared.is_draining(), self.drafts);
+        let Some(entry) = self.entry(index).filter(|entry| entry.last_draft != drafts) else { return };
+        entry.last_draft = drafts;
+        if draining {
+            entry.retire();
+        }
+        entry.add_items(draft, now, round_trip_ms);
+        self.reschedule(index, now);
+    }
 }
 
 impl AllotmentState {
+    /// Whether this node has neither a lease of the bucket nor spend in it.
+    fn has_nothing_to_report(&self) -> bool {
+        self.leases.iter().all(|tracked| tracked.id().is_none()) && !self.has_unleased_spend()
+    }
+
     /// Ends all leases, because the node is draining.
     fn retire(&mut self) {
         for tracked in &mut self.leases {
