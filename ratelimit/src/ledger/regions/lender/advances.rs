@@ -60,8 +60,8 @@ impl Ledger {
         }
     }
 
-    /// Renews the mandate and updates the advances of a group that has reported.
-    pub(super) fn renew_group(&mut self, id: SessionId) {
+    /// Renews the mandate and updates the advances of a group that has reported. Its demand has changed for `outgrown`.
+    pub(super) fn renew_group(&mut self, id: SessionId, outgrown: BTreeSet<BudgetId>) {
         if let Some(rules) = self.rules
             && self.demand.entry(id).or_default().announced_rules.replace(rules) != Some(rules)
         {
@@ -73,6 +73,8 @@ impl Ledger {
         if std::mem::replace(&mut self.group_mut(id).regions, regions) != regions {
             let known = self.groups()[&id].advances.keys().copied();
             self.update_terms(id, self.budgets().map(|(budget, _)| budget).chain(known).collect());
+        } else if !outgrown.is_empty() {
+            self.update_terms(id, outgrown);
         }
     }
 

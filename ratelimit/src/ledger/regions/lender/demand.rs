@@ -8,6 +8,7 @@ use serde::{Deserialize, Serialize};
 use crate::budget::BudgetId;
 use crate::ledger::Ledger;
 use crate::ledger::command::SessionId;
+use crate::ledger::limits::MAX_BUDGETS;
 use crate::ledger::regions::Rules;
 use crate::time::Timestamp;
 use crate::unit::{Amount, Unit};
@@ -29,11 +30,12 @@ pub(in crate::ledger) struct GroupDemand {
 }
 
 impl Ledger {
-    /// Records what a group has spent from a lease, and what its requests are waiting for.
-    pub(super) fn record_demand(&mut self, lease: u32, spent: Amount, need: Amount) {
+    /// Records what a group has spent from a lease, and what its requests are waiting for. Returns the budget if that
+    /// justifies another advance.
+    pub(super) fn record_demand(&mut self, lease: u32, spent: Amount, need: Amount) -> Option<BudgetId> {
         let (id, budget) = (self.leases[lease].session, self.buckets[self.leases[lease].bucket].budget);
         if self.rules.is_none() || spent.max(need) == 0 {
-            return;
+            return None;
         }
         let before = self.demanded(id, budget);
         let demand = self.demand.entry(id).or_default();
@@ -41,9 +43,12 @@ impl Ledger {
         *total = total.saturating_add(spent);
         let peak = demand.peaks.entry(budget).or_default();
         *peak = total.saturating_add(need).max(*peak);
-        if self.demanded(id, budget) != before {
+        let has_changed = self.demanded(id, budget) != before;
+        // Before data format 8, which allows more budgets, released versions update all advances.
+        if has_changed && self.max_budgets() < MAX_BUDGETS {
             self.group_mut(id).regions = 0;
         }
+        has_changed.then_some(budget)
     }
 
     /// Starts a new period if the current one has ended.

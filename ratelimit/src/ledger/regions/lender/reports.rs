@@ -4,6 +4,7 @@
 use serde::{Deserialize, Serialize};
 
 use super::Phase;
+use crate::budget::BudgetId;
 use crate::ledger::Ledger;
 use crate::ledger::command::{NodeId, SessionId};
 use crate::ledger::grant::RECALL_RETRY_MS;
@@ -64,9 +65,8 @@ impl Ledger {
         for (key, row) in &report.rows {
             self.record_row(key, row);
         }
-        for delta in &report.deltas {
-            self.apply_delta(id, delta, notifications);
-        }
+        let outgrown =
+            report.deltas.iter().filter_map(|delta| self.apply_delta(id, delta, notifications)).collect();
         if report.is_last {
             self.remove_group(id);
             return Ok(());
@@ -80,17 +80,18 @@ impl Ledger {
                 self.recall_owed(slot);
             }
         }
-        self.renew_group(id);
+        self.renew_group(id, outgrown);
         Ok(())
     }
 
+    /// Returns the budget if its demand has changed.
     fn apply_delta(
         &mut self,
         id: SessionId,
         delta: &BucketDelta,
         notifications: &mut Vec<LeaseNotification>,
-    ) {
-        let Some(lease) = self.claim_lease(id, delta) else { return };
+    ) -> Option<BudgetId> {
+        let lease = self.claim_lease(id, delta)?;
         let slot = self.leases[lease].bucket;
         self.apply_delta_amounts(lease, delta);
         let lent = self.group_mut(id).leases.entry(lease).or_default();
@@ -100,7 +101,7 @@ impl Ledger {
             BucketRequest::More { need, .. } => (ShareDemand::default(), need),
             BucketRequest::Nothing | BucketRequest::TopUp(_) | BucketRequest::Close => Default::default(),
         };
-        self.record_demand(lease, delta.settled - delta.forfeited.min(delta.settled), need);
+        let outgrown = self.record_demand(lease, delta.settled - delta.forfeited.min(delta.settled), need);
         self.set_demand(lease, demand);
         let free = self.lendable(lease);
         // A group that only restocks must not take what was recalled for a request elsewhere.
@@ -141,6 +142,7 @@ impl Ledger {
         }
         self.recall_owed(slot);
         self.notify_denied(slot, notifications);
+        outgrown
     }
 
     /// The number of holders among which the rest of a lease's bucket is divided. Since data format 4, it excludes groups
