@@ -65,6 +65,16 @@ impl ReferenceSet {
         other.pods.is_subset(&self.pods) && other.names.iter().all(|(kind, names)| covers(kind, names))
     }
 
+    /// The Secrets that only one of the two sets has. `None` if the sets differ in other kinds too.
+    pub fn differing_secrets(&self, other: &Self) -> Option<Vec<ResourceName>> {
+        let [mut one, mut other] = [self.clone(), other.clone()];
+        let [before, after] =
+            [&mut one, &mut other].map(|set| set.names.remove("Secret").unwrap_or_default());
+        (one == other).then(|| {
+            before.diff(&after).map(|(DiffItem::Add(name) | DiffItem::Remove(name))| name.clone()).collect()
+        })
+    }
+
     /// Whether `object` is referenced.
     pub fn contains(&self, object: &Loaded) -> bool {
         if object.kind == "Pod" {

@@ -1,7 +1,12 @@
 //! Splits a change that is too large for one write. After each part, every key that is valid has all its Budgets.
 
+use std::cmp::Reverse;
+
 use tollgate_crds::Loaded;
 
+use super::entry::ResourceMap;
+use super::fail_closed::CONSUMER;
+use super::plan::Change;
 use super::revision::layer_of;
 
 /// The max size of a change that is written at once. It leaves room for the audit log in a Raft entry.
@@ -14,6 +19,21 @@ const OVERHEAD_BYTES: usize = 128;
 /// The approximate stored size of a value that consists mainly of a resource's source.
 pub fn stored_bytes(value: &impl serde::Serialize) -> usize {
     OVERHEAD_BYTES + serde_json::to_vec(value).map_or(0, |json| json.len())
+}
+
+/// Returns the changes in parts that each fit into one write. `after` has the resources that they lead to.
+pub fn split_changes(changes: &[Change], after: &ResourceMap) -> Vec<Vec<Change>> {
+    let mut changes: Vec<&Change> = changes.iter().collect();
+    // A Consumer is deleted before its Budgets, and other resources before those that they refer to.
+    changes.sort_by_key(|change| {
+        let layer = Reverse(layer_of(&change.key.kind));
+        change.entry.is_none().then_some((change.key.kind != CONSUMER, layer))
+    });
+    let items = changes.iter().map(|change| {
+        (after.get(&change.key).and_then(|stored| stored.written.as_deref()), stored_bytes(&change.entry))
+    });
+    let parts = split(&items.collect::<Vec<_>>());
+    parts.into_iter().map(|part| part.into_iter().map(|at| changes[at].clone()).collect()).collect()
 }
 
 /// Returns the positions of the items in each part. An item is a resource and its size. Deletions have no resource,

@@ -24,6 +24,7 @@ pub mod entry;
 pub mod environment;
 pub mod expiry;
 mod fail_closed;
+mod file_edit;
 mod files;
 mod local_objects;
 pub mod mcp_servers;

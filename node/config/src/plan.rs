@@ -9,14 +9,13 @@ use std::sync::Arc;
 use tollgate_cluster::state::resources::{Expected, ResourceKey};
 use tollgate_crds::{Loaded, Problem, SourceLocation};
 
-use super::batches;
 use super::defaults::{is_provider_copy, referenced_providers};
 use super::entry::{Entry, MAX_ENTRY_BYTES, ResourceMap, Source, StoredResource, key_of, name_of, rejection};
 use super::fail_closed::{AUTH_KINDS, keyless_consumer};
 use super::files::FileError;
 use super::parallel::map_in_parallel;
-use super::resource_map::{differences, infrastructure};
-use super::revision::{CompileContext, Revision, layer_of, rejected, revise};
+use super::resource_map::{Item, differences, infrastructure};
+use super::revision::{CompileContext, Revision, rejected, revise};
 
 /// Name of the keyless Consumer that stands in for any Consumers in an unreadable file.
 const UNREADABLE_PLACEHOLDER: &str = "unread";
@@ -55,24 +54,9 @@ pub struct Plan {
     /// Number of resources whose name is already used by another source.
     pub conflicts: usize,
     /// The resources after the changes.
-    after: ResourceMap,
-}
-
-impl Plan {
-    /// The changes in parts that each fit into one write.
-    pub(crate) fn batches(&self) -> Vec<Vec<&Change>> {
-        let mut changes: Vec<&Change> = self.changes.iter().collect();
-        // A Consumer is deleted before its Budgets.
-        changes.sort_by_key(|change| layer_of(&change.key.kind));
-        let items = changes.iter().map(|change| {
-            (
-                self.after.get(&change.key).and_then(|stored| stored.written.as_deref()),
-                batches::stored_bytes(&change.entry),
-            )
-        });
-        let parts = batches::split(&items.collect::<Vec<_>>());
-        parts.into_iter().map(|part| part.into_iter().map(|at| changes[at]).collect()).collect()
-    }
+    pub(crate) after: ResourceMap,
+    /// Whether every document of the files is valid on its own, and is in `after`.
+    pub(crate) is_complete: bool,
 }
 
 /// The files to synchronize, and what is needed to interpret them.
@@ -102,6 +86,8 @@ struct DesiredState {
     unreadable_files: BTreeSet<String>,
     /// Resources whose definition was rejected. They are not deleted either.
     rejected_resources: BTreeSet<String>,
+    /// The providers that routes refer to.
+    referenced: BTreeSet<String>,
 }
 
 /// Computes the changes that make the store match the files.
@@ -112,13 +98,34 @@ pub fn plan(resources: &ResourceMap, files: &PlanInput<'_>) -> Plan {
         desired.read(text, resources, &known, files.variable);
     }
     let referenced = desired.copy_providers(resources, files.context.defaults);
+    compare(resources, resources.iter(), DesiredState { referenced, ..desired }, files)
+}
+
+/// Like [`plan`], if the files equal the store except that they have `added`, and lack `removed`.
+pub(crate) fn plan_difference(
+    resources: &ResourceMap,
+    added: BTreeMap<ResourceKey, Arc<Loaded>>,
+    removed: &BTreeSet<ResourceKey>,
+    files: &PlanInput<'_>,
+) -> Plan {
+    let removed = removed.iter().filter_map(|key| resources.get_key_value(key));
+    compare(resources, removed, DesiredState { resources: added, ..DesiredState::default() }, files)
+}
+
+/// Stores what is desired, and deletes those of `deletable` that came from files and are not.
+fn compare<'a>(
+    resources: &ResourceMap,
+    deletable: impl Iterator<Item = Item<'a>>,
+    mut desired: DesiredState,
+    files: &PlanInput<'_>,
+) -> Plan {
     let current = revise(resources, files.context);
     let mut plan = Plan::default();
     let (mut after, is_clean) = (resources.clone(), desired.problems.is_empty());
-    for (key, stored) in resources.iter().filter(|(_, stored)| stored.entry.source == Source::Files) {
+    for (key, stored) in deletable.filter(|(_, stored)| stored.entry.source == Source::Files) {
         // Keep a provider copy if routes still reference it and this node lacks the API key, or if this node could not
         // read all routes.
-        let keeps_copy = || referenced.contains(&key.name) || desired.may_be_incomplete(files.texts);
+        let keeps_copy = || desired.referenced.contains(&key.name) || desired.may_be_incomplete(files.texts);
         if desired.resources.contains_key(key) || is_provider_copy(stored) && keeps_copy() {
             continue;
         }
@@ -159,9 +166,10 @@ pub fn plan(resources: &ResourceMap, files: &PlanInput<'_>) -> Plan {
         desired.problems.push(problem);
     }
     plan.conflicts = desired.conflicts;
+    let is_valid = rejected(&desired.problems).is_empty();
     let stored: HashSet<&Problem> = next.problems.iter().collect();
     desired.problems.retain(|problem| !stored.contains(problem));
-    Plan { problems: desired.problems, after, ..plan }
+    Plan { is_complete: is_valid && desired.problems.is_empty(), problems: desired.problems, after, ..plan }
 }
 
 fn known_documents(resources: &ResourceMap) -> KnownDocuments<'_> {

@@ -19,7 +19,9 @@ use tollgate_cluster::run::Changes;
 use tollgate_telemetry::metrics::Gauges;
 use tollgate_upstream::Upstreams;
 
+use super::batches::split_changes;
 use super::debounce::{Debouncer, PollResult};
+use super::file_edit::Synced;
 use super::plan::{FileText, Plan, PlanInput, plan};
 use super::publisher::{FileStatus, Publisher, parse_generated};
 use super::store::{Store, StoreWriteError};
@@ -39,6 +41,9 @@ const MAX_CONFLICTS: usize = 5;
 const MAX_RELOAD_PAUSE: Duration = Duration::from_millis(250);
 /// Interval between retries while the published configuration may be incomplete.
 const RETRY_INTERVAL: Duration = Duration::from_secs(1);
+
+/// Smaller files are planned in full, which also renews the line numbers of documents that have moved.
+const MIN_LARGE_BYTES: usize = 1 << 20;
 
 /// This node's local configuration sources.
 pub struct ConfigSources {
@@ -98,8 +103,14 @@ impl Setup {
             has_deferred_budget: false,
             unusable_backends: 0,
         };
-        let source =
-            FileSource { paths, store, status: status.clone(), loaded: Vec::new(), needs_retry: true };
+        let source = FileSource {
+            paths,
+            store,
+            status: status.clone(),
+            loaded: Vec::new(),
+            synced: None,
+            needs_retry: true,
+        };
         let (ready_tx, ready_rx) = mpsc::sync_channel(1);
         let status_rx = status.subscribe();
         std::thread::Builder::new()
@@ -176,6 +187,8 @@ pub(super) struct FileSource {
     status: watch::Sender<FileStatus>,
     /// The contents last passed to `apply`.
     pub(super) loaded: Vec<FileText>,
+    /// Set while the store is known to have had exactly the resources of `loaded`.
+    synced: Option<Synced>,
     /// Whether some of the loaded resources are not in the store yet.
     pub(super) needs_retry: bool,
 }
@@ -214,17 +227,23 @@ impl FileSource {
     /// Applies the loaded contents again.
     pub(super) fn retry(&mut self) {
         let texts = std::mem::take(&mut self.loaded);
+        self.synced = None;
         self.apply(texts);
     }
 
     /// Updates the store to match `texts`.
     pub(super) fn apply(&mut self, texts: Vec<FileText>) {
-        self.loaded = texts;
+        let earlier = std::mem::replace(&mut self.loaded, texts);
+        let bytes: usize = self.loaded.iter().map(|file| file.text.as_ref().map_or(0, String::len)).sum();
+        let synced = self.synced.take().filter(|_| bytes >= MIN_LARGE_BYTES);
         for _ in 0..MAX_CONFLICTS {
-            let plan = self.plan();
+            let plan = self.plan(synced.as_ref().map(|synced| (synced, &*earlier)));
             let written = self.write(&plan);
             match written {
-                Ok(()) => return self.report(plan, None),
+                Ok(()) => {
+                    self.synced = Synced::after(&plan, &self.store.view().resources);
+                    return self.report(plan, None);
+                }
                 Err(StoreWriteError::Conflict(reason)) => {
                     tracing::info!("conflict while storing configuration files, will retry: {reason}");
                 }
@@ -238,23 +257,25 @@ impl FileSource {
 
     /// Stores the changes atomically, unless they are too large for that.
     fn write(&self, plan: &Plan) -> Result<(), StoreWriteError> {
-        let (author, batches) = (self.store.files_author(), plan.batches());
+        let (author, batches) = (self.store.files_author(), split_changes(&plan.changes, &plan.after));
         for (number, batch) in (1..).zip(&batches) {
             if batches.len() > 1 {
                 tracing::info!("storing the configuration files: part {number} of {}", batches.len());
             }
-            let changes: Vec<_> = batch.iter().map(|change| (*change).clone()).collect();
-            self.store.runtime().block_on(self.store.write(&changes, &author, RPC_TIMEOUT))?;
+
+            self.store.runtime().block_on(self.store.write(batch, &author, RPC_TIMEOUT))?;
         }
         Ok(())
     }
 
-    fn plan(&self) -> Plan {
+    fn plan(&self, earlier: Option<(&Synced, &[FileText])>) -> Plan {
         let view = self.store.view();
         let mut plan = self.store.with_context(&view, |context| {
             let written_at_s = files::written_at_s(&self.paths).unwrap_or_default();
             let variable = &|name: &str| std::env::var(name).ok();
-            plan(&view.resources, &PlanInput { texts: &self.loaded, variable, written_at_s, context })
+            let input = PlanInput { texts: &self.loaded, variable, written_at_s, context };
+            let edit = earlier.and_then(|(synced, earlier)| synced.plan(earlier, &view.resources, &input));
+            edit.unwrap_or_else(|| plan(&view.resources, &input))
         });
         // Every node that runs stdio servers needs their file. That alone must not delete another node's manifests.
         let is_server_list =

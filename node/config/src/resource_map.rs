@@ -60,3 +60,8 @@ pub fn retain(resources: &mut ResourceMap, is_kept: impl Fn(&ResourceKey, &Arc<S
         resources.remove(key);
     }
 }
+
+/// Whether each API key may have its own resource of this kind.
+pub fn is_numerous(key: &ResourceKey) -> bool {
+    NUMEROUS.contains(&(&key.group, &key.kind))
+}
