@@ -29,7 +29,9 @@ mod report;
 mod session;
 mod standby;
 mod status;
+mod status_queue;
 mod watch;
+mod watched_kind;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::io;

@@ -22,19 +22,13 @@ use tollgate_cluster::state::resources::ResourceKey;
 use tollgate_config::clusters::is_local_kind;
 use tollgate_config::entry::{Entry, MAX_ENTRY_BYTES, ResourceMap, Source, StoredResource, name_of};
 use tollgate_config::plan::{Change, changes, last_good, name_conflict, precondition};
-use tollgate_config::resource_map;
+use tollgate_config::resource_map::{self, is_numerous};
 use tollgate_config::revision::{CompileContext, Revision, layer_of, revise};
-use tollgate_crds::{Problem, ReferenceSet};
+use tollgate_crds::{Problem, ReferenceSet, ResourceName};
 
 use super::object::Object;
 use super::ownership::Ownership;
-
-/// Consecutive discovery misses before a kind counts as absent. A starting API server does not serve all kinds yet.
-const MISSES_UNTIL_ABSENT: u32 = 2;
-/// Max changes in one proposal.
-const MAX_BATCH_CHANGES: usize = 256;
-/// Max size of a proposal. A single larger change is proposed alone.
-const MAX_BATCH_BYTES: usize = 4 << 20;
+use super::watched_kind::{MISSES_UNTIL_ABSENT, SyncState, WatchedKind};
 
 /// A watch or discovery event for one kind.
 #[derive(Debug)]
@@ -57,26 +51,6 @@ pub(crate) enum Event {
     Stalled,
 }
 
-/// The sync state of one kind.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-enum SyncState {
-    #[default]
-    Unknown,
-    Stalled,
-    Forbidden,
-    /// Discovery missed the kind this many times in a row.
-    Missing(u32),
-    Synced,
-}
-
-#[derive(Debug, Default)]
-struct WatchedKind {
-    state: SyncState,
-    objects: BTreeMap<ResourceKey, Arc<Object>>,
-    /// The objects of the list in progress.
-    staged: BTreeMap<ResourceKey, Arc<Object>>,
-}
-
 /// The watched objects, by kind.
 #[derive(Debug)]
 pub(crate) struct Mirror {
@@ -87,7 +61,7 @@ pub(crate) struct Mirror {
     pub(super) is_standby: bool,
     /// The local objects of other clusters that this node uses. They can make a route valid.
     pub(super) foreign: ResourceMap,
-    /// Set while only Consumers and Budgets have changed since a plan without problems.
+    /// Set while only Consumers, Budgets and Secrets have changed since a plan without problems.
     since_plan: Option<SincePlan>,
 }
 
@@ -107,15 +81,16 @@ enum Scope<'a> {
     All,
     /// Of the dependencies (rule 4), only these.
     Referred(&'a ReferenceSet),
-    /// Only these Consumers and Budgets.
+    /// Only these Consumers, Budgets and Secrets.
     Keys(&'a BTreeSet<ResourceKey>),
 }
 
 /// The changes that bring the store in line with the API server.
 #[derive(Debug, Default)]
 pub(crate) struct Plan {
-    /// Ordered so that a partially applied plan does the least harm.
     pub changes: Vec<Change>,
+    /// The resources after the changes.
+    pub(crate) after: ResourceMap,
     /// Problems of objects that cannot be stored.
     pub problems: Vec<Problem>,
     /// Objects whose resource version decreased, which means that the API server was restored from a backup.
@@ -145,7 +120,7 @@ impl Mirror {
         };
         match (&event, &mut self.since_plan) {
             (Event::Applied(object) | Event::Deleted(object), Some(since)) if is_numerous(&object.key) => {
-                since.keys.insert(object.key.clone());
+                since.keys.extend(affects_store.then(|| object.key.clone()));
             }
             _ if affects_store => self.since_plan = None,
             _ => {}
@@ -193,6 +168,11 @@ impl Mirror {
         self.kinds.get(kind).into_iter().flat_map(|watched| watched.objects.values())
     }
 
+    /// The current object with this key.
+    pub(super) fn object(&self, key: &ResourceKey) -> Option<&Arc<Object>> {
+        self.kinds.get(&*key.kind)?.objects.get(key)
+    }
+
     /// Whether the mirror is authoritative for a kind, so that an object absent from it does not exist.
     pub(super) fn is_authoritative(&self, kind: &str, resources: &ResourceMap) -> bool {
         match self.kinds.get(kind).map(|watched| watched.state) {
@@ -219,10 +199,11 @@ impl Mirror {
         // plan refers to other objects, plan again with all objects.
         let (previous, keys) = (self.referred.take(), self.changed_keys(resources));
         let narrow = previous.as_ref().and_then(|previous| {
-            let scope = keys.as_ref().map_or(Scope::Referred(previous), Scope::Keys);
-            let (plan, referred) = self.plan_with(resources, known, scope);
-            (previous.covers(&referred) && (keys.is_none() || referred.covers(previous)))
-                .then_some((plan, referred))
+            if let Some(keys) = keys {
+                return self.plan_keys(resources, known, keys, previous);
+            }
+            Some(self.plan_with(resources, known, Scope::Referred(previous)))
+                .filter(|(_, referred)| previous.covers(referred))
         });
         let (plan, referred) = narrow.unwrap_or_else(|| self.plan_with(resources, known, Scope::All));
         self.referred = Some(referred);
@@ -234,7 +215,30 @@ impl Mirror {
         Some(plan)
     }
 
-    /// The objects that may differ between the mirror and the store, if these are only Consumers and Budgets.
+    /// Plans `keys`, and the Secrets that they start or stop referring to. Returns `None` if other references change.
+    fn plan_keys(
+        &self,
+        resources: &ResourceMap,
+        known: CompileContext<'_>,
+        mut keys: BTreeSet<ResourceKey>,
+        previous: &ReferenceSet,
+    ) -> Option<(Plan, ReferenceSet)> {
+        loop {
+            let ((plan, referred), planned) =
+                (self.plan_with(resources, known, Scope::Keys(&keys)), keys.len());
+            let secrets = previous.differing_secrets(&referred)?.into_iter();
+            keys.extend(secrets.map(|ResourceName { namespace, name }| ResourceKey {
+                namespace,
+                name,
+                ..ResourceKey::first_of("", "Secret")
+            }));
+            if keys.len() == planned {
+                return Some((plan, referred));
+            }
+        }
+    }
+
+    /// The objects that may differ between the mirror and the store, if these are only Consumers, Budgets and Secrets.
     fn changed_keys(&mut self, resources: &ResourceMap) -> Option<BTreeSet<ResourceKey>> {
         let SincePlan { resources: before, foreign, mut keys } = self.since_plan.take()?;
         keys.extend(resource_map::differences(&before, resources).map(|change| change.key.clone()));
@@ -258,7 +262,7 @@ impl Mirror {
         let (namespace, name) =
             name.split_once('/').map(|(namespace, name)| (namespace.into(), name.into()))?;
         let key = ResourceKey { group: String::new(), kind: "Service".to_owned(), namespace, name };
-        self.kinds.get("Service")?.objects.get(&key)
+        self.object(&key)
     }
 
     /// Whether this mirror may change objects of the kind (rule 6).
@@ -325,6 +329,7 @@ impl Mirror {
             .collect();
         deleted.sort_by_key(|change| std::cmp::Reverse(layer_of(&change.key.kind)));
         plan.changes.extend(deleted);
+        plan.after = after;
         (plan, compiled.references)
     }
 
@@ -346,7 +351,7 @@ impl Mirror {
             Scope::All => None,
             Scope::Referred(referred) => Some(referred),
             Scope::Keys(keys) => {
-                let objects = keys.iter().filter_map(|key| self.kinds.get(&*key.kind)?.objects.get(key));
+                let objects = keys.iter().filter_map(|key| self.object(key));
                 return objects.map(|object| (object.key.clone(), Arc::clone(object))).collect();
             }
         };
@@ -374,38 +379,6 @@ impl Scope<'_> {
             if resources.get(key).is_some_and(|stored| !is_kept(key, stored)) {
                 resources.remove(key);
             }
-        }
-    }
-}
-
-/// Whether each API key may have its own object of this kind.
-fn is_numerous(key: &ResourceKey) -> bool {
-    matches!(&*key.kind, "Consumer" | "Budget")
-}
-
-impl WatchedKind {
-    /// Stores the object. Returns whether its content changed in a way that affects the store.
-    fn apply(&mut self, object: Object) -> bool {
-        let existing =
-            self.objects.get(&object.key).filter(|existing| existing.origin.uid == object.origin.uid);
-        let versions =
-            existing.map(|existing| (existing.origin.resource_version, object.origin.resource_version));
-        // Ignore duplicate and out-of-date events.
-        if versions.is_some_and(|(existing, new)| new != 0 && new <= existing) {
-            return false;
-        }
-        let written = |object: &Object| object.resource.as_ref().map(|stored| stored.entry.written.clone());
-        let is_same = existing
-            .is_some_and(|existing| written(existing).is_some() && written(existing) == written(&object));
-        self.objects.insert(object.key.clone(), Arc::new(object));
-        !is_same
-    }
-
-    fn record_miss(&mut self) {
-        let misses = if let SyncState::Missing(misses) = self.state { misses } else { 0 };
-        self.state = SyncState::Missing(misses.saturating_add(1));
-        if misses + 1 >= MISSES_UNTIL_ABSENT {
-            self.objects.clear();
         }
     }
 }
@@ -446,24 +419,6 @@ impl Plan {
         self.problems.extend(next.written.as_ref().map(|written| written.problem("", "", limit)));
         None
     }
-}
-
-/// Splits changes into batches that each fit in one proposal.
-pub(crate) fn batches(changes: &[Change]) -> Vec<&[Change]> {
-    let mut batches = Vec::new();
-    let (mut start, mut bytes) = (0, 0);
-    for (index, change) in changes.iter().enumerate() {
-        let change_bytes = change.entry.as_ref().map_or(0, |entry| entry.encode().len());
-        if index > start && (index - start == MAX_BATCH_CHANGES || bytes + change_bytes > MAX_BATCH_BYTES) {
-            batches.push(&changes[start..index]);
-            (start, bytes) = (index, 0);
-        }
-        bytes += change_bytes;
-    }
-    if start < changes.len() {
-        batches.push(&changes[start..]);
-    }
-    batches
 }
 
 /// Whether a stored resource came from Kubernetes.

@@ -45,6 +45,17 @@ fn read(value: &Value) -> Box<Object> {
 }
 
 impl Fixture {
+    /// A mirror of only the kinds that define keys, all of them listed.
+    fn of_keys() -> Self {
+        let kinds = ["Consumer", "Budget", "Secret"];
+        let mirror = Mirror::new(CONTROLLER, kinds.into_iter());
+        let mut fixture = Self { mirror, resources: ResourceMap::new(), revision: 1 };
+        for kind in kinds {
+            fixture.step(List(kind, Vec::new()));
+        }
+        fixture
+    }
+
     /// Runs the step and returns whether the mirror reported a change that affects the store.
     fn step(&mut self, step: Step) -> bool {
         match step {
@@ -323,24 +334,43 @@ fn an_oversized_object_is_reported() {
 }
 
 #[test]
-fn proposals_are_bounded() {
-    let change = |bytes: usize| {
-        let object = read(&secret("s", "1.1", &"x".repeat(bytes)));
-        let entry = object.resource.unwrap().entry.clone();
-        Change { key: object.key, expects: precondition(None), entry: Some(entry) }
+fn a_large_list_is_stored_in_parts_with_each_budget_beside_its_consumer() {
+    let tollgate = |kind, name: usize, spec: Value| {
+        let mut object =
+            object(("tollgate.dev/v1alpha1", kind), (&format!("n{name}"), "1.1"), &json!({"spec": spec}));
+        object["metadata"]["annotations"] = json!({"tollgate.dev/note": "x".repeat(200_000)});
+        object
     };
-    let (small, large) = (change(1), change(1_000_000));
-    let many: Vec<Change> = (0..600).map(|_| small.clone()).collect();
-    assert_eq!(batches(&many).iter().map(|batch| batch.len()).collect::<Vec<_>>(), [256, 256, 88]);
-    let few: Vec<Change> = (0..6).map(|_| large.clone()).collect();
-    assert_eq!(batches(&few).iter().map(|batch| batch.len()).collect::<Vec<_>>(), [4, 2]);
-    assert!(batches(&[]).is_empty());
+    let budget = |name| json!({"match": {"consumer": format!("n{name}")}, "unit": "requests", "limit": 1, "window": {"every": "day"}});
+    let mut fixture = Fixture::of_keys();
+    fixture.step(List("Consumer", (0..40).map(|name| tollgate("Consumer", name, json!({}))).collect()));
+    fixture.step(List("Budget", (0..40).map(|name| tollgate("Budget", name, budget(name))).collect()));
+    let plan = fixture.mirror.plan(&fixture.resources, CompileContext::empty()).unwrap();
+    let parts = tollgate_config::batches::split_changes(&plan.changes, &plan.after);
+    assert_eq!(parts.iter().map(Vec::len).collect::<Vec<_>>(), [12, 12, 12, 12, 12, 12, 8]);
+    for part in parts {
+        let names = |kind| {
+            part.iter()
+                .filter(|change| change.key.kind == kind)
+                .map(|change| &change.key.name)
+                .collect::<Vec<_>>()
+        };
+        assert_eq!(names("Consumer"), names("Budget"));
+    }
 }
 
-/// One random event of a Consumer or Budget, some of which are invalid or depend on each other.
+/// One random event of a Consumer, Budget or Secret, some of which are invalid or depend on each other.
 fn random_step(rng: &mut StdRng, version: u32) -> Step {
     let (name, other) = (rng.random_range(0..5), rng.random_range(0..5));
-    let (kind, spec) = match rng.random_range(0..8) {
+    let (kind, spec) = match rng.random_range(0..14) {
+        8..11 => {
+            let secret = secret(&format!("s{name}"), &format!("1.{version}"), &format!("sk-{other}"));
+            return if rng.random_ratio(1, 4) { Gone(secret) } else { Put(secret) };
+        }
+        11.. => (
+            "Consumer",
+            json!({"apiKeys": [{"name": "k", "secretRef": {"name": format!("s{other}"), "key": "apiKey"}}]}),
+        ),
         0 => ("Consumer", json!({"apiKeys": 7})),
         1..4 => ("Consumer", json!({"apiKeys": [{"name": "k", "hash": format!("sha256:{other:064}")}]})),
         4 => ("Budget", json!({"unit": "requests", "limit": "many"})),
@@ -358,15 +388,7 @@ fn random_step(rng: &mut StdRng, version: u32) -> Step {
 fn a_plan_of_the_changed_keys_equals_a_plan_of_all_objects() {
     let mut narrow_plans = 0;
     for seed in 0..50 {
-        let mut fixtures = [(); 2].map(|()| {
-            let kinds = ["Consumer", "Budget"];
-            let mirror = Mirror::new(CONTROLLER, kinds.into_iter());
-            let mut fixture = Fixture { mirror, resources: ResourceMap::new(), revision: 1 };
-            for kind in kinds {
-                fixture.step(List(kind, Vec::new()));
-            }
-            (fixture, StdRng::seed_from_u64(seed))
-        });
+        let mut fixtures = [(); 2].map(|()| (Fixture::of_keys(), StdRng::seed_from_u64(seed)));
         for version in 1..40 {
             for (fixture, rng) in &mut fixtures {
                 fixture.step(random_step(rng, version));
@@ -377,5 +399,5 @@ fn a_plan_of_the_changed_keys_equals_a_plan_of_all_objects() {
             assert_eq!(narrow.settle(), full.settle(), "seed {seed}, step {version}");
         }
     }
-    assert!(narrow_plans > 100, "{narrow_plans}");
+    assert!(narrow_plans > 1_500, "{narrow_plans}");
 }

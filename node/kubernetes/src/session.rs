@@ -6,19 +6,22 @@ use std::time::{Duration, Instant};
 use tokio::sync::{mpsc, watch};
 use tokio::task::JoinSet;
 use tokio::time::{MissedTickBehavior, interval};
+use tollgate_config::batches::split_changes;
 use tollgate_config::clusters::is_local_kind;
 use tollgate_config::entry::ResourceMap;
-use tollgate_config::plan::Change;
+
 use tollgate_config::resource_map::infrastructure;
 use tollgate_config::store::{StoreView, StoreWriteError};
+use tollgate_crds::Problem;
 use tollgate_runtime::clock;
 
 use super::addresses::Addresses;
 use super::appointment::Appointment;
-use super::mirror::{Event, Mirror, Plan, batches};
+use super::mirror::{Event, Mirror, Plan};
 use super::report::{PendingUpdates, StatusWriter};
-use super::standby::{self, Difference, DifferenceError};
+use super::standby::{Difference, DifferenceError};
 use super::status::{StatusInputs, status_updates};
+use super::status_queue::StatusQueue;
 use super::watch::{KindEvent, Watchers};
 use super::{STORE_TIMEOUT, Shared};
 
@@ -51,7 +54,9 @@ struct Session<'s> {
     retry_at: Option<Instant>,
     /// The store revision of the last diff.
     diffed_revision: Option<u64>,
-    plan: Plan,
+    /// The problems of the last plan.
+    store_problems: Vec<Problem>,
+    status_queue: StatusQueue,
     /// Objects have changed since statuses were last computed.
     is_stale: bool,
     /// The configuration revision for which statuses were last computed.
@@ -88,7 +93,8 @@ pub(super) async fn run(shared: &Arc<Shared>, appointment: Appointment) {
         pending_events: None,
         retry_at: None,
         diffed_revision: None,
-        plan: Plan::default(),
+        store_problems: Vec::new(),
+        status_queue: StatusQueue::default(),
         is_stale: true,
         reported_revision: 0,
         reported_at: Instant::now(),
@@ -130,6 +136,7 @@ pub(super) async fn run(shared: &Arc<Shared>, appointment: Appointment) {
 impl Session<'_> {
     fn handle_event(&mut self, (kind, event): KindEvent) {
         self.is_stale = true;
+        self.status_queue.add_event(&event);
         if self.mirror.handle_event(kind, event) {
             let now = Instant::now();
             let first = self.pending_events.map_or(now, |(first, _)| first);
@@ -167,10 +174,10 @@ impl Session<'_> {
         for key in &plan.rolled_back {
             tracing::warn!(%key, "the resource version decreased, as after an etcd restore; using the older version");
         }
-        for problem in plan.problems.iter().filter(|problem| !self.plan.problems.contains(problem)) {
+        for problem in plan.problems.iter().filter(|problem| !self.store_problems.contains(problem)) {
             tracing::error!("{problem}");
         }
-        if let Err(error) = self.write(&stored, &plan.changes).await {
+        if let Err(error) = self.write(&stored, &plan).await {
             self.retry_at = Some(Instant::now() + RETRY_DELAY);
             self.diffed_revision = None;
             if let StoreWriteError::Conflict(reason) = &error {
@@ -181,7 +188,7 @@ impl Session<'_> {
             }
         }
         self.is_stale = true;
-        self.plan = plan;
+        self.store_problems = plan.problems;
     }
 
     /// Returns the global resources and this cluster's local objects, and gives the mirror those of other clusters.
@@ -228,34 +235,30 @@ impl Session<'_> {
         (self.is_stale, self.reported_revision, self.reported_at) = (false, active.revision, Instant::now());
         self.addresses = addresses;
         let standby_of = self.appointment.is_standby().then(|| active.view.registry.config_name());
-        let mut store_problems = self.plan.problems.clone();
-        store_problems.extend(
-            standby_of
-                .iter()
-                .flat_map(|name| standby::mismatches(&self.mirror, &active.view.resources, name)),
-        );
+
         let view = StatusInputs {
             standby_of,
             mirror: &self.mirror,
             resources: &active.view.resources,
             compile_problems: &active.problems,
-            store_problems: &store_problems,
+            store_problems: &self.store_problems,
             now: &clock::rfc3339(),
             addresses: &self.addresses,
         };
-        let updates = status_updates(&view);
+        let updates = status_updates(&view, &mut self.status_queue);
+        self.is_stale = self.status_queue.has_backlog;
         self.status_duration = self.reported_at.elapsed();
         Some(Arc::new(updates))
     }
 
     /// Writes changes that were planned against `stored`.
-    async fn write(&self, stored: &Arc<StoreView>, changes: &[Change]) -> Result<(), StoreWriteError> {
-        if changes.is_empty() || Appointment::current(self.shared, stored) != Some(self.appointment) {
+    async fn write(&self, stored: &Arc<StoreView>, plan: &Plan) -> Result<(), StoreWriteError> {
+        if plan.changes.is_empty() || Appointment::current(self.shared, stored) != Some(self.appointment) {
             return Ok(());
         }
         self.check_cluster(stored).await.map_err(|error| StoreWriteError::Unreachable(error.to_string()))?;
-        for batch in batches(changes) {
-            let (store, view, batch) = (Arc::clone(&self.shared.store), Arc::clone(stored), batch.to_vec());
+        for batch in split_changes(&plan.changes, &plan.after) {
+            let (store, view) = (Arc::clone(&self.shared.store), Arc::clone(stored));
             let (count, appointment) = (batch.len(), self.appointment);
             let task = async move {
                 match appointment {

@@ -12,7 +12,7 @@ use tollgate_config::plan::Change;
 use tollgate_crds::{Problem, Severity};
 
 use super::client::ClusterIdError;
-use super::mirror::{Mirror, is_dependency_kind};
+use super::object::Object;
 
 /// Prefixes of the labels that deployment tools set differently in each cluster.
 const TOOL_LABELS: [&str; 5] = [
@@ -110,26 +110,20 @@ impl Difference {
     }
 }
 
-/// Returns a problem for each global resource in the mirror that is not the same as the served one.
-pub(super) fn mismatches(mirror: &Mirror, served: &ResourceMap, config_cluster: &str) -> Vec<Problem> {
-    let kinds = tollgate_crds::kinds()
-        .iter()
-        .filter(|kind| !is_local_kind(kind.kind) && !is_dependency_kind(kind.kind));
-    let mismatches = kinds.flat_map(|kind| mirror.objects(kind.kind)).filter_map(|object| {
-        let copy = object.resource.as_ref()?;
-        let expected = match served.get(&object.key) {
-            Some(served) if is_same(served, copy) => return None,
-            Some(_) => "the same content as",
-            None => "an object that also exists",
-        };
-        let expected =
-            format!("{expected} in the config cluster {config_cluster} (this standby copy is not served)");
-        let problem = copy.written.as_ref()?.problem("", "", expected);
-        // The Gateway's address keeps serving, with the config cluster's version.
-        let is_serving = object.key.kind == "Gateway" && served.contains_key(&object.key);
-        Some(if is_serving { Problem { severity: Severity::NotHonoured, ..problem } } else { problem })
-    });
-    mismatches.collect()
+/// Returns a problem if a global resource in the mirror is not the same as the served one.
+pub(super) fn mismatch(object: &Object, served: &ResourceMap, config_cluster: &str) -> Option<Problem> {
+    let copy = object.resource.as_ref().filter(|_| !is_local_kind(&object.key.kind))?;
+    let expected = match served.get(&object.key) {
+        Some(served) if is_same(served, copy) => return None,
+        Some(_) => "the same content as",
+        None => "an object that also exists",
+    };
+    let expected =
+        format!("{expected} in the config cluster {config_cluster} (this standby copy is not served)");
+    let problem = copy.written.as_ref()?.problem("", "", expected);
+    // The Gateway's address keeps serving, with the config cluster's version.
+    let is_serving = object.key.kind == "Gateway" && served.contains_key(&object.key);
+    Some(if is_serving { Problem { severity: Severity::NotHonoured, ..problem } } else { problem })
 }
 
 /// Whether two versions of an object are equal, apart from what their API servers and deployment tools add.

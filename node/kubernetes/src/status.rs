@@ -20,6 +20,7 @@ use super::gateway;
 use super::mirror::{Mirror, is_dependency_kind, is_mirrored};
 use super::object::Object;
 use super::ownership::Ownership;
+use super::status_queue::{QUEUED_KINDS, StatusQueue};
 use super::{parents, standby};
 
 /// Longer messages are truncated for readability. The API server's limit is 32 KiB.
@@ -101,23 +102,29 @@ pub(super) struct Validation<'a> {
     copy_of: Option<&'a str>,
 }
 
-/// Returns the status updates for all owned objects.
-pub(crate) fn status_updates(view: &StatusInputs<'_>) -> Vec<StatusUpdate> {
+/// Returns the status updates for the owned objects, except for the kinds of the [`StatusQueue`], which it takes from there.
+pub(crate) fn status_updates(view: &StatusInputs<'_>, queue: &mut StatusQueue) -> Vec<StatusUpdate> {
     let ownership = Ownership::compute(view.mirror, view.resources);
     let mut updates = Vec::new();
-    for kind in tollgate_crds::kinds() {
+    for kind in tollgate_crds::kinds()
+        .iter()
+        .filter(|kind| !is_dependency_kind(kind.kind) && !QUEUED_KINDS.contains(&kind.kind))
+    {
         let objects = view.mirror.objects(kind.kind).filter(|object| ownership.contains(object));
         updates.extend(objects.filter_map(|object| status_update(view, &ownership, object)));
     }
+    queue.add_changes(view);
+    updates.extend(queue.next_updates(|key| status_update(view, &ownership, view.mirror.object(key)?)));
     updates
 }
 
 fn status_update(view: &StatusInputs<'_>, ownership: &Ownership, object: &Object) -> Option<StatusUpdate> {
-    let validation = view.validation(object)?;
+    let mismatch = view.standby_of.and_then(|name| standby::mismatch(object, view.resources, name));
+    let validation = view.validation(object, mismatch.as_ref())?;
     let version = Some(object.origin.resource_version);
     let (status, resource_version) = match object.key.kind.as_str() {
         "ReferenceGrant" | "EnvoyProxy" => return None,
-        kind if is_dependency_kind(kind) => return None,
+
         // Leave these to the Envoy controllers. Otherwise both sides would keep overwriting each other.
         _ if ownership.has_envoy_gateway && is_written_by_envoy(object) => return None,
         "GatewayClass" | "Backend" => {
@@ -172,13 +179,13 @@ fn is_written_by_envoy(object: &Object) -> bool {
 
 impl<'a> StatusInputs<'a> {
     /// Collects an object's problems. Returns `None` if its current version has not been compiled yet.
-    fn validation(&self, object: &Object) -> Option<Validation<'a>> {
+    fn validation(&self, object: &Object, mismatch: Option<&'a Problem>) -> Option<Validation<'a>> {
         let name = name_of(&object.key);
         let stored = self.resources.get(&object.key);
         let for_object = |problems: &'a [Problem]| {
             problems.iter().filter(|item| item.resource == name).collect::<Vec<_>>()
         };
-        let store_problems = for_object(self.store_problems);
+        let store_problems = [for_object(self.store_problems), mismatch.into_iter().collect()].concat();
         let has_store_problems = !store_problems.is_empty();
         let mut problems = store_problems;
         if problems.iter().all(|problem| problem.severity != Severity::Rejected) {

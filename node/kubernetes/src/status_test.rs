@@ -117,16 +117,23 @@ impl Fixture {
     }
 
     fn reports(&self) -> Vec<StatusUpdate> {
+        self.reports_from(&mut StatusQueue::default())
+    }
+
+    fn reports_from(&self, queue: &mut StatusQueue) -> Vec<StatusUpdate> {
         let Self { mirror, resources, found, refused } = self;
-        status_updates(&StatusInputs {
-            mirror,
-            resources,
-            compile_problems: found,
-            store_problems: refused,
-            now: NOW,
-            addresses: &Addresses { hosts: vec!["10.0.0.1".to_owned()], ports: None },
-            standby_of: None,
-        })
+        status_updates(
+            &StatusInputs {
+                mirror,
+                resources,
+                compile_problems: found,
+                store_problems: refused,
+                now: NOW,
+                addresses: &Addresses { hosts: vec!["10.0.0.1".to_owned()], ports: None },
+                standby_of: None,
+            },
+            queue,
+        )
     }
 
     /// Returns each condition of the object as location, type, status and reason.
@@ -316,4 +323,31 @@ fn objects_of_other_controllers_get_no_status() {
     objects.push(ours());
     let kinds: Vec<String> = fixture(&objects).reports().into_iter().map(|report| report.key.kind).collect();
     assert_eq!(kinds, ["GatewayClass", "Gateway", "AIGatewayRoute"], "only our objects");
+}
+
+#[test]
+fn a_backlog_of_consumers_is_reported_in_rounds_and_then_only_what_changes() {
+    let consumer = |name: &str| object(("tollgate.dev/v1alpha1", "Consumer"), name, &json!({"spec": {}}));
+    let spec = json!({"spec": {"match": {"consumer": "late"}, "unit": "requests", "limit": 1, "window": {"every": "day"}}});
+    let mut objects: Vec<Value> = (0..1_200).map(|number| consumer(&format!("c{number}"))).collect();
+    objects.push(object(("tollgate.dev/v1alpha1", "Budget"), "b", &spec));
+    let (mut fixture, mut queue) = (fixture(&objects), StatusQueue::default());
+    let mut rounds = Vec::new();
+    for version in 6..10 {
+        let updates = fixture.reports_from(&mut queue);
+        rounds.push(updates.len());
+        for update in updates {
+            let mut written =
+                objects.iter().find(|one| one["metadata"]["name"] == update.key.name).unwrap().clone();
+            (written["status"], written["metadata"]["resourceVersion"]) =
+                (update.status, version.to_string().into());
+            fixture.put(&written);
+        }
+    }
+    assert_eq!(rounds, [500, 500, 201, 0]);
+    fixture.put(&consumer("late"));
+    fixture.store();
+    let names: Vec<String> =
+        fixture.reports_from(&mut queue).into_iter().map(|update| update.key.name).collect();
+    assert_eq!(names, ["b", "late"], "the Budget has lost its warning");
 }

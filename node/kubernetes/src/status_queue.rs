@@ -1,0 +1,76 @@
+//! Tracks the Consumers and Budgets whose status may be outdated. There may be very many, so they are not all visited
+//! after a change, and a backlog is worked off in rounds that do not delay the next change.
+
+use std::collections::{BTreeSet, HashSet};
+
+use tollgate_cluster::state::resources::ResourceKey;
+use tollgate_config::entry::ResourceMap;
+use tollgate_config::resource_map::differences;
+use tollgate_crds::Problem;
+
+use super::mirror::Event;
+use super::status::{StatusInputs, StatusUpdate};
+
+pub(super) const QUEUED_KINDS: [&str; 2] = ["Consumer", "Budget"];
+/// Max objects that one round visits.
+const MAX_VISITS: usize = 2_000;
+/// Max updates in one round. An object stays queued until the API server has its status.
+const MAX_UPDATES: usize = 500;
+
+/// The objects to visit, and the inputs that the others were last compared with.
+#[derive(Default)]
+pub(crate) struct StatusQueue {
+    keys: BTreeSet<ResourceKey>,
+    resources: ResourceMap,
+    problems: HashSet<Problem>,
+    /// Whether the last round ended at `MAX_VISITS`.
+    pub(super) has_backlog: bool,
+}
+
+impl StatusQueue {
+    pub(super) fn add_event(&mut self, event: &Event) {
+        if let Event::Listed(object) | Event::Applied(object) = event {
+            self.add(&object.key);
+        }
+    }
+
+    /// Adds the objects whose stored version or problems have changed since the last call.
+    pub(super) fn add_changes(&mut self, view: &StatusInputs<'_>) {
+        let before = std::mem::replace(&mut self.resources, view.resources.clone());
+        differences(&before, view.resources).for_each(|change| self.add(change.key));
+        let problems: HashSet<Problem> =
+            view.compile_problems.iter().chain(view.store_problems).cloned().collect();
+        let changed = problems.symmetric_difference(&self.problems).filter_map(|problem| {
+            let (kind, name) = problem.resource.split_once(' ')?;
+            let (namespace, name) =
+                name.split_once('/').map(|(namespace, name)| (namespace.into(), name.into()))?;
+            Some(ResourceKey { namespace, name, ..ResourceKey::first_of("tollgate.dev", kind) })
+        });
+        changed.collect::<Vec<_>>().iter().for_each(|key| self.add(key));
+        self.problems = problems;
+    }
+
+    /// Runs one round. `update` returns `None` if there is nothing to write until the object or its inputs change.
+    pub(super) fn next_updates(
+        &mut self,
+        update: impl Fn(&ResourceKey) -> Option<StatusUpdate>,
+    ) -> Vec<StatusUpdate> {
+        let (mut updates, mut visits) = (Vec::new(), 0);
+        while visits < MAX_VISITS
+            && updates.len() < MAX_UPDATES
+            && let Some(key) = self.keys.pop_first()
+        {
+            updates.extend(update(&key));
+            visits += 1;
+        }
+        self.has_backlog = visits == MAX_VISITS;
+        self.keys.extend(updates.iter().map(|update| update.key.clone()));
+        updates
+    }
+
+    fn add(&mut self, key: &ResourceKey) {
+        if QUEUED_KINDS.contains(&&*key.kind) {
+            self.keys.insert(key.clone());
+        }
+    }
+}

@@ -1,0 +1,58 @@
+//! The objects of one kind, and whether they are complete.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
+use tollgate_cluster::state::resources::ResourceKey;
+
+use super::object::Object;
+
+/// The sync state of one kind.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub(super) enum SyncState {
+    #[default]
+    Unknown,
+    Stalled,
+    Forbidden,
+    /// Discovery missed the kind this many times in a row.
+    Missing(u32),
+    Synced,
+}
+
+#[derive(Debug, Default)]
+pub(super) struct WatchedKind {
+    pub(super) state: SyncState,
+    pub(super) objects: BTreeMap<ResourceKey, Arc<Object>>,
+    /// The objects of the list in progress.
+    pub(super) staged: BTreeMap<ResourceKey, Arc<Object>>,
+}
+
+impl WatchedKind {
+    /// Stores the object. Returns whether its content changed in a way that affects the store.
+    pub(super) fn apply(&mut self, object: Object) -> bool {
+        let existing =
+            self.objects.get(&object.key).filter(|existing| existing.origin.uid == object.origin.uid);
+        let versions =
+            existing.map(|existing| (existing.origin.resource_version, object.origin.resource_version));
+        // Ignore duplicate and out-of-date events.
+        if versions.is_some_and(|(existing, new)| new != 0 && new <= existing) {
+            return false;
+        }
+        let written = |object: &Object| object.resource.as_ref().map(|stored| stored.entry.written.clone());
+        let is_same = existing
+            .is_some_and(|existing| written(existing).is_some() && written(existing) == written(&object));
+        self.objects.insert(object.key.clone(), Arc::new(object));
+        !is_same
+    }
+
+    pub(super) fn record_miss(&mut self) {
+        let misses = if let SyncState::Missing(misses) = self.state { misses } else { 0 };
+        self.state = SyncState::Missing(misses.saturating_add(1));
+        if misses + 1 >= MISSES_UNTIL_ABSENT {
+            self.objects.clear();
+        }
+    }
+}
+
+/// Consecutive discovery misses before a kind counts as absent. A starting API server does not serve all kinds yet.
+pub(super) const MISSES_UNTIL_ABSENT: u32 = 2;
