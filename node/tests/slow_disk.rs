@@ -53,7 +53,7 @@ async fn output_tokens(simulator: &Simulator) -> u64 {
 async fn new_users_are_served_when_all_disks_are_slow() {
     let simulator = Simulator::start(&[]).await;
     let (cluster, disks) = start(&simulator, 10_000_000).await;
-    cluster.running().for_each(|node| disks.delay(node, Duration::from_millis(200)));
+    cluster.running().for_each(|node| disks.delay(node, Duration::from_millis(600)));
     for response in first_requests(&cluster.running().collect::<Vec<_>>()).await {
         response.expect(200);
     }
@@ -121,7 +121,7 @@ async fn stream_through_a_stall(limit: u64, tokens: u64, stall: Duration) -> (Te
 
 #[tokio::test]
 async fn a_stream_with_budget_left_outlasts_a_stall() {
-    let (response, generated) = stream_through_a_stall(200_000, 12_000, Duration::from_millis(1_500)).await;
+    let (response, generated) = stream_through_a_stall(200_000, 12_000, Duration::from_millis(2_500)).await;
     assert!(response.text().contains(r#""finish_reason":"stop""#));
     assert_eq!(generated, 12_000);
 }
