@@ -126,5 +126,5 @@ fn a_first_request_joins_the_batch_that_is_still_being_flushed() {
     assert_eq!(wallet.poll(now.plus(60_000)).as_ref(), Some(&amended), "a resend is the same batch");
     let response = pair.respond(amended);
     let admitted = wallet.handle(&response, now).into_iter().map(|woken| woken.result.unwrap().release());
-    assert_eq!(admitted.count(), 3);
+    assert_eq!(admitted.count(), 2, "the first request of each user, whose amounts the batch asked for");
 }
