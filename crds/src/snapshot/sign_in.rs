@@ -104,6 +104,16 @@ impl SignIn {
         names.into_iter().flatten().map(String::as_str).filter(|name| claim(claims, name).is_null()).collect()
     }
 
+    /// The names of all claims, and the values of those that rules match, for a person who is refused.
+    pub fn describe_claims(&self, claims: &Value) -> String {
+        let names = claims.as_object().into_iter().flat_map(|all| all.keys().cloned()).collect();
+        let matched = [&self.groups_claim].into_iter().chain(&self.team_claim);
+        let values = matched
+            .filter(|name| !claim(claims, name).is_null())
+            .map(|name| format!("; `{name}` is {:?}", bounded(texts(claim(claims, name)))));
+        format!("The provider sent the claims {}{}", bounded(names).join(", "), values.collect::<String>())
+    }
+
     /// Reads a person from verified claims. An error is a message for that person.
     pub fn person(&self, claims: &Value, chosen_team: Option<String>) -> Result<Person, String> {
         let first = |name: &str| texts(claim(claims, name)).into_iter().next();

@@ -5,6 +5,7 @@
 mod browser;
 mod budgets;
 mod keys;
+mod providers;
 mod roles;
 mod sessions;
 
@@ -65,14 +66,18 @@ struct World {
 struct OpenId {
     server: StubServer,
     key: Arc<ring::signature::Ed25519KeyPair>,
-    /// The claims that a refresh returns. Null makes the provider refuse it.
+    /// The claims that a refresh returns. Null or an `error` makes the provider refuse it.
     refreshed: Arc<Mutex<Value>>,
+    /// Further fields of the discovery document.
+    vendor_fields: Arc<Mutex<Value>>,
 }
 
 impl OpenId {
     async fn start() -> Self {
         let (key, refreshed) = (Arc::new(tokens::key_pair()), Arc::new(Mutex::new(Value::Null)));
-        let (signing, current) = (Arc::clone(&key), Arc::clone(&refreshed));
+        let vendor_fields = Arc::new(Mutex::new(json!({})));
+        let (signing, current, vendor) =
+            (Arc::clone(&key), Arc::clone(&refreshed), Arc::clone(&vendor_fields));
         let server = StubServer::start(move |request: &StubRequest| {
             let url = &request.url;
             let claims = match (request.method_and_path.as_str(), request.field("code")) {
@@ -80,23 +85,26 @@ impl OpenId {
                 ("POST /token", Some(code)) => serde_json::from_slice(&BASE64.decode(code).unwrap()).unwrap(),
                 ("POST /token", None) => current.lock().unwrap().clone(),
                 _ => {
-                    let metadata = json!({
+                    let mut metadata = json!({
                         "issuer": url, "authorization_endpoint": format!("{url}/authorize"),
                         "token_endpoint": format!("{url}/token"), "jwks_uri": format!("{url}/keys"),
                         "response_types_supported": ["code"], "subject_types_supported": ["public"],
                         "id_token_signing_alg_values_supported": ["EdDSA"],
                     });
-                    return (200, metadata.to_string());
+                    metadata.as_object_mut().unwrap().extend(vendor.lock().unwrap().as_object().unwrap().clone());
+return (200, metadata.to_string());
                 }
             };
             if claims.is_null() {
                 return (400, json!({"error": "invalid_grant"}).to_string());
-            }
+} else if claims["error"].is_string() {
+return (400, claims.to_string());
+}
             let id_token = tokens::token(&signing, "1", &id_claims(url, &claims));
             (200, json!({"access_token": "a", "token_type": "Bearer", "refresh_token": "r", "id_token": id_token}).to_string())
         })
         .await;
-        Self { server, key, refreshed }
+        Self { server, key, refreshed, vendor_fields }
     }
 }
 

@@ -8,7 +8,7 @@ use tollgate_ratelimit::time::DAY_MS;
 use tollgate_runtime::clock;
 
 use super::provider::Provider;
-use super::{Client, begin, expiry_ms, finish, read_state, settings};
+use super::{Client, admit, begin, expiry_ms, finish, read_state, settings};
 use crate::Admin;
 use crate::reply::{ApiError, Json, JsonResult};
 use crate::route::Call;
@@ -85,7 +85,7 @@ pub async fn token(Call { admin, body, .. }: Call) -> JsonResult<Tokens> {
         let (end_ms, Refresh { provider_token, subject, team }) =
             refresh.map_err(|_| ApiError::unauthorized("the session has ended; sign in again"))?;
         let identity = Provider::discover(&sign_in).await?.refresh(provider_token, &subject).await?;
-        let person = sign_in.person(&identity.claims, team.clone()).map_err(ApiError::forbidden)?;
+        let (person, _) = admit(&sign_in, &identity.claims, team.clone())?;
         (person, identity.refresh_token, team, end_ms)
     } else {
         let state = read_state(&admin, &sign_in, &state)?;

@@ -16,7 +16,8 @@ use std::sync::Arc;
 
 use openidconnect::{PkceCodeChallenge, PkceCodeVerifier};
 use serde::{Deserialize, Serialize};
-use tollgate_crds::{Person, SignIn};
+use serde_json::Value;
+use tollgate_crds::{Grant, Person, SignIn};
 use tollgate_identity::session::{TokenCipher, TokenKind};
 use tollgate_runtime::clock;
 
@@ -98,17 +99,28 @@ async fn finish(
             ApiError::bad_request("this sign-in began elsewhere, or a newer one has replaced it; start again")
         })?;
     let identity = Provider::discover(sign_in).await?.redeem(code, verifier, state.nonce).await?;
-    let person = sign_in.person(&identity.claims, state.team).map_err(ApiError::forbidden)?;
-    let missing = sign_in.missing_claims(&identity.claims).join("`, `");
-    let note =
-        if missing.is_empty() { String::new() } else { format!(" (the provider sent no claim `{missing}`)") };
-    let refuse = |reason| {
-        tracing::warn!("sign-in refused: {reason}{note}");
-        ApiError::forbidden(format!("{reason}{note}"))
-    };
-    let grant = sign_in.authorize(&person).map_err(refuse)?.grant;
+    let (person, grant) = admit(sign_in, &identity.claims, state.team)?;
+    let note = missing_claims(sign_in, &identity.claims);
     tracing::info!(user = %person.user, role = %grant.role, team = grant.team, "signed in{note}");
     Ok((person, identity.refresh_token))
+}
+
+/// Applies the rules to the claims that the provider has just confirmed. A refusal says what arrived.
+fn admit(sign_in: &SignIn, claims: &Value, team: Option<String>) -> Result<(Person, Grant), ApiError> {
+    let refuse = |reason: String| {
+        let message =
+            format!("{reason}{}. {}", missing_claims(sign_in, claims), sign_in.describe_claims(claims));
+        tracing::warn!("sign-in refused: {}", message.replace(char::is_control, " "));
+        ApiError::forbidden(message)
+    };
+    let person = sign_in.person(claims, team).map_err(refuse)?;
+    let grant = sign_in.authorize(&person).map_err(refuse)?.grant;
+    Ok((person, grant))
+}
+
+fn missing_claims(sign_in: &SignIn, claims: &Value) -> String {
+    let missing = sign_in.missing_claims(claims).join("`, `");
+    if missing.is_empty() { String::new() } else { format!(" (the provider sent no claim `{missing}`)") }
 }
 
 /// When tokens that are issued now expire, in Unix milliseconds.

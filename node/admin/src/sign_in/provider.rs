@@ -9,13 +9,13 @@ use bytes::Bytes;
 use http::StatusCode;
 use openidconnect::core::{
     CoreAuthPrompt, CoreAuthenticationFlow, CoreClient, CoreClientAuthMethod, CoreErrorResponseType,
-    CoreGenderClaim, CoreProviderMetadata, CoreRequestTokenError, CoreTokenResponse,
+    CoreGenderClaim, CoreRequestTokenError, CoreTokenResponse,
 };
 use openidconnect::{
-    AdditionalClaims, AuthType, AuthorizationCode, ClientId, ClientSecret, CsrfToken, EndpointMaybeSet,
-    EndpointNotSet, EndpointSet, HttpRequest, HttpResponse, IssuerUrl, Nonce, NonceVerifier,
-    OAuth2TokenResponse as _, PkceCodeVerifier, RedirectUrl, RefreshToken, RequestTokenError, Scope,
-    SubjectIdentifier, TokenResponse as _, UserInfoClaims,
+    AdditionalClaims, AdditionalProviderMetadata, AuthType, AuthorizationCode, ClientId, ClientSecret,
+    CsrfToken, EndpointMaybeSet, EndpointNotSet, EndpointSet, HttpRequest, HttpResponse, IssuerUrl, Nonce,
+    NonceVerifier, OAuth2TokenResponse as _, PkceCodeVerifier, ProviderMetadata, RedirectUrl, RefreshToken,
+    RequestTokenError, Scope, SubjectIdentifier, TokenResponse as _, UserInfoClaims, core,
 };
 use serde::{Deserialize, Serialize};
 use serde_json::{Map, Value, json};
@@ -39,14 +39,38 @@ type Client = CoreClient<
     EndpointMaybeSet,
 >;
 
+type Metadata = ProviderMetadata<
+    VendorMetadata,
+    core::CoreAuthDisplay,
+    CoreClientAuthMethod,
+    core::CoreClaimName,
+    core::CoreClaimType,
+    core::CoreGrantType,
+    core::CoreJweContentEncryptionAlgorithm,
+    core::CoreJweKeyManagementAlgorithm,
+    core::CoreJsonWebKey,
+    core::CoreResponseMode,
+    core::CoreResponseType,
+    core::CoreSubjectIdentifierType,
+>;
+
+#[derive(Clone, Debug, Serialize, Deserialize)]
+struct VendorMetadata {
+    /// Only Entra ID has this field, in all of its clouds.
+    cloud_instance_name: Option<Value>,
+}
+
+impl AdditionalProviderMetadata for VendorMetadata {}
+
 /// The last discovery document.
 #[derive(Default)]
-pub(crate) struct DiscoveryCache(Mutex<Option<(Instant, CoreProviderMetadata)>>);
+pub(crate) struct DiscoveryCache(Mutex<Option<(Instant, Metadata)>>);
 
 pub(super) struct Provider<'a> {
     sign_in: &'a SignIn,
     client: Client,
     supported_scopes: Vec<String>,
+    is_entra: bool,
 }
 
 pub(super) struct AuthorizationRequest<'a> {
@@ -91,13 +115,14 @@ impl<'a> Provider<'a> {
         Self::new(sign_in, metadata)
     }
 
-    fn new(sign_in: &'a SignIn, metadata: CoreProviderMetadata) -> Result<Self, ApiError> {
+    fn new(sign_in: &'a SignIn, metadata: Metadata) -> Result<Self, ApiError> {
         let supported_scopes =
             metadata.scopes_supported().into_iter().flatten().map(|scope| scope.to_string()).collect();
         // Basic authentication is the default (OpenID Connect Discovery, section 3).
         let methods = metadata.token_endpoint_auth_methods_supported();
         let takes_basic =
             methods.is_none_or(|methods| methods.contains(&CoreClientAuthMethod::ClientSecretBasic));
+        let is_entra = metadata.additional_metadata().cloud_instance_name.is_some();
         let secret =
             sign_in.client_secret.as_ref().map(|secret| ClientSecret::new(secret.expose().to_owned()));
         let redirect = RedirectUrl::new(format!("{}{}", sign_in.url, super::CALLBACK_PATH));
@@ -105,7 +130,7 @@ impl<'a> Provider<'a> {
             CoreClient::from_provider_metadata(metadata, ClientId::new(sign_in.client_id.clone()), secret)
                 .set_redirect_uri(redirect.map_err(|error| failure("spec.url is invalid", &error))?)
                 .set_auth_type(if takes_basic { AuthType::BasicAuth } else { AuthType::RequestBody });
-        Ok(Self { sign_in, client, supported_scopes })
+        Ok(Self { sign_in, client, supported_scopes, is_entra })
     }
 
     pub(super) fn authorization_url(&self, request: &AuthorizationRequest<'_>) -> String {
@@ -121,7 +146,8 @@ impl<'a> Provider<'a> {
             .add_scopes(scopes.into_iter().map(Scope::new))
             .add_extra_param("code_challenge", request.challenge)
             .add_extra_param("code_challenge_method", "S256");
-        if request.is_offline {
+        // Entra ID needs only the scope. Where users may not consent, it refuses a forced consent with AADSTS90094.
+        if request.is_offline && !self.is_entra {
             // Google has `access_type` instead of the scope (its guide "OpenID Connect", "Refresh tokens").
             url = url.add_prompt(CoreAuthPrompt::Consent).add_extra_param("access_type", "offline");
         }
@@ -149,7 +175,7 @@ impl<'a> Provider<'a> {
         let token = RefreshToken::new(token);
         let request = self.client.exchange_refresh_token(&token);
         let request = request.map_err(|error| failure("the provider has no token endpoint", &error))?;
-        let response = request.request_async(&send).await.map_err(token_error)?;
+        let response = request.request_async(&send).await.map_err(refresh_error)?;
         // This ID token is optional and needs no nonce (OpenID Connect Core, section 12.2).
         let claims =
             self.verify(&response, |_: Option<&Nonce>| Ok(()))?.unwrap_or_else(|| json!({"sub": subject}));
@@ -209,10 +235,10 @@ impl<'a> Provider<'a> {
     }
 }
 
-async fn fetch_metadata(sign_in: &SignIn) -> Result<CoreProviderMetadata, ApiError> {
+async fn fetch_metadata(sign_in: &SignIn) -> Result<Metadata, ApiError> {
     let issuer =
         IssuerUrl::new(sign_in.issuer.clone()).map_err(|error| failure("spec.issuer is invalid", &error))?;
-    let metadata = CoreProviderMetadata::discover_async(issuer, &send).await;
+    let metadata = Metadata::discover_async(issuer, &send).await;
     metadata.map_err(|error| failure(&format!("OpenID discovery at {} failed", sign_in.issuer), &error))
 }
 
@@ -221,16 +247,30 @@ async fn send(request: HttpRequest) -> io::Result<HttpResponse> {
     Ok(response.map_err(io::Error::other)?.map(Vec::from))
 }
 
+/// Dex reports an expired refresh token as `invalid_request` (its `server/grants/refresh.go`).
+fn refresh_error(error: CoreRequestTokenError<io::Error>) -> ApiError {
+    if let RequestTokenError::ServerResponse(response) = &error
+        && *response.error() == CoreErrorResponseType::InvalidRequest
+    {
+        return ended(response);
+    }
+    token_error(error)
+}
+
+fn ended(response: &impl std::fmt::Display) -> ApiError {
+    ApiError::unauthorized(format!("the provider has ended this sign-in ({response}); sign in again"))
+}
+
 fn token_error(error: CoreRequestTokenError<io::Error>) -> ApiError {
     match &error {
         RequestTokenError::ServerResponse(response)
             if *response.error() == CoreErrorResponseType::InvalidGrant =>
         {
-            ApiError::unauthorized(format!("the provider has ended this sign-in ({response}); sign in again"))
+            ended(response)
         }
+        RequestTokenError::Parse(..) => failure("the provider's token response cannot be read", &error),
         RequestTokenError::ServerResponse(_)
         | RequestTokenError::Request(_)
-        | RequestTokenError::Parse(..)
         | RequestTokenError::Other(_) => {
             failure("the token request failed; check the client ID and secret", &{ error })
         }
