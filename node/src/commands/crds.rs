@@ -2,7 +2,7 @@
 
 use std::process::ExitCode;
 
-use super::inspect::print;
+use super::print;
 
 pub(crate) fn run() -> ExitCode {
     print(&tollgate_crds::crd_yaml())

@@ -7,7 +7,7 @@ use clap::CommandFactory as _;
 use clap_complete::Shell;
 
 use super::fail;
-use super::inspect::print;
+use super::print;
 use crate::settings::Cli;
 
 pub(crate) fn completions(shell: Shell) -> ExitCode {

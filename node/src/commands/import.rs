@@ -30,7 +30,7 @@ fn import(LitellmArgs { config, database, output, ignore_allowed_ips }: &Litellm
         read_file: &|path| std::fs::read_to_string(path),
     })
     .map_err(|error| error.to_string())?;
-    eprint!("{report}");
+    report.lines().for_each(super::report);
     if manifests.is_empty() {
         return Err(format!("{}: found no model or key to import", config.display()));
     }
@@ -59,7 +59,7 @@ fn validate(name: &str, manifests: &str) -> Result<(), String> {
         (resources.len(), resources.iter().filter(|resource| resource.kind == "Budget").count());
     problems.extend(tollgate_crds::compile(&config::add_defaults(resources)).1);
     for problem in &problems {
-        eprintln!("{problem}");
+        super::report(&problem.to_string());
     }
     let errors = problems.iter().filter(|problem| problem.severity == Severity::Rejected).count();
     if errors > 0 {

@@ -8,6 +8,7 @@ use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, utf8_percent_encode};
 use serde_json::Value;
 
 use super::admin_client::call_admin;
+use super::print;
 use super::{fail, regions};
 use crate::settings::{AdminArgs, NodeCommand, QueryArgs, RotateCommand};
 
@@ -126,15 +127,6 @@ pub(super) fn parse_response(text: &str) -> Result<Value, String> {
 /// Like [`parse_response`], but the error names the node.
 pub(super) fn parse_response_of(target: &AdminArgs, text: &str) -> Result<Value, String> {
     serde_json::from_str(text).map_err(|error| format!("expected JSON from {}: {error}", target.admin))
-}
-
-/// Writes to stdout. A pipe closed by the reader is not an error.
-pub(super) fn print(text: &str) -> ExitCode {
-    use std::io::Write as _;
-    match std::io::stdout().write_all(text.as_bytes()) {
-        Err(error) if error.kind() != std::io::ErrorKind::BrokenPipe => fail(&error.to_string()),
-        Ok(()) | Err(_) => ExitCode::SUCCESS,
-    }
 }
 
 /// Prints the `message` of each element to stderr.

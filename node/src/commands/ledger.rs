@@ -9,7 +9,8 @@ use serde_json::{Value, json};
 
 use super::admin_client::{RequestBody, call_admin, call_admin_with_body};
 use super::fail;
-use super::inspect::{escape_query, format_value, print, print_warnings, show, table, usd};
+use super::inspect::{escape_query, format_value, print_warnings, show, table, usd};
+use super::print;
 use crate::settings::{LedgerArgs, VolumeCommand};
 
 /// The response of `/v1/ledger`. Older nodes send only `rows`.
@@ -38,7 +39,7 @@ fn report(args: &LedgerArgs) -> Result<ExitCode, String> {
     let response = if args.csv { read(&get("&group_by=")?)? } else { read(&text)? };
     let printed = print(&if args.csv || args.query_args.json { text } else { format_report(&response) });
     for note in &response.notes {
-        eprintln!("tollgate: note: {note}");
+        super::report(&format!("tollgate: note: {note}"));
     }
     print_warnings(&response.missing_regions);
     if response.unmatched.is_empty() { Ok(printed) } else { Err(response.unmatched.join("; ")) }

@@ -22,15 +22,10 @@ pub(crate) mod resources;
 pub(crate) mod run;
 mod sessions;
 pub(crate) mod simulate_provider;
+mod terminal;
 mod times;
 pub(crate) mod token;
 pub(crate) mod top;
 pub(crate) mod validate;
 
-use std::process::ExitCode;
-
-/// Prints the error and returns a failure exit code.
-fn fail(reason: &str) -> ExitCode {
-    eprintln!("tollgate: {reason}");
-    ExitCode::FAILURE
-}
+use terminal::{fail, print, report};

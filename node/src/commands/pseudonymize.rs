@@ -7,7 +7,8 @@ use serde_json::{Value, json};
 
 use super::admin_client::{RequestBody, call_admin_with_body};
 use super::fail;
-use super::inspect::{format_fields, format_value, items, print, sanitize};
+use super::inspect::{format_fields, format_value, items, sanitize};
+use super::print;
 use crate::settings::PseudonymizeArgs;
 
 pub(crate) fn run(args: &PseudonymizeArgs) -> ExitCode {

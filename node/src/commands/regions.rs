@@ -7,7 +7,8 @@ use serde_json::Value;
 
 use super::admin_client::call_admin;
 use super::fail;
-use super::inspect::{escape_query, format_value, print, print_result, show, table};
+use super::inspect::{escape_query, format_value, print_result, show, table};
+use super::print;
 use crate::settings::{AdminArgs, QueryArgs, RegionCommand};
 
 /// Maximum number of budgets listed in a table cell.

@@ -13,7 +13,8 @@ use tollgate_crds::{Loaded, ResourceSource, Severity, kinds};
 
 use super::admin_client::{RequestBody, call_admin, call_admin_with_body};
 use super::fail;
-use super::inspect::{format_value, items, parse_response, print, print_result, table};
+use super::inspect::{format_value, items, parse_response, print_result, table};
+use super::print;
 use crate::settings::{AdminArgs, Apply, Delete, Get, Output};
 
 const PAGE_RESOURCES: usize = 20_000;
@@ -158,7 +159,7 @@ fn read(files: &[PathBuf]) -> Result<Vec<Loaded>, String> {
         for problem in problems.into_iter().chain(file.server_list.into_iter().flatten()) {
             match problem.severity {
                 Severity::Rejected => rejected.push(format!("\n{problem}")),
-                Severity::NotHonoured => eprintln!("{problem}"),
+                Severity::NotHonoured => super::report(&problem.to_string()),
             }
         }
     }
@@ -188,7 +189,7 @@ fn send<'a>(
 pub(super) fn print_changes(response: Result<String, String>) -> ExitCode {
     print_result(response.and_then(|text| parse_response(&text)).map(|response| {
         for warning in items(&response["warnings"]) {
-            eprintln!("{}", format_value(warning));
+            super::report(&format_value(warning));
         }
         let suffix = if response["dry_run"] == true { " (dry run)" } else { "" };
         let lines = items(&response["resources"]).map(|one| {

@@ -14,8 +14,9 @@ use serde_json::{Value, json};
 use super::admin_client::call_admin;
 use super::fail;
 use super::inspect::{
-    NODE_COLUMNS, align, format_fields, format_value, items, parse_response_of, print, table, usd,
+    NODE_COLUMNS, align, format_fields, format_value, items, parse_response_of, table, usd,
 };
+use super::print;
 use crate::settings::{AdminArgs, Top};
 
 /// Moves the cursor to the top left and clears the screen.
@@ -43,7 +44,7 @@ pub(crate) fn top(settings: &Top) -> ExitCode {
             Err(message) if before.is_none() => return fail(&message),
             // The node may recover, so keep the last screen and retry.
             Err(message) => {
-                eprintln!("tollgate: {message}");
+                super::report(&format!("tollgate: {message}"));
                 sleep(interval);
                 continue;
             }

@@ -29,7 +29,7 @@ pub(crate) fn run(settings: &Validate) -> ExitCode {
     let (_snapshot, found) = tollgate_crds::compile(&config::add_defaults(resources));
     problems.extend(found);
     for problem in &problems {
-        println!("{problem}");
+        super::print(&format!("{problem}\n"));
     }
     let errors = problems.iter().filter(|problem| problem.severity == Severity::Rejected).count();
     let warnings = match problems.len() - errors {

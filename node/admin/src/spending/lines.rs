@@ -129,8 +129,9 @@ fn dollars(nano_usd: u64) -> String {
 }
 
 /// Quotes a field that contains a separator (RFC 4180). Prefixes an apostrophe to text that a spreadsheet would
-/// evaluate as a formula.
+/// evaluate as a formula. Replaces the control characters that a terminal would act on.
 fn quoted(text: &str) -> String {
+    let text = &*text.replace(|c: char| c.is_control() && !matches!(c, '\t' | '\n' | '\r'), " ");
     let text = &*if text.starts_with(['=', '+', '-', '@', '\t', '\r']) {
         Cow::Owned(format!("'{text}"))
     } else {
