@@ -79,6 +79,7 @@ mod response_schemas;
 mod reverse_proxies;
 mod sdk_types;
 mod searches;
+mod security;
 mod shutdown;
 mod simulator;
 mod slow_disk;

@@ -16,13 +16,38 @@ static CREDENTIAL_HEADERS: [HeaderName; 6] = [
 ];
 /// Headers that select the account to bill. If forwarded with the gateway's key, they cause a rejection or bill the
 /// wrong account.
-static ACCOUNT_HEADERS: [HeaderName; 6] = [
+static ACCOUNT_HEADERS: [HeaderName; 8] = [
     HeaderName::from_static("openai-organization"),
     HeaderName::from_static("openai-project"),
     HeaderName::from_static("anthropic-organization-id"),
     HeaderName::from_static("anthropic-workspace-id"),
     HeaderName::from_static("anthropic-user-profile-id"),
     HeaderName::from_static("x-goog-user-project"),
+    HeaderName::from_static("x-goog-quota-user"),
+    HeaderName::from_static("x-hf-bill-to"),
+];
+/// Credentials that some servers prefer to the one that the gateway sends: those of Azure API Management, LiteLLM,
+/// Cloudflare's AI Gateway, Portkey, Helicone and Cloud Run.
+static OTHER_KEY_HEADERS: [HeaderName; 7] = [
+    HeaderName::from_static("ocp-apim-subscription-key"),
+    HeaderName::from_static("x-litellm-api-key"),
+    HeaderName::from_static("cf-aig-authorization"),
+    HeaderName::from_static("x-portkey-api-key"),
+    HeaderName::from_static("x-portkey-virtual-key"),
+    HeaderName::from_static("helicone-auth"),
+    HeaderName::from_static("x-serverless-authorization"),
+];
+/// The query parameters that carry a credential or select an account (Google's "System parameters", and Azure).
+const ACCOUNT_PARAMETERS: [&str; 9] = [
+    "key",
+    "api-key",
+    "api_key",
+    "subscription-key",
+    "access_token",
+    "oauth_token",
+    "bearer_token",
+    "userProject",
+    "quotaUser",
 ];
 /// Control headers of the per-request credential override.
 const OVERRIDE_PREFIX: &str = "x-aigw-";
@@ -36,8 +61,19 @@ pub fn is_credential(name: &HeaderName) -> bool {
 }
 
 /// Whether a request header selects an account, and so is forwarded only with the client's own key.
-pub fn is_account_header(name: &HeaderName) -> bool {
-    ACCOUNT_HEADERS.contains(name)
+pub fn is_account_header(backend: &Backend, name: &HeaderName) -> bool {
+    let has_credential = || {
+        backend.credential.is_some()
+            || backend.azure.is_some()
+            || backend.google.is_some()
+            || backend.openai.is_some()
+    };
+    ACCOUNT_HEADERS.contains(name) || (OTHER_KEY_HEADERS.contains(name) && has_credential())
+}
+
+/// Whether a query parameter selects an account. Google takes any of its system parameters with a `$` in front.
+pub fn is_account_parameter(name: &str) -> bool {
+    name.starts_with('$') || ACCOUNT_PARAMETERS.iter().any(|known| known.eq_ignore_ascii_case(name))
 }
 
 /// Whether this header carries a client's key for `backend`. It must not reach other backends.

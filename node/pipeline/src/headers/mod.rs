@@ -87,7 +87,7 @@ pub(crate) fn forwarded_headers(
                 .candidates
                 .iter()
                 .any(|candidate| credentials::is_override_header(&candidate.backend, name))
-            || (uses_gateway_account && credentials::is_account_header(name))
+            || (uses_gateway_account && credentials::is_account_header(&candidate.backend, name))
             || translated_from.is_some_and(|dialect| exchange::belongs_to(dialect, name));
         if !is_dropped {
             headers.append(name.clone(), value.clone());

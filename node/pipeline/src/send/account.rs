@@ -14,6 +14,7 @@ use tollgate_config::ActiveConfig;
 use tollgate_crds::{Backend, Candidate, Endpoint, Rule};
 use tollgate_upstream::Upstream;
 use tollgate_upstream::body::UpstreamBody;
+use tollgate_upstream::credentials;
 use tollgate_upstream::keys::KeyAffinity;
 
 use super::auth::{Credential, CredentialError, CredentialRequest};
@@ -129,7 +130,9 @@ impl AccountClient {
     pub async fn send(&self, request: AccountRequest<'_>) -> Result<Response<PermitBody>, Refusal> {
         let AccountRequest { method, segments, query, payload } = request;
         let backend = &self.candidate().backend;
-        let path = api(backend).path(segments, query).map_err(Refusal::Untranslatable)?;
+        let query: Vec<_> =
+            query.iter().filter(|(name, _)| !credentials::is_account_parameter(name)).cloned().collect();
+        let path = api(backend).path(segments, &query).map_err(Refusal::Untranslatable)?;
         let (upstream, endpoint, mut request) = self.begin(method, &path)?;
         let (body, signed, timeout) = match payload {
             Payload::Json(body) => (Segments::from(body.clone()).into(), Some(body.into()), TIMEOUT),
