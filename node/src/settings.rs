@@ -8,6 +8,7 @@ mod keys;
 mod kubernetes;
 mod ledger;
 mod login;
+mod network;
 mod nodes;
 mod prices;
 mod run;
@@ -181,6 +182,9 @@ pub(crate) struct Run {
     /// Token that the admin API requires, even on loopback.
     #[arg(long, env = "TOLLGATE_ADMIN_TOKEN", hide_env_values = true, value_name = "TOKEN", value_parser = secret)]
     pub(crate) admin_token: Option<String>,
+
+    #[command(flatten)]
+    pub(crate) network: network::NetworkArgs,
 
     /// Where to write the access log: `stdout`, `off`, or a file to append to.
     #[arg(long, value_name = "SINK", default_value = "stdout")]

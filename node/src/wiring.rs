@@ -128,6 +128,7 @@ impl BoundListeners {
             admin: self.admin.try_clone()?,
             clients: self.clients.as_fd().try_clone_to_owned()?.into(),
             token: settings.admin_token.clone().filter(|token| !token.is_empty()),
+            path_prefix: settings.network.admin_path_prefix.unwrap_or_default(),
         })
     }
 }
@@ -197,6 +198,7 @@ impl Node {
             history,
             telemetry: Arc::clone(&telemetry),
             limits,
+            reverse_proxy: settings.network.reverse_proxy(),
             started,
         };
         let gateway = Arc::new(McpGateway { pipeline: Arc::new(Gateway::new(parts)), mcp });
@@ -210,6 +212,7 @@ impl Node {
             draining: draining.clone(),
             store,
             token: settings.admin_token.clone().filter(|token| !token.is_empty()),
+            path_prefix: settings.network.admin_path_prefix.unwrap_or_default(),
             join_secret,
             differences,
             limits: admin::ConcurrencyLimits::default(),

@@ -68,9 +68,9 @@ fn compile_routing(
     problems: &mut Vec<Problem>,
 ) -> Snapshot {
     let access_policies = security::compile(index, problems);
-    let body_limits = client_traffic::compile(index, problems);
+    let client_policies = client_traffic::compile(index, problems);
     let index = &*index;
-    let gateways = gateways::compile(index, &body_limits, problems);
+    let gateways = gateways::compile(index, &client_policies, problems);
     let routes = attach::routes(index, &index.routes, &gateways, problems);
     let http_routes = attach::routes(index, &index.http_routes, &gateways, problems);
     let mcp_routes = attach::routes(index, &index.mcp_routes, &gateways, problems);

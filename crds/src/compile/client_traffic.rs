@@ -1,47 +1,53 @@
-//! Compiles ClientTrafficPolicies into request body limits. Client certificate validation is not supported, so a policy
-//! that requires it disables its targets.
+//! Compiles ClientTrafficPolicies into settings of listeners. A policy that identifies clients and cannot be enforced
+//! disables its targets.
 
 use std::collections::BTreeMap;
 
 use super::index::{Entry, Index};
+use super::networks;
 use super::targets::{Target, TargetError, Targets};
 use crate::load::Loaded;
 use crate::problem::{Problem, excerpt};
 use crate::resources::{
-    CLIENT_CONNECTION_FIELD, CLIENT_FIELDS, ClientConnection, ClientTrafficPolicySpec, GATEWAY_GROUP,
-    PolicyTarget, RejectedPolicy,
+    CLIENT_CONNECTION_FIELD, CLIENT_FIELDS, ClientConnection, ClientIpDetection, ClientTrafficPolicySpec,
+    CustomHeader, ForwardedFor, GATEWAY_GROUP, PolicyTarget, RejectedPolicy,
 };
-use crate::snapshot::ResourceName;
+use crate::snapshot::{AddressDetection, Listener};
 
-/// Maximum request body sizes, by Gateway and optional listener name.
+/// The compiled policies, by Gateway and optional listener name.
 #[derive(Debug, Default)]
-pub(super) struct BodyLimits {
-    by_target: BTreeMap<Target, Option<u64>>,
+pub(super) struct ClientPolicies {
+    by_target: BTreeMap<Target, ClientSettings>,
 }
 
-/// Compiles every ClientTrafficPolicy, oldest first. Marks Gateways that require client certificates as disabled in the
-/// index.
-pub(super) fn compile(index: &mut Index<'_>, problems: &mut Vec<Problem>) -> BodyLimits {
-    let mut limits = BodyLimits::default();
-    for Entry { loaded, spec } in index.client_policies.oldest_first() {
-        if let Some(rejected) = RejectedPolicy::read(loaded.kind, loaded.json()) {
-            let expected = "no clientValidation (client certificate validation is not supported, so the Gateway is not opened)";
-            problems.push(loaded.problem("spec.tls.clientValidation", "", expected));
-            index.disable_targets(&loaded.name.namespace, &rejected);
-        }
-        let ClientTrafficPolicySpec { target_ref, target_refs, target_selectors, connection } = spec;
+#[derive(Clone, Debug)]
+struct ClientSettings {
+    max_body_bytes: Option<u64>,
+    address_detection: Option<AddressDetection>,
+    health_path: Option<String>,
+}
+
+/// Compiles every ClientTrafficPolicy, oldest first. Marks the targets of unenforceable policies as disabled in the index.
+pub(super) fn compile(index: &mut Index<'_>, problems: &mut Vec<Problem>) -> ClientPolicies {
+    let mut policies = ClientPolicies::default();
+    for policy @ Entry { loaded, spec } in index.client_policies.oldest_first() {
+        let ClientTrafficPolicySpec { target_ref, target_refs, target_selectors, .. } = spec;
         let targets = Targets { target_ref: target_ref.as_ref(), target_refs, selectors: target_selectors };
         report_unsupported(loaded, problems);
-        let bytes = connection.as_ref().and_then(|connection| max_body_bytes(loaded, connection, problems));
+        let Some(settings) = read(policy, problems) else {
+            disable_targets(index, loaded);
+            continue;
+        };
         for (field, target) in targets.all(index, loaded) {
             match resolve_target(index, loaded, &target) {
-                Ok(target) if limits.by_target.contains_key(&target) => {
+                Ok(target) if policies.by_target.contains_key(&target) => {
                     let expected = "a target without another ClientTrafficPolicy (the older policy applies)";
                     problems.push(loaded.problem(&field, "", expected));
                 }
-                Ok(target) => _ = limits.by_target.insert(target, bytes),
+                Ok(target) => _ = policies.by_target.insert(target, settings.clone()),
                 Err((part, expected)) => {
                     problems.push(loaded.problem(&format!("{field}{part}"), excerpt(&target.name), expected));
+                    disable_targets(index, loaded);
                 }
             }
         }
@@ -49,14 +55,77 @@ pub(super) fn compile(index: &mut Index<'_>, problems: &mut Vec<Problem>) -> Bod
             problems.push(loaded.problem("spec.targetRefs", "none", "at least one target"));
         }
     }
-    limits
+    policies
 }
 
-impl BodyLimits {
-    /// The limit from the listener's policy, or else from its Gateway's policy.
-    pub(super) fn for_listener(&self, gateway: &ResourceName, listener: &str) -> Option<u64> {
-        let own = self.by_target.get(&Target::Gateway(gateway.clone(), Some(listener.to_owned())));
-        own.or_else(|| self.by_target.get(&Target::Gateway(gateway.clone(), None))).copied().flatten()
+impl ClientPolicies {
+    /// Gives a listener the settings of its own policy, or else those of its Gateway's policy.
+    pub(super) fn apply(&self, listener: &mut Listener) {
+        let find = |section| self.by_target.get(&Target::Gateway(listener.gateway.clone(), section));
+        let Some(settings) = find(Some(listener.name.clone())).or_else(|| find(None)) else { return };
+        let ClientSettings { max_body_bytes, address_detection, health_path } = settings.clone();
+        listener.max_body_bytes = max_body_bytes;
+        listener.address_detection = address_detection;
+        listener.health_path = health_path;
+    }
+}
+
+/// Does nothing for a policy that protects nothing.
+fn disable_targets(index: &mut Index<'_>, loaded: &Loaded) {
+    if let Some(rejected) = RejectedPolicy::read(loaded.kind, loaded.json()) {
+        index.disable_targets(&loaded.name.namespace, &rejected);
+    }
+}
+
+/// Returns `None` if the policy cannot be enforced.
+fn read(
+    Entry { loaded, spec }: Entry<'_, ClientTrafficPolicySpec>,
+    problems: &mut Vec<Problem>,
+) -> Option<ClientSettings> {
+    let ClientTrafficPolicySpec {
+        target_ref: _,
+        target_refs: _,
+        target_selectors: _,
+        connection,
+        client_ip_detection,
+        health_check,
+    } = spec;
+    if !loaded.json()["spec"]["tls"]["clientValidation"].is_null() {
+        let expected = "no clientValidation (client certificate validation is not supported, so the Gateway is not opened)";
+        problems.push(loaded.problem("spec.tls.clientValidation", "", expected));
+        return None;
+    }
+    let address_detection = match client_ip_detection {
+        Some(spec) => Some(address_detection(loaded, spec, problems)?),
+        None => None,
+    };
+    Some(ClientSettings {
+        max_body_bytes: connection
+            .as_ref()
+            .and_then(|connection| max_body_bytes(loaded, connection, problems)),
+        address_detection,
+        health_path: health_check.as_ref().map(|check| check.path.clone()),
+    })
+}
+
+fn address_detection(
+    loaded: &Loaded,
+    ClientIpDetection { x_forwarded_for, custom_header }: &ClientIpDetection,
+    problems: &mut Vec<Problem>,
+) -> Option<AddressDetection> {
+    if let Some(CustomHeader { name, fail_closed }) = custom_header {
+        let name = name.parse().expect("the schema allows only valid header names");
+        return Some(AddressDetection::Header { name, is_required: *fail_closed });
+    }
+    match x_forwarded_for {
+        Some(ForwardedFor { trusted_cidrs: Some(ranges), .. }) => {
+            let field = "spec.clientIPDetection.xForwardedFor.trustedCIDRs";
+            networks::read(loaded, field, ranges, problems).map(AddressDetection::Proxies)
+        }
+        Some(ForwardedFor { num_trusted_hops: Some(hops), .. }) => {
+            Some(AddressDetection::Hops(*hops as usize))
+        }
+        Some(_) | None => Some(AddressDetection::Hops(0)),
     }
 }
 
@@ -91,7 +160,7 @@ fn max_body_bytes(
 /// Reports every field that is set but not supported.
 fn report_unsupported(loaded: &Loaded, problems: &mut Vec<Problem>) {
     let spec = &loaded.json()["spec"];
-    let expected = "only connection.bufferLimit (other settings of this policy are not supported)";
+    let expected = "only connection.bufferLimit, clientIPDetection and healthCheck (other settings of this policy are not supported)";
     for (path, object, supported) in [
         ("spec", spec, &CLIENT_FIELDS[..]),
         ("spec.connection", &spec["connection"], &[CLIENT_CONNECTION_FIELD]),

@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 
 use super::certificates;
-use super::client_traffic::BodyLimits;
+use super::client_traffic::ClientPolicies;
 use super::costs;
 use super::egress;
 use super::index::{Entry, Index};
@@ -87,7 +87,7 @@ impl AllowedNamespaces {
 /// Compiles every Gateway in precedence order. The earlier Gateway wins a port or hostname conflict.
 pub(super) fn compile(
     index: &Index<'_>,
-    limits: &BodyLimits,
+    client_policies: &ClientPolicies,
     problems: &mut Vec<Problem>,
 ) -> Vec<CompiledGateway> {
     let configs: BTreeMap<&ResourceName, Option<CompiledConfig>> = index
@@ -104,7 +104,7 @@ pub(super) fn compile(
         if let Some(mut compiled) = compile_gateway(index, gateway, &configs, problems) {
             compiled.entries.retain(|entry| claims.claim((index, gateway.loaded), &entry.listener, problems));
             for CompiledListener { listener, id, .. } in &mut compiled.entries {
-                listener.max_body_bytes = limits.for_listener(&listener.gateway, &listener.name);
+                client_policies.apply(listener);
                 *id = next_id;
                 next_id += 1;
             }
@@ -299,6 +299,8 @@ fn compile_listener(
         certificates,
         forward_proxy: None,
         max_body_bytes: None,
+        address_detection: None,
+        health_path: None,
     };
     let namespaces = &allowed_routes.namespaces;
     let allowed = match namespaces.from {

@@ -32,6 +32,7 @@ mod key_values;
 mod keys;
 mod listener_conflicts;
 mod mcp_routes;
+mod networks;
 mod objects;
 mod oidc;
 mod openai;

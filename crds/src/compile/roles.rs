@@ -43,8 +43,8 @@ pub(super) fn sign_in(index: &Index<'_>, problems: &mut Vec<Problem>) -> Option<
         let expected = "an https:// URL, or an http:// URL of a loopback address";
         problems.push(loaded.problem("spec.issuer", excerpt(issuer), expected));
     }
-    if !is_origin(url) {
-        let expected = "an http:// or https:// URL without a path, such as https://tollgate.example.com";
+    if !is_base_url(url) {
+        let expected = "an http:// or https:// URL without a query, such as https://tollgate.example.com";
         problems.push(loaded.problem("spec.url", excerpt(url), expected));
     }
     let lifetime = token_lifetime.as_ref().map_or(DEFAULT_TOKEN_LIFETIME, GatewayDuration::to_duration);
@@ -167,8 +167,8 @@ fn is_secure_url(url: &str) -> bool {
     uri.scheme_str() == Some("https") || uri.scheme_str() == Some("http") && is_loopback
 }
 
-fn is_origin(url: &str) -> bool {
+fn is_base_url(url: &str) -> bool {
     super::oidc::is_http_url(url)
-        && !url.contains(['@', '#'])
-        && url.parse::<Uri>().is_ok_and(|uri| uri.path() == "/" && uri.query().is_none())
+        && !url.contains(['@', '#', ';'])
+        && url.parse::<Uri>().is_ok_and(|uri| uri.query().is_none())
 }

@@ -2,7 +2,7 @@
 //!
 //! An invalid BackendSecurityPolicy or BackendTLSPolicy must not result in a backend that is called without a
 //! credential or in plaintext. Its targets are therefore extracted, as far as possible, and disabled. The same applies
-//! to a SecurityPolicy, and to a ClientTrafficPolicy that requires client certificates.
+//! to a SecurityPolicy, and to a ClientTrafficPolicy that identifies clients.
 
 use serde_json::Value;
 
@@ -30,8 +30,11 @@ impl RejectedPolicy {
             "BackendSecurityPolicy" => Protection::Credential,
             "BackendTLSPolicy" => Protection::Tls,
             "SecurityPolicy" => Protection::Access,
-            // The policy requires client certificates.
-            "ClientTrafficPolicy" if !object["spec"]["tls"]["clientValidation"].is_null() => {
+            // Without its `clientIPDetection`, an address check would see the proxy instead of the client.
+            "ClientTrafficPolicy"
+                if !object["spec"]["tls"]["clientValidation"].is_null()
+                    || !object["spec"]["clientIPDetection"].is_null() =>
+            {
                 Protection::Access
             }
             _ => return None,

@@ -21,7 +21,7 @@ pub struct SignInSpec {
     pub(crate) client_id: String,
     /// The Secret that holds the client secret. Omit it for a public client.
     pub(crate) client_secret_ref: Option<KeyReference>,
-    /// The URL at which browsers reach the admin port, without a path. The redirect URI is this URL followed by
+    /// The URL at which browsers reach the admin port, with any path prefix. The redirect URI is this URL followed by
     /// `/auth/callback`.
     #[schemars(length(min = 1, max = 253))]
     pub(crate) url: String,

@@ -34,8 +34,18 @@ impl Display for Snapshot {
 }
 
 fn write_listener(f: &mut fmt::Formatter<'_>, listener: &Listener) -> fmt::Result {
-    let Listener { gateway, name, port, protocol, hostname, certificates, forward_proxy, max_body_bytes } =
-        listener;
+    let Listener {
+        gateway,
+        name,
+        port,
+        protocol,
+        hostname,
+        certificates,
+        forward_proxy,
+        max_body_bytes,
+        address_detection,
+        health_path,
+    } = listener;
     write!(f, "{gateway} {name}, {protocol} on {port}")?;
     write_optional(f, " for ", hostname.as_ref())?;
     if !certificates.is_empty() {
@@ -45,6 +55,10 @@ fn write_listener(f: &mut fmt::Formatter<'_>, listener: &Listener) -> fmt::Resul
     if let Some(bytes) = max_body_bytes {
         write!(f, ", bodies of at most {bytes} bytes")?;
     }
+    if let Some(detection) = address_detection {
+        write!(f, ", client address by {detection:?}")?;
+    }
+    write_optional(f, ", health at ", health_path.as_ref())?;
     writeln!(f)
 }
 

@@ -15,6 +15,7 @@ mod matching;
 mod mcp;
 mod model_override;
 mod models;
+mod network;
 mod objects;
 mod quota;
 mod references;
@@ -55,6 +56,7 @@ pub use mcp::{
     McpOperation, McpRoute, McpServer, McpTransport, NameFilter, Permissions, TokenExchange, Verdict,
 };
 pub use model_override::ModelOverride;
+pub use network::{AddressDetection, Network};
 pub use objects::{ObjectIds, ObjectPolicy, ObjectSharing, SessionAffinity};
 pub use quota::{
     Access, Allowlist, ApiKeyAccess, BudgetRequest, BudgetTable, ClaimHeader, CompiledBudget, Consumer,
@@ -73,7 +75,7 @@ pub(crate) use http_table::{HttpMatch, NewHttpEntry, PathCondition};
 pub(crate) use matching::{HeaderMatch, ValueMatch};
 pub(crate) use mcp::{McpClaim, McpCondition, McpRule, McpTool, NameList};
 pub(crate) use quota::{
-    BudgetBuilder, Condition, Digest, DuplicateCredential, MissingDimension, Network, PathMatch, Position,
+    BudgetBuilder, Condition, Digest, DuplicateCredential, MissingDimension, PathMatch, Position,
     PriceOverride, PriceRow, PriceRows, PriceScope, Tier,
 };
 pub(crate) use references::labels_match;
@@ -139,6 +141,10 @@ pub struct Listener {
     pub forward_proxy: Option<Proxy>,
     /// The max size of a request body. If `None`, the node's setting applies.
     pub max_body_bytes: Option<u64>,
+    /// How the client's address is found. If `None`, the node's setting applies.
+    pub address_detection: Option<AddressDetection>,
+    /// A further path at which the listener reports the node's readiness.
+    pub health_path: Option<String>,
 }
 
 /// The protocol of a listener.

@@ -3,7 +3,7 @@
 //! Verified names start with `user:` or `token:`. Operators who share the admin token send a name that the node cannot
 //! verify.
 
-use std::net::SocketAddr;
+use std::net::IpAddr;
 use std::sync::Arc;
 
 use http::HeaderMap;
@@ -54,10 +54,10 @@ struct AuditRecord {
 }
 
 /// The caller's name and address.
-pub(super) fn operator(principal: &Principal, headers: &HeaderMap, peer: SocketAddr) -> String {
+pub(super) fn operator(principal: &Principal, headers: &HeaderMap, client: IpAddr) -> String {
     let sent =
         decoded(headers.get(OPERATOR_HEADER).and_then(|name| name.to_str().ok()).unwrap_or("somebody"));
-    format!("{} from {}", principal.audit_name(&sent[..sent.floor_char_boundary(MAX_NAME_BYTES)]), peer.ip())
+    format!("{} from {}", principal.audit_name(&sent[..sent.floor_char_boundary(MAX_NAME_BYTES)]), client)
 }
 
 /// Records an operation in the audit log. Skips `/v1/snapshot`, which changes nothing.

@@ -60,10 +60,12 @@ use tokio::sync::watch;
 use tollgate_config::Store;
 use tollgate_kubernetes::JoinSecret;
 use tollgate_pipeline::gateway::Gateway;
+use tollgate_pipeline::path;
 use tollgate_telemetry::metrics::Gauges;
 
-pub use self::limits::ConcurrencyLimits;
 use self::reply::ApiError;
+
+pub use self::limits::ConcurrencyLimits;
 
 /// The backoff after `accept` fails, for example when file descriptors run out.
 const ACCEPT_BACKOFF: Duration = Duration::from_millis(100);
@@ -83,6 +85,8 @@ pub struct Admin {
     pub store: Arc<Store>,
     /// If set, required even on loopback, because the host may have other users or a reverse proxy.
     pub token: Option<String>,
+    /// See `--admin-path-prefix`.
+    pub path_prefix: &'static str,
     /// The Kubernetes Secret from which new nodes read the join token.
     pub join_secret: Option<JoinSecret>,
     pub differences: tollgate_kubernetes::DifferenceRequests,
@@ -116,7 +120,7 @@ pub fn check_address(address: SocketAddr, token: Option<&str>) -> Result<(), Unp
 /// Serves until the process exits. Blocks, so it needs a dedicated thread.
 pub fn serve(listener: std::net::TcpListener, admin: Admin) -> std::io::Result<()> {
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build()?;
-    let prometheus = admin.prometheus.clone();
+    let (prometheus, path_prefix) = (admin.prometheus.clone(), admin.path_prefix);
     let admin = Arc::new(admin);
     let (router, handle) = (router::new(Arc::clone(&admin)), runtime.handle().clone());
     std::thread::Builder::new()
@@ -138,7 +142,8 @@ pub fn serve(listener: std::net::TcpListener, admin: Admin) -> std::io::Result<(
             };
             let router = router.clone();
             tokio::spawn(async move {
-                let service = service_fn(move |request| {
+                let service = service_fn(move |mut request: Request<_>| {
+                    path::strip_prefix(request.uri_mut(), path_prefix);
                     router::respond(router.clone(), request, peer).map(Ok::<_, std::convert::Infallible>)
                 });
                 let mut builder = Builder::new(TokioExecutor::new());

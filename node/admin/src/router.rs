@@ -132,11 +132,12 @@ fn call(
     let content_type = parts.headers.get(header::CONTENT_TYPE).and_then(|value| value.to_str().ok());
     let media_type =
         content_type.unwrap_or_default().split(';').next().unwrap_or_default().trim().to_ascii_lowercase();
-    let peer = parts.extensions.get().expect("`respond` adds the client's address");
+    let peer = parts.extensions.get::<SocketAddr>().expect("`respond` adds the client's address").ip();
+    let client = admin.gateway.reverse_proxy.address_detection.client(peer, &parts.headers).unwrap_or(peer);
     let body = RequestBody::new(media_type, stream, admin.gateway.limits.client_timeout);
     Ok(Call {
         admin,
-        operator: audit::operator(&principal, &parts.headers, *peer),
+        operator: audit::operator(&principal, &parts.headers, client),
         principal,
         headers: parts.headers,
         path: path.iter().map(|(_, value)| value.to_owned()).collect(),

@@ -32,6 +32,7 @@ pub struct StartupServer {
     pub admin: std::net::TcpListener,
     pub clients: std::net::TcpListener,
     pub token: Option<String>,
+    pub path_prefix: &'static str,
 }
 
 /// The condition that startup is waiting for.
@@ -91,6 +92,7 @@ impl StartupServer {
         port: Port,
         waiting_for: WaitingFor<'_>,
     ) -> Response {
+        tollgate_pipeline::path::strip_prefix(request.uri_mut(), self.path_prefix);
         match (port, request.uri().path(), waiting_for) {
             (Port::Admin, "/healthz", _) => return "ok\n".to_owned().into_response(),
             (Port::Admin, regions::RECOVER_PATH, WaitingFor::Leader(node))

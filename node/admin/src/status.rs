@@ -9,10 +9,10 @@ use schemars::JsonSchema;
 use serde::Serialize;
 use serde_json::Value;
 use tollgate_cluster::cluster_metrics;
-use tollgate_cluster::run::Refusing;
+
 use tollgate_config::{ActiveConfig, expiry};
 use tollgate_crds::Severity;
-use tollgate_ratelimit::budget::Enforcement;
+use tollgate_pipeline::readiness::Readiness as NodeReadiness;
 use tollgate_upstream::breaker::CallerId;
 use tollgate_upstream::choice::Readiness;
 use tollgate_upstream::keys::KeyStats;
@@ -90,39 +90,21 @@ impl Reply for Metrics {
 /// The readiness probe. Succeeds if the node is serving and can admit requests.
 pub(super) async fn ready(Call { admin, .. }: Call) -> Result<String, ApiError> {
     let config = admin.gateway.config.latest();
-    let slots = &admin.gateway.slots;
+
     let reason = if *admin.draining.borrow() {
         "draining: this node is shutting down"
     } else if config.revision == 0 {
         "no configuration yet"
     } else if !*admin.is_serving.borrow() {
         "starting: this node does not accept clients yet"
-    } else if slots.used() >= slots.limit() {
-        "at the limit of concurrent requests"
-    } else if let Some(failure) = admin.gateway.member.failure() {
-        return Err(ApiError::unavailable(failure));
     } else {
-        let wallet = &admin.gateway.member.wallet;
-        return match (admin.gateway.member.partition_reason(), wallet.refusing()) {
-            // Without a leader, strict budgets have only this node's remaining leases.
-            (Some(cause), _) if has_strict_budgets(&config) && !wallet.is_regional() => {
-                Err(ApiError::unavailable(format!("cannot renew leases for strict budgets: {cause}")))
-            }
-            (Some(cause), Refusing::Recently | Refusing::Now) => Err(ApiError::unavailable(format!(
-                "this region has run out of quota for many requests: {cause}"
-            ))),
-            (Some(cause), Refusing::No) => Ok(format!("ready\n{cause}\n{}", warnings(&config))),
-            (None, Refusing::Now) => {
-                Err(ApiError::unavailable("many requests timed out waiting for the leader"))
-            }
-            (None, Refusing::Recently | Refusing::No) => Ok(format!("ready\n{}", warnings(&config))),
+        return match admin.gateway.readiness() {
+            NodeReadiness::Ready => Ok(format!("ready\n{}", warnings(&config))),
+            NodeReadiness::Partitioned(cause) => Ok(format!("ready\n{cause}\n{}", warnings(&config))),
+            NodeReadiness::NotReady(reason) => Err(ApiError::unavailable(reason)),
         };
     };
     Err(ApiError::unavailable(reason))
-}
-
-fn has_strict_budgets(config: &ActiveConfig) -> bool {
-    config.snapshot.quota.budgets.all().any(|kept| kept.budget.enforcement == Enforcement::Strict)
 }
 
 /// The liveness probe. Fails only if the node needs a restart.

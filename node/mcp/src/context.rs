@@ -10,7 +10,6 @@ use tollgate_api::mcp::{
 };
 use tollgate_crds::McpRoute;
 
-use super::endpoint::public_url;
 use super::session::{ClientSession, hash, random_id};
 use super::state::McpGateway;
 use super::transport::{SESSION_HEADER, VERSION_HEADER, header_str};
@@ -135,7 +134,7 @@ pub(crate) fn check_audience(route: &McpRoute, caller: &Caller, head: &Call) -> 
     if !route.audience_is_url {
         return Ok(());
     }
-    let url = public_url(&head.uri, &head.headers, head.inbound_port, &route.path);
+    let url = head.base_url() + &route.path;
     let is_url = |audience: &Value| {
         audience.as_str().is_some_and(|audience| audience.trim_end_matches('/') == url.trim_end_matches('/'))
     };

@@ -3,11 +3,11 @@
 use std::net::IpAddr;
 
 use bytes::Bytes;
-use http::uri::Authority;
-use http::{HeaderMap, HeaderValue, Method, Response, StatusCode, Uri, header};
+
+use http::{HeaderValue, Method, Response, StatusCode, Uri, header};
 use serde_json::Value;
 use tollgate_api::mcp::JsonRpcError;
-use tollgate_crds::{InboundPort, Jwks, Protocol};
+use tollgate_crds::Jwks;
 
 use super::transport::header_str;
 use tollgate_pipeline::ResponseBody;
@@ -31,9 +31,7 @@ impl MetadataDocument {
     pub fn resource(json: &str, incoming: &Incoming) -> Self {
         let mut document: Value = serde_json::from_str(json).unwrap_or_default();
         if let Some(path) = document["resource"].as_str().filter(|resource| resource.starts_with('/')) {
-            document["resource"] =
-                public_url(incoming.request.uri(), incoming.request.headers(), incoming.inbound_port, path)
-                    .into();
+            document["resource"] = (incoming.base_url() + path).into();
         }
         Self::Resource(document.to_string().into())
     }
@@ -56,16 +54,6 @@ impl MetadataDocument {
         }
         response
     }
-}
-
-/// The URL of `path` at the scheme and host that the client used.
-pub(crate) fn public_url(uri: &Uri, headers: &HeaderMap, port: InboundPort, path: &str) -> String {
-    let host = uri.authority().map(Authority::as_str);
-    let host = host.or_else(|| header_str(headers, "host")).unwrap_or_default();
-    let forwarded =
-        header_str(headers, "x-forwarded-proto").filter(|scheme| ["http", "https"].contains(scheme));
-    let inbound_scheme = if port.protocol == Protocol::Https { "https" } else { "http" };
-    format!("{}://{host}{path}", forwarded.unwrap_or(inbound_scheme))
 }
 
 /// Refuses a cross-origin browser request. Call this unless a CORS policy allows the origin.

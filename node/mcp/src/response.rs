@@ -10,7 +10,6 @@ use tollgate_api::mcp::{Block, JsonRpcError, Message, REFUSED};
 use tollgate_crds::McpRoute;
 use tollgate_telemetry::context::RequestContext;
 
-use super::endpoint::public_url;
 use tollgate_pipeline::Unmetered;
 use tollgate_pipeline::call::Incoming;
 use tollgate_pipeline::refusal::Refusal;
@@ -26,11 +25,7 @@ pub struct ErrorFormat {
 
 impl ErrorFormat {
     pub fn new(route: &McpRoute, incoming: &Incoming) -> Self {
-        let (uri, headers) = (incoming.request.uri(), incoming.request.headers());
-        let metadata_url = route
-            .resource_metadata
-            .as_ref()
-            .map(|path| public_url(uri, headers, incoming.inbound_port, path));
+        let metadata_url = route.resource_metadata.as_ref().map(|path| incoming.base_url() + path);
         Self { metadata_url, scopes: route.scopes.clone() }
     }
 

@@ -4,6 +4,7 @@ use std::sync::{Arc, OnceLock};
 use std::time::{Duration, Instant};
 
 use tollgate_config::Config;
+use tollgate_crds::AddressDetection;
 use tollgate_identity::key_sets::KeySetCache;
 use tollgate_member::Member;
 use tollgate_telemetry::Telemetry;
@@ -31,6 +32,15 @@ pub struct Limits {
     pub contention_wait: Duration,
 }
 
+/// What a node is told about the reverse proxies in front of it.
+#[derive(Clone, Debug)]
+pub struct ReverseProxy {
+    /// Applies to the admin port, and to listeners that have no setting of their own.
+    pub address_detection: AddressDetection,
+    /// The path under which the client port is published. Empty, or without a trailing slash.
+    pub path_prefix: &'static str,
+}
+
 /// The node's components that the pipeline uses.
 pub struct GatewaySetup {
     pub config: Config,
@@ -38,6 +48,7 @@ pub struct GatewaySetup {
     pub history: Arc<History>,
     pub telemetry: Arc<Telemetry>,
     pub limits: Limits,
+    pub reverse_proxy: ReverseProxy,
     pub started: Instant,
 }
 
@@ -49,6 +60,7 @@ pub struct Gateway {
     pub history: Arc<History>,
     pub telemetry: Arc<Telemetry>,
     pub limits: Limits,
+    pub reverse_proxy: ReverseProxy,
     /// In-flight requests.
     pub slots: Arc<Pool>,
     pub body_memory: Arc<Pool>,
@@ -76,13 +88,16 @@ const ADMISSION_WAIT: (Duration, u32) = (Duration::from_millis(250), 5);
 const MAX_LATENCY_TO_GROW: Duration = Duration::from_millis(400);
 
 impl Gateway {
-    pub fn new(GatewaySetup { config, member, history, telemetry, limits, started }: GatewaySetup) -> Self {
+    pub fn new(
+        GatewaySetup { config, member, history, telemetry, limits, reverse_proxy, started }: GatewaySetup,
+    ) -> Self {
         Self {
             config,
             member,
             history,
             telemetry,
             limits,
+            reverse_proxy,
             slots: Pool::new(Resource::Requests, limits.requests),
             body_memory: Pool::with_min_share(Resource::Memory, limits.body_memory, limits.body_bytes),
             long_waiters: Pool::new(Resource::Waiters, limits.requests / LONG_WAIT_DIVISOR),

@@ -64,7 +64,7 @@ pub(crate) async fn check(
         path: call.uri.path_and_query().map_or("/", |path| path.as_str()),
         headers: &call.headers,
         body: &body,
-        source: call.source,
+        source: call.remote.address,
         is_tls: call.inbound_port.protocol == Protocol::Https,
     };
     ask(ingress, settings, request).await

@@ -28,6 +28,7 @@ pub mod objects;
 pub mod peer;
 pub mod pools;
 pub mod quota;
+pub mod readiness;
 pub mod refusal;
 pub mod relay;
 mod retry;

@@ -9,6 +9,7 @@ use tollgate_crds::{Candidate, Rule};
 use tollgate_upstream::credentials;
 
 use super::refusal::Refusal;
+use crate::call::client::FORWARDED_FOR;
 use crate::call::upstream_request::{PreparedRequest, RequestOptions, target};
 use crate::call::{Call, MODEL_HEADER};
 use crate::headers::{beta_flags, complete_headers, filter_betas, forwarded_headers, no_credential};
@@ -56,6 +57,9 @@ pub(crate) fn prepare(
         && let Ok(value) = HeaderValue::from_str(target.model)
     {
         headers.insert(MODEL_HEADER, value);
+    }
+    if call.headers.contains_key(FORWARDED_FOR) {
+        headers.extend(call.remote.forwarded_for(&call.headers).map(|chain| (FORWARDED_FOR, chain)));
     }
     complete_headers(&mut headers, upstream.headers, candidate, &call.headers)?;
     credentials::client_aws_keys(backend, &call.headers).map_err(|reason| no_credential(backend, reason))?;

@@ -1,17 +1,15 @@
 //! Forwards a request that matched an HTTPRoute. Any method and body is accepted, and only the route's filters change
 //! the request.
 
-use http::{HeaderMap, HeaderName, HeaderValue, Response, StatusCode, Uri, header};
+use http::{HeaderMap, HeaderValue, Response, StatusCode, Uri, header};
 use tollgate_crds::{InboundPort, MatchedHttpRule, PathChange, Protocol, Redirect};
-use tollgate_telemetry::context::RequestContext;
-
 use tollgate_pipeline::ResponseBody;
+use tollgate_pipeline::call::client::FORWARDED_FOR;
 use tollgate_pipeline::call::kind::Kind;
 use tollgate_pipeline::call::{Call, Incoming, Ingress, MODEL_HEADER};
 use tollgate_pipeline::headers::hop;
 use tollgate_pipeline::refusal::Refusal;
-
-const FORWARDED_FOR: HeaderName = HeaderName::from_static("x-forwarded-for");
+use tollgate_telemetry::context::RequestContext;
 
 /// Serves one request.
 pub async fn serve(
@@ -44,17 +42,14 @@ pub async fn serve(
     admitted.respond(response, context)
 }
 
-/// Returns the client's end-to-end headers, with the client's address appended to `X-Forwarded-For`.
+/// Returns the client's end-to-end headers, with the socket's address appended to `X-Forwarded-For`.
 fn forwarded_headers(call: &Call) -> HeaderMap {
     let mut headers = HeaderMap::with_capacity(call.headers.len() + 1);
     for (name, value) in hop::end_to_end(&call.headers) {
         headers.append(name.clone(), value.clone());
     }
     headers.remove(MODEL_HEADER);
-    let source = call.source.to_canonical();
-    let previous = headers.get(FORWARDED_FOR).and_then(|value| value.to_str().ok());
-    let chain = previous.map_or_else(|| source.to_string(), |previous| format!("{previous}, {source}"));
-    if let Ok(chain) = HeaderValue::from_str(&chain) {
+    if let Some(chain) = call.remote.forwarded_for(&headers) {
         headers.insert(FORWARDED_FOR, chain);
     }
     headers
@@ -71,7 +66,8 @@ fn rewrite_path(uri: &Uri, change: Option<&PathChange>, prefix: usize) -> String
 /// Builds the response for a `RequestRedirect` filter.
 fn redirect_response(redirect: &Redirect, call: &Call, prefix: usize) -> Response<ResponseBody> {
     let Redirect { scheme, host, port, path: change, status } = redirect;
-    let path = rewrite_path(&call.uri, change.as_ref(), prefix);
+    let published_at = if host.is_none() { call.remote.path_prefix } else { "" };
+    let path = published_at.to_owned() + &rewrite_path(&call.uri, change.as_ref(), prefix);
     let InboundPort { port: inbound_port, protocol, is_node_address } = call.inbound_port;
     // The node's own address may be behind a port mapping, so its port is not used in the redirect.
     let current_port = Some(inbound_port).filter(|_| scheme.is_none() && !is_node_address);

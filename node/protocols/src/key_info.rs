@@ -128,7 +128,7 @@ fn add_buckets(
                 headers: &grant.call().headers,
                 method: &Method::POST,
                 path: CHAT_PATH,
-                source: Some(call.source),
+                source: Some(call.remote.address),
             };
             table.for_request(&request, &mut buffer, |compiled, key| {
                 let Ok(key) = key else { return };

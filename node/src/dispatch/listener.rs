@@ -1,9 +1,10 @@
 //! Selects the Gateway listener for a request. A request can only use the routes attached to that listener.
 
 use tollgate_config::ActiveConfig;
-use tollgate_crds::ListenerId;
+use tollgate_crds::{Listener, ListenerId};
 
 use tollgate_pipeline::call::{self, Incoming};
+use tollgate_pipeline::gateway::Gateway;
 use tollgate_pipeline::refusal::Refusal;
 
 /// Returns None if no Gateway serves the host on the port that the client connected to.
@@ -17,4 +18,18 @@ pub(super) fn find(config: &ActiveConfig, incoming: &Incoming) -> Result<Option<
         Some(other) if listener.is_some() && other != listener => Err(Refusal::Misdirected { host }),
         Some(_) | None => Ok(listener),
     }
+}
+
+/// Sets the client's address to the one that trusted proxies report.
+pub(super) fn detect_address(
+    gateway: &Gateway,
+    listener: Option<&Listener>,
+    incoming: &mut Incoming,
+) -> Result<(), Refusal> {
+    let own = listener.and_then(|listener| listener.address_detection.as_ref());
+    let detection = own.unwrap_or(&gateway.reverse_proxy.address_detection);
+    let missing = || Refusal::Denied { reason: "the proxy has not sent the client's address".to_owned() };
+    incoming.remote.address =
+        detection.client(incoming.peer.ip(), incoming.request.headers()).ok_or_else(missing)?;
+    Ok(())
 }

@@ -2,6 +2,7 @@
 
 mod classify;
 mod cors;
+mod health;
 mod listener;
 
 use std::sync::Arc;
@@ -24,9 +25,19 @@ use classify::{Classified, Target};
 pub(crate) async fn handle(node: &Arc<McpGateway>, mut incoming: Incoming) -> Response<ResponseBody> {
     let gateway = &node.pipeline;
     path::normalize(incoming.request.uri_mut());
+    path::strip_prefix(incoming.request.uri_mut(), incoming.remote.path_prefix);
     let config = gateway.config.latest(); // One snapshot for the whole request.
     let Classified { listener, target, dialect, cors, mcp_errors } = classify::classify(&config, &incoming);
+    let settings = listener.map(|listener| &config.snapshot.listeners[listener]);
+    if health::is_configured(settings, &incoming.request)
+        || (matches!(target, Err(Refusal::UnknownPath { .. }))
+            && health::is_check(health::DEFAULT_PATH, &incoming.request))
+    {
+        return health::respond(gateway);
+    }
+    let target = listener::detect_address(gateway, settings, &mut incoming).and(target);
     let mut context = RequestContext::new(&gateway.telemetry, &incoming.request, incoming.peer, dialect);
+    context.client = incoming.remote.address;
     context.span = gateway.telemetry.begin_span(incoming.request.headers_mut());
 
     let (is_http1, has_long_body) =

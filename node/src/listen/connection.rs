@@ -24,6 +24,7 @@ use tokio::net::TcpStream;
 use tokio_rustls::TlsAcceptor;
 use tollgate_crds::{InboundPort, Protocol};
 use tollgate_pipeline::call::Incoming;
+use tollgate_pipeline::call::client::Remote;
 use tollgate_pipeline::call::connection::Connection;
 use tollgate_protocols::websocket::Session;
 
@@ -114,14 +115,19 @@ impl ClientConnection {
         let Address { port, is_node_address } = self.address;
         let inbound_port = InboundPort { port, protocol, is_node_address };
         let (peer, activity, link) = (self.peer, Arc::clone(&self.activity), Arc::clone(&self.link));
+        let remote = Remote {
+            address: peer.ip(),
+            peer: Some(peer.ip()),
+            path_prefix: gateway.reverse_proxy.path_prefix,
+        };
         let service = service_fn(move |request: Request<IncomingBody>| {
             if request.version() < Version::HTTP_2 {
                 activity.expect_body(request.body().size_hint().lower());
             }
-            let gateway = Arc::clone(&gateway);
+            let (gateway, remote) = (Arc::clone(&gateway), remote.clone());
             let (guard, server_name, connection) = (activity.begin(), server_name.clone(), Arc::clone(&link));
             async move {
-                let incoming = Incoming { request, peer, inbound_port, connection, sni: server_name };
+                let incoming = Incoming { request, peer, remote, inbound_port, connection, sni: server_name };
                 let mut response = dispatch::handle(&gateway, incoming).await;
                 if let Some(session) = response.extensions_mut().remove::<Session>() {
                     guard.0.session.get_or_init(|| session);

@@ -89,6 +89,8 @@ pub struct RequestContext {
     request_id: Arc<str>,
     pub started: Instant,
     pub peer: SocketAddr,
+    /// The address of `peer`, unless that is a trusted proxy.
+    pub client: std::net::IpAddr,
     pub method: http::Method,
     pub path: String,
     pub operation: &'static str,
@@ -158,6 +160,7 @@ impl RequestContext {
     pub fn for_part(&self) -> Self {
         let mut part = Self::empty(new_request_id(), Instant::now(), self.dialect, self.peer);
         part.telemetry.clone_from(&self.telemetry);
+        part.client = self.client;
         (part.path, part.rule) = (self.path.clone(), self.rule.clone());
         (part.consumer, part.api_key) = (self.consumer.clone(), self.api_key.clone());
         part
@@ -265,6 +268,7 @@ impl RequestContext {
             request_id,
             started,
             peer,
+            client: peer.ip(),
             method: http::Method::POST,
             path: String::new(),
             operation: "",

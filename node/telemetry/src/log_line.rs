@@ -19,6 +19,9 @@ pub(super) fn write(buffer: &mut Vec<u8>, context: &RequestContext) {
     line.value(&clock::unix_ms());
     line.unescaped("request_id", &[context.request_id()]);
     line.address("peer", context.peer);
+    if context.client != context.peer.ip() {
+        line.field("client", &context.client);
+    }
     line.field("method", context.method.as_str());
     line.field("path", context.path.as_str());
     line.field("status", &context.status.as_u16());

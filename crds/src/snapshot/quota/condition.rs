@@ -2,13 +2,12 @@
 //! inversion, methods, paths and networks.
 
 use std::fmt;
-use std::net::IpAddr;
 
 use http::Method;
 use regex::Regex;
 
 use super::BudgetRequest;
-use crate::snapshot::HeaderMatch;
+use crate::snapshot::{HeaderMatch, Network};
 
 /// A condition on a request.
 #[derive(Clone, Debug)]
@@ -41,13 +40,6 @@ pub(crate) enum PathMatch {
     /// Matches complete segments, as in Gateway API.
     Prefix(String),
     Pattern(Regex),
-}
-
-/// An IP address range in CIDR notation.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) struct Network {
-    address: IpAddr,
-    prefix_len: u8,
 }
 
 impl Condition {
@@ -93,27 +85,6 @@ impl PathMatch {
     }
 }
 
-impl Network {
-    /// Parses `10.0.0.0/8` or a single address.
-    pub(crate) fn parse(text: &str) -> Option<Self> {
-        let (address, bits) =
-            text.split_once('/').map_or((text, None), |(address, bits)| (address, Some(bits)));
-        let address: IpAddr = address.parse().ok()?;
-        let max_bits = if address.is_ipv4() { 32 } else { 128 };
-        let bits = bits.map_or(Some(max_bits), |bits| bits.parse().ok()).filter(|bits| *bits <= max_bits)?;
-        Some(Self { address, prefix_len: bits })
-    }
-
-    fn contains(&self, address: IpAddr) -> bool {
-        let common_bits = match (self.address, address.to_canonical()) {
-            (IpAddr::V4(a), IpAddr::V4(b)) => (a.to_bits() ^ b.to_bits()).leading_zeros(),
-            (IpAddr::V6(a), IpAddr::V6(b)) => (a.to_bits() ^ b.to_bits()).leading_zeros(),
-            (IpAddr::V4(_), IpAddr::V6(_)) | (IpAddr::V6(_), IpAddr::V4(_)) => return false,
-        };
-        common_bits >= u32::from(self.prefix_len)
-    }
-}
-
 impl fmt::Display for Condition {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let not = |inverted: &bool| if *inverted { "not " } else { "" };
@@ -124,9 +95,7 @@ impl fmt::Display for Condition {
                 methods.iter().try_for_each(|(method, inverted)| write!(f, " {}{method}", not(inverted)))
             }
             Self::Path { matched, inverted } => write!(f, "{}path {matched}", not(inverted)),
-            Self::Source { network: Network { address, prefix_len }, inverted } => {
-                write!(f, "{}from {address}/{prefix_len}", not(inverted))
-            }
+            Self::Source { network, inverted } => write!(f, "{}from {network}", not(inverted)),
             Self::UpstreamModel(model) => write!(f, "upstream model {model}"),
             Self::Namespace(namespace) => write!(f, "namespace {namespace}"),
         }
@@ -146,30 +115,6 @@ impl fmt::Display for PathMatch {
 #[cfg(test)]
 mod tests {
     use super::*;
-
-    #[test]
-    fn networks_are_read_and_matched() {
-        #[rustfmt::skip]
-        let rows = [
-            ("10.0.0.0/8",      "10.1.2.3",        Some(true),  "inside"),
-            ("10.0.0.0/8",      "11.1.2.3",        Some(false), "outside"),
-            ("10.0.0.0/8",      "::ffff:10.1.2.3", Some(true),  "IPv4-mapped address"),
-            ("10.1.2.3",        "10.1.2.3",        Some(true),  "one address"),
-            ("0.0.0.0/0",       "8.8.8.8",         Some(true),  "all of IPv4"),
-            ("0.0.0.0/0",       "::1",             Some(false), "and no IPv6"),
-            ("2001:db8::/32",   "2001:db8::1",     Some(true),  "inside"),
-            ("2001:db8::/32",   "2001:db9::1",     Some(false), "outside"),
-            ("10.0.0.0/33",     "10.0.0.0",        None,        "more bits than it has"),
-            ("10.0.0.0/-1",     "10.0.0.0",        None,        "no number"),
-            ("10.0.0/8",        "10.0.0.0",        None,        "no address"),
-            ("",                "10.0.0.0",        None,        "nothing"),
-        ];
-        for (network, address, want, why) in rows {
-            let address = address.parse().unwrap();
-            let got = Network::parse(network).map(|network| network.contains(address));
-            assert_eq!(got, want, "{network} {address}: {why}");
-        }
-    }
 
     #[test]
     fn prefixes_are_whole_segments() {

@@ -43,7 +43,7 @@ pub(crate) use rank::{Position, Tier};
 pub use request::BudgetRequest;
 
 pub(crate) use budgets::{BudgetBuilder, MissingDimension};
-pub(crate) use condition::{Condition, Network, PathMatch};
+pub(crate) use condition::{Condition, PathMatch};
 pub(crate) use consumers::{Digest, DuplicateCredential};
 pub(crate) use price::PriceOverride;
 pub(crate) use prices::{PriceRow, PriceRows, PriceScope};

@@ -1,6 +1,8 @@
 // The user's selections, which are stored in the URL, and the requests to the admin API.
 const REFRESH_MS = 2000, MAX_ROWS = 15, MAX_SERIES = 7, DAY_MS = 864e5;
 const DEFAULTS = { range: "today", by: "model", show: "cost", time_zone: Intl.DateTimeFormat().resolvedOptions().timeZone };
+// A reverse proxy may publish this page under a path.
+const BASE = location.origin + location.pathname.replace(/\/+$/, "");
 const FILTERS = ["team", "user", "consumer", "model"];
 const chosen = name => new URLSearchParams(location.search).get(name) || DEFAULTS[name] || "";
 const filters = names => Object.fromEntries(names.filter(chosen).map(name => [name, chosen(name)]));
@@ -17,7 +19,7 @@ const seesAll = () => ["admin", "read-only"].includes(me.role);
 const send = async (path, query = {}, body) => {
   const token = sessionStorage.getItem("token");
   const headers = { "x-requested-with": "dashboard", "content-type": "application/json", ...token && { authorization: "Bearer " + token } };
-  const response = await fetch(path + "?" + new URLSearchParams(query), { headers, ...body && { method: "POST", body: JSON.stringify(body) } });
+  const response = await fetch(BASE + path + "?" + new URLSearchParams(query), { headers, ...body && { method: "POST", body: JSON.stringify(body) } });
   if (response.ok) return response;
   const message = await response.json().then(body => body.error.message, () => `the node responded with ${response.status}`);
   if (response.status === 401 && me) dispatchEvent(new Event("signed-out"));

@@ -126,7 +126,10 @@ impl Page {
 
     fn with_cookie(mut self, sign_in: &SignIn, name: &str, value: &str, max_age_s: u64) -> Self {
         let secure = if sign_in.url.starts_with("https:") { "; Secure" } else { "" };
-        let cookie = format!("{name}={value}; Max-Age={max_age_s}; Path=/; HttpOnly; SameSite=Lax{secure}");
+        // Other applications on the same host must not get the session.
+        let path = format!("/{}", sign_in.url.splitn(4, '/').nth(3).unwrap_or_default());
+        let cookie =
+            format!("{name}={value}; Max-Age={max_age_s}; Path={path}; HttpOnly; SameSite=Lax{secure}");
         self.headers.push((header::SET_COOKIE, cookie));
         self
     }

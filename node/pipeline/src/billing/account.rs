@@ -22,7 +22,7 @@ pub(crate) fn account(routed: Routed<'_>, candidate: usize) -> Result<Arc<Accoun
         headers: &call.headers,
         method: &call.method,
         path: call.uri.path(),
-        source: Some(call.source),
+        source: Some(call.remote.address),
     };
     let hour = clock::unix_hour(clock::unix_ms());
     let region = gateway.history.is_detailed().then_some(&*gateway.member.node.member().region);

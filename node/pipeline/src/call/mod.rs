@@ -2,13 +2,14 @@
 
 pub mod caller;
 pub(crate) mod choice;
+pub mod client;
 pub mod connection;
 pub mod kind;
 pub mod plan;
 pub mod response;
 pub(crate) mod upstream_request;
 
-use std::net::{IpAddr, SocketAddr};
+use std::net::SocketAddr;
 use std::sync::Arc;
 
 use bytes::Bytes;
@@ -26,6 +27,7 @@ use tollgate_crds::{InboundPort, ListenerId};
 use super::gateway::Gateway;
 use crate::pools::Permit;
 use crate::refusal::Refusal;
+use client::Remote;
 use connection::Connection;
 use kind::Kind;
 
@@ -44,6 +46,7 @@ const MAX_UNCOUNTED_PARSE_BYTES: usize = 16 * 1024;
 pub struct Incoming {
     pub request: Request<IncomingBody>,
     pub peer: SocketAddr,
+    pub remote: Remote,
     pub inbound_port: InboundPort,
     pub connection: Arc<Connection>,
     /// The TLS server name (SNI), in lower case.
@@ -59,7 +62,7 @@ pub struct Call {
     pub headers: HeaderMap,
     pub uri: Uri,
     pub host: String,
-    pub source: IpAddr,
+    pub remote: Remote,
     pub inbound_port: InboundPort,
     /// None if no Gateway serves the host on this port.
     pub listener: Option<ListenerId>,
@@ -91,6 +94,13 @@ pub struct CallContent {
     pub peek: Peek,
 }
 
+impl Incoming {
+    /// The URL by which the client has reached the gateway.
+    pub fn base_url(&self) -> String {
+        self.remote.base_url(self.request.uri(), self.request.headers(), self.inbound_port)
+    }
+}
+
 impl Call {
     /// A call whose body has not been read.
     pub fn new(ingress: Ingress<'_>, incoming: Incoming, kind: Kind) -> Self {
@@ -103,14 +113,14 @@ impl Call {
             },
             unread_body: Some(body),
             connection: Some(incoming.connection),
-            ..Self::from_parts(ingress, parts, incoming.peer.ip(), incoming.inbound_port).of_kind(kind)
+            ..Self::from_parts(ingress, parts, incoming.remote, incoming.inbound_port).of_kind(kind)
         }
     }
 
     pub(crate) fn from_parts(
         ingress: Ingress<'_>,
         parts: Parts,
-        source: IpAddr,
+        remote: Remote,
         inbound_port: InboundPort,
     ) -> Self {
         Self {
@@ -119,7 +129,7 @@ impl Call {
             method: parts.method,
             headers: parts.headers,
             uri: parts.uri,
-            source,
+            remote,
             inbound_port,
             listener: ingress.listener,
             rule: None,
@@ -148,6 +158,7 @@ impl Call {
             headers: self.headers.clone(),
             uri: self.uri.clone(),
             host: self.host.clone(),
+            remote: self.remote.clone(),
             peek: Peek::default(),
             body: Bytes::new(),
             unread_body: None,
@@ -183,6 +194,11 @@ impl Call {
         self.headers.insert(MODEL_HEADER, HeaderValue::from_str(model).map_err(unknown)?);
         self.peek = peek;
         Ok(())
+    }
+
+    /// The URL by which the client has reached the gateway.
+    pub fn base_url(&self) -> String {
+        self.remote.base_url(&self.uri, &self.headers, self.inbound_port)
     }
 
     /// Takes the body, to forward it.

@@ -8,6 +8,7 @@ use serde_json::json;
 use tollgate_api::endpoint::Endpoint;
 use tollgate_crds::InboundPort;
 
+use crate::call::client::Remote;
 use crate::call::kind::Kind;
 use crate::call::{Call, Ingress};
 use crate::refusal::Refusal;
@@ -30,7 +31,8 @@ impl Sample {
         let (mut parts, ()) = Request::new(()).into_parts();
         (parts.method, parts.uri) = (Method::POST, Uri::from_static("/v1/chat/completions"));
         parts.headers = self.headers.clone();
-        let mut call = Call::from_parts(ingress, parts, self.source, inbound_port);
+        let remote = Remote { address: self.source, peer: None, path_prefix: "" };
+        let mut call = Call::from_parts(ingress, parts, remote, inbound_port);
         (call.kind, call.host, call.body) = (Kind::Model(Endpoint::ChatCompletions), self.host.clone(), body);
         call.set_peek(peek).map(|()| call)
     }

@@ -10,11 +10,20 @@ use tollgate_api::exchange::{self, Mode};
 use tollgate_crds::{Backend, BetaFilter, Candidate, Rule};
 use tollgate_upstream::credentials::{self, NoCredential};
 
+use crate::call::client::FORWARDED_FOR;
 use crate::refusal::Refusal;
 
-/// Headers that the gateway sets again for the upstream, or has already handled.
-static NOT_FORWARDED: [HeaderName; 5] =
-    [header::HOST, header::CONTENT_LENGTH, header::CONTENT_TYPE, header::EXPECT, header::ACCEPT_ENCODING];
+/// Headers that the gateway sets again for the upstream or has already handled, and a client's claims about its address.
+static NOT_FORWARDED: [HeaderName; 8] = [
+    header::HOST,
+    header::CONTENT_LENGTH,
+    header::CONTENT_TYPE,
+    header::EXPECT,
+    header::ACCEPT_ENCODING,
+    FORWARDED_FOR,
+    header::FORWARDED,
+    HeaderName::from_static("x-real-ip"),
+];
 
 /// Lists the Anthropic beta features that a client requests. Other cloud providers reject flags that they do not know.
 const BETA_HEADER: &str = "anthropic-beta";

@@ -84,6 +84,9 @@ pub enum Refusal {
     /// The client is authenticated, but not allowed to use this model, route or Gateway.
     #[error("{}", forbidden_message(.caller, *.scope, .model))]
     Forbidden { caller: String, scope: Forbidden, model: String },
+    /// The request's address or a SecurityPolicy's `authorization` forbids it.
+    #[error("{reason}")]
+    Denied { reason: String },
     /// The client gets the response of the external authorization service.
     #[error("the authorization service denied the request")]
     ExternalAuthDenied { status: StatusCode, headers: Box<HeaderMap>, body: Bytes },
@@ -248,6 +251,7 @@ impl Refusal {
             Self::UnknownKey => "unknown_key",
             Self::ExpiredKey { .. } => "expired_key",
             Self::Forbidden { .. } => "barred",
+            Self::Denied { .. } => "denied",
             Self::ExternalAuthDenied { .. } => "ext_auth_denied",
             Self::ExternalAuthFailed { .. } => "ext_auth_failed",
             Self::NoToken => "no_token",
@@ -323,9 +327,10 @@ impl Refusal {
             | Self::ExpiredKey { .. }
             | Self::NoToken
             | Self::BadToken { .. } => (Code::UNAUTHORIZED, Kind::Authentication, Never),
-            Self::Forbidden { .. } | Self::McpForbidden { .. } | Self::ForeignOrigin => {
-                (Code::FORBIDDEN, Kind::Permission, Never)
-            }
+            Self::Forbidden { .. }
+            | Self::Denied { .. }
+            | Self::McpForbidden { .. }
+            | Self::ForeignOrigin => (Code::FORBIDDEN, Kind::Permission, Never),
             Self::ExternalAuthDenied { status, .. } | Self::ExternalAuthFailed { status } => {
                 (*status, Kind::Permission, ByStatus)
             }

@@ -6,8 +6,22 @@ use http::uri::PathAndQuery;
 
 /// Normalizes the path of `uri`. A request target that is not a path, such as `*`, is left unchanged.
 pub fn normalize(uri: &mut Uri) {
-    let Some(path) = normalized(uri.path()) else { return };
-    let path_and_query = uri.query().map_or_else(|| path.clone(), |query| format!("{path}?{query}"));
+    if let Some(path) = normalized(uri.path()) {
+        set_path(uri, &path);
+    }
+}
+
+/// Removes `prefix` if the path is below it. A reverse proxy may have done that already.
+pub fn strip_prefix(uri: &mut Uri, prefix: &str) {
+    let rest = uri.path().strip_prefix(prefix).filter(|rest| rest.is_empty() || rest.starts_with('/'));
+    if let Some(rest) = rest.filter(|_| !prefix.is_empty()) {
+        let path = if rest.is_empty() { "/" } else { rest }.to_owned();
+        set_path(uri, &path);
+    }
+}
+
+fn set_path(uri: &mut Uri, path: &str) {
+    let path_and_query = uri.query().map_or_else(|| path.to_owned(), |query| format!("{path}?{query}"));
     let mut parts = uri.clone().into_parts();
     parts.path_and_query = PathAndQuery::try_from(path_and_query).ok();
     if let Ok(changed) = Uri::from_parts(parts) {
@@ -108,6 +122,15 @@ mod tests {
         let mut uri = Uri::from_static("http://h/x/../admin?a=/../b");
         normalize(&mut uri);
         assert_eq!(uri, "http://h/admin?a=/../b");
+    }
+
+    #[test]
+    fn a_prefix_is_whole_segments() {
+        for (uri, want) in [("/ai/v1?a", "/v1?a"), ("/ai", "/"), ("/air/v1", "/air/v1"), ("/v1/ai", "/v1/ai")] {
+            let mut uri = Uri::from_static(uri);
+            strip_prefix(&mut uri, "/ai");
+            assert_eq!(uri, want);
+        }
     }
 
     #[test]

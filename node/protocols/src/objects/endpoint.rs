@@ -77,7 +77,7 @@ pub async fn serve(
             placement::keep_rule_of_model(ingress, &call, None, &mut grants);
             return list::serve(
                 ingress,
-                Listing { route: &route, max_limit, base_url: &resumable::base_url(&call) },
+                Listing { route: &route, max_limit, base_url: &call.base_url() },
                 grants,
                 context,
             )
@@ -279,7 +279,7 @@ impl ObjectRequest<'_> {
             &batch,
             Viewer { cipher: ingress.gateway.cipher(), scope: scope.clone() },
             *origin,
-            &resumable::base_url(call),
+            &call.base_url(),
         )))
     }
 

@@ -1,9 +1,8 @@
 //! Google's resumable uploads. An authenticated request starts one and gets a URL for the content. The SDKs send no key
 //! to that URL, so its ID authorizes the upload, as it does at Google.
 
-use http::uri::Authority;
-use http::{HeaderMap, HeaderName, HeaderValue, Method, Response, header};
-use tollgate_crds::{ObjectPolicy, Protocol};
+use http::{HeaderMap, HeaderName, HeaderValue, Method, Response};
+use tollgate_crds::ObjectPolicy;
 use tollgate_identity::consumer::Consumer;
 use tollgate_pipeline::call::{Call, Ingress};
 use tollgate_pipeline::gateway::Gateway;
@@ -25,18 +24,9 @@ pub(super) fn rewrite_url(headers: &mut HeaderMap, gateway: &Gateway, call: &Cal
     headers.remove("x-guploader-uploadid");
     let url = headers.remove(UPLOAD_URL).and_then(|url| {
         let id = gateway.cipher().encrypt(origin, url.to_str().ok()?.split_once('?')?.1);
-        HeaderValue::try_from(format!("{}/upload/v1beta/files/{id}", base_url(call))).ok()
+        HeaderValue::try_from(format!("{}/upload/v1beta/files/{id}", call.base_url())).ok()
     });
     headers.extend(url.map(|url| (UPLOAD_URL, url)));
-}
-
-/// The scheme and authority by which the client reached the gateway.
-pub(super) fn base_url(call: &Call) -> String {
-    let is_tls = call.inbound_port.protocol == Protocol::Https
-        || call.headers.get("x-forwarded-proto").is_some_and(|scheme| scheme == "https");
-    let authority = call.uri.authority().map(Authority::as_str);
-    let host = authority.or_else(|| call.headers.get(header::HOST)?.to_str().ok()).unwrap_or_default();
-    format!("{}://{host}", if is_tls { "https" } else { "http" })
 }
 
 /// Forwards a part of the upload `id`.
