@@ -34,7 +34,7 @@ pub struct ConsumerSpec {
     pub(crate) api_keys: Vec<ApiKey>,
     /// Identifies the consumer by the issuer and subject of a JWT.
     pub(crate) jwt: Option<JwtSubject>,
-    /// Restricts the consumer's models, routes, Gateways and concurrency. `*` in a name matches any sequence of
+    /// Restricts what the consumer may use, from where, and how much at once. `*` in a name matches any sequence of
     /// characters. Unrestricted by default.
     #[serde(default)]
     pub(crate) limited_to: LimitedTo,
@@ -57,6 +57,10 @@ pub(crate) struct LimitedTo {
     #[serde(default)]
     #[schemars(length(max = 64))]
     pub(crate) gateways: Vec<Pattern>,
+    /// The allowed client addresses, or ranges such as `10.0.0.0/8`. If empty, all are allowed. At most 256.
+    #[serde(default)]
+    #[schemars(length(max = 256))]
+    pub(crate) addresses: Vec<String>,
     /// The max number of concurrent requests across all nodes, from 1 to 1000000. Unlimited by default.
     #[schemars(range(min = 1, max = 1_000_000))]
     pub(crate) requests_at_once: Option<u32>,

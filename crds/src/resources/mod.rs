@@ -8,6 +8,7 @@
 mod admin_token;
 mod ai_gateway_route;
 mod ai_service_backend;
+mod authorization;
 mod backend;
 mod backend_security_policy;
 mod backend_tls_policy;
@@ -88,6 +89,9 @@ pub(crate) use ai_gateway_route::{
 pub(crate) use ai_service_backend::{
     BackendObjectReference, FilterMode, HeaderValueFilter, SchemaName, VersionedSchema,
 };
+pub(crate) use authorization::{
+    AuthorizationRule, AuthorizationSpec, HeaderPrincipal, JwtPrincipal, PrincipalSpec,
+};
 pub(crate) use backend::{BackendEndpoint, BackendTls, BackendType};
 pub(crate) use backend_security_policy::{
     AwsCredentials, AwsCredentialsFile, AwsOidcExchangeToken, AzureCredentials, CredentialSource,
@@ -109,7 +113,7 @@ pub(crate) use client_selector::{
     SourceSelector, SourceSelectorType,
 };
 pub(crate) use client_traffic_policy::{
-    ClientConnection, SUPPORTED_CONNECTION_FIELD as CLIENT_CONNECTION_FIELD,
+    ClientConnection, ClientIpDetection, CustomHeader, ForwardedFor, SUPPORTED_CONNECTION_FIELD as CLIENT_CONNECTION_FIELD,
     SUPPORTED_FIELDS as CLIENT_FIELDS,
 };
 pub(crate) use consumer::{ApiKey, JwtSubject, KeyReference, LimitedTo};

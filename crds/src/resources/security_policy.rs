@@ -1,4 +1,4 @@
-//! SecurityPolicy (Envoy Gateway). JWT authentication, API key authentication and CORS are supported.
+//! SecurityPolicy (Envoy Gateway). Browser logins (`oidc`, `basicAuth`) are not supported.
 
 use schemars::JsonSchema;
 use serde::Deserialize;
@@ -31,6 +31,8 @@ pub struct SecurityPolicySpec {
     pub(crate) ext_auth: Option<super::ExtAuthSpec>,
     /// Cross-origin resource sharing (CORS).
     pub(crate) cors: Option<CorsSpec>,
+    /// Allows or denies requests by address, header and token.
+    pub(crate) authorization: Option<super::AuthorizationSpec>,
 }
 
 /// CORS settings (Fetch standard, CORS protocol).
@@ -58,8 +60,8 @@ pub(crate) struct CorsSpec {
 }
 
 /// The supported fields.
-pub(crate) const SUPPORTED_FIELDS: [&str; 7] =
-    ["targetRef", "targetRefs", "targetSelectors", "jwt", "apiKeyAuth", "extAuth", "cors"];
+pub(crate) const SUPPORTED_FIELDS: [&str; 8] =
+    ["targetRef", "targetRefs", "targetSelectors", "jwt", "apiKeyAuth", "extAuth", "cors", "authorization"];
 /// Unsupported fields that are safe to ignore, because ignoring them admits no additional clients.
 pub(crate) const IGNORABLE_FIELDS: [&str; 2] = ["csrf", "mergeType"];
 

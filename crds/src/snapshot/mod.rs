@@ -2,6 +2,7 @@
 //!
 //! A request uses one snapshot from start to end. Snapshots are immutable, and only [`crate::compile`] creates them.
 
+mod access_rules;
 mod backend;
 mod clouds;
 mod cost;
@@ -35,6 +36,7 @@ use http::{HeaderName, HeaderValue};
 use rustls::sign::CertifiedKey;
 use tollgate_api::edit::BodyEdits;
 
+pub use access_rules::{AccessRequest, AccessRules};
 pub use backend::{
     ApiKey, Backend, BetaFilter, Credential, CredentialKind, CredentialOverride, Endpoint, LoadBalancing,
     Picker, PickerFailureMode, Roots, Sensitive, UpstreamTls,
@@ -70,6 +72,7 @@ pub use table::RouteTable;
 pub use tags::Tags;
 pub use tenants::{RequestScope, TenantTable};
 
+pub(crate) use access_rules::{AccessRule, TokenCondition};
 pub(crate) use cost::{Expression, MAX_EXPRESSION_BYTES, Measure};
 pub(crate) use http_table::{HttpMatch, NewHttpEntry, PathCondition};
 pub(crate) use matching::{HeaderMatch, ValueMatch};

@@ -38,6 +38,10 @@ pub(super) async fn during(caller: &mut Caller<'_>, policy: Policy) {
             verify(expected, &[401], caller.call(&plain).await);
         }
         Policy::ModelLimit | Policy::RouteLimit => verify(expected, &[403, 404], caller.call(&plain).await),
+        Policy::AddressLimit => {
+            caller.wait_for_end().await;
+            verify(expected, &[401, 403], caller.call(&plain).await);
+        }
         Policy::ExtAuth => {
             served(caller.call(&plain).await);
             verify(expected, &[403], caller.call(&Content::new(DENIED)).await);

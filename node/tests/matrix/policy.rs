@@ -14,6 +14,8 @@ pub(super) enum Policy {
     ModelLimit,
     /// `limitedTo.routes`
     RouteLimit,
+    /// `limitedTo.addresses`
+    AddressLimit,
     /// `extAuth` with `bodyToExtAuth`
     ExtAuth,
     RequestBudget,
@@ -36,8 +38,15 @@ pub(super) const NOTE_HEADER: &str = "x-note";
 impl Policy {
     pub(super) fn all() -> Vec<Self> {
         let steps = [Step::ModelLimit, Step::ObjectIds, Step::Slot, Step::Budgets];
-        let access = Access { policy: String::new(), jwt: None, api_keys: None, external: None, cors: None };
-        let unconditional = [Self::RouteLimit, Self::Memory, Self::AccessLog];
+        let access = Access {
+            policy: String::new(),
+            jwt: None,
+            api_keys: None,
+            external: None,
+            cors: None,
+            authorization: None,
+        };
+        let unconditional = [Self::RouteLimit, Self::AddressLimit, Self::Memory, Self::AccessLog];
         steps
             .into_iter()
             .flat_map(Self::of_step)
@@ -71,6 +80,7 @@ impl Policy {
             api_keys: _also_checked_where_a_revoked_key_is,
             external: _has_a_column,
             cors: _enforced_by_browsers,
+            authorization: _checked_where_an_address_limit_is,
         } = access;
         [Self::Revocation, Self::ExtAuth]
     }
@@ -85,6 +95,7 @@ impl Policy {
         match self {
             Self::ModelLimit => "limitedTo: {models: ['other-*']}",
             Self::RouteLimit => "limitedTo: {routes: [other]}",
+            Self::AddressLimit => "limitedTo: {addresses: [192.0.2.0/24]}",
             Self::Concurrency => "limitedTo: {requestsAtOnce: 1}",
             Self::EndUserBudget => "trustedForEndUsers: true",
             Self::Revocation
@@ -119,6 +130,7 @@ impl Policy {
             Self::Revocation
             | Self::ModelLimit
             | Self::RouteLimit
+            | Self::AddressLimit
             | Self::Concurrency
             | Self::Memory
             | Self::Ledger

@@ -24,7 +24,7 @@ const NO_BODY: Expectation = Exempt("it has no body");
 
 pub(super) fn expectation(entry: Entry, policy: Policy) -> Expectation {
     match policy {
-        Policy::Revocation => revocation(entry),
+        Policy::Revocation | Policy::AddressLimit => revocation(entry),
         Policy::ModelLimit => model_limit(entry),
         Policy::RouteLimit => route_limit(entry),
         Policy::ExtAuth => ext_auth(entry),

@@ -51,9 +51,14 @@ pub(super) fn compile(
         for (inherited, attachments) in
             context.access_policies.group_by_policy((&route.loaded.name, None), parent)
         {
-            // The route's own authentication replaces the inherited one, but not its CORS settings.
+            // The route's own authentication replaces the inherited one, but not its CORS settings and address rules.
             let cors = inherited.as_ref().and_then(|access| access.cors.clone());
-            let access = settings.access.clone().map(|own| Arc::new(Access { cors, ..own })).or(inherited);
+            let authorization = inherited.as_ref().and_then(|access| access.authorization.clone());
+            let access = settings
+                .access
+                .clone()
+                .map(|own| Arc::new(Access { cors, authorization, ..own }))
+                .or(inherited);
             add_entries(context, (route, parent), (&settings, access, &attachments), (table, http), problems);
         }
     }

@@ -37,11 +37,11 @@ pub(super) fn authorization(
         let path = format!("spec.securityPolicy.authorization.rules[{i}]");
         let condition = condition(loaded, (&path, cel), problems)?;
         let token = source.as_ref().map(|source| &source.jwt);
-        let claims =
-            token.and_then(|token| token.claims.as_ref()).into_iter().flatten().map(|claim| McpClaim {
-                path: claim.name.split('.').map(str::to_owned).collect(),
-                values: claim.values.clone(),
-            });
+        let claims = token
+            .and_then(|token| token.claims.as_ref())
+            .into_iter()
+            .flatten()
+            .map(|claim| McpClaim::new(&claim.name, &claim.values));
         let tools = target.iter().flat_map(|target| &target.tools);
         let tools = tools.map(|entry| McpTool { server: entry.backend.clone(), tool: entry.tool.clone() });
         compiled.push(McpRule {

@@ -7,7 +7,7 @@ use tollgate_ratelimit::selector::{BudgetSelector, Dimension, Matcher};
 use tollgate_ratelimit::unit::{Amount, Unit};
 use tollgate_ratelimit::window::{Rolling, Window};
 
-use super::super::{key_values, tenants};
+use super::super::{key_values, networks, tenants};
 use super::budgets;
 use super::covers;
 use crate::compile::index::{Entry, Index};
@@ -64,19 +64,20 @@ pub(super) fn prepare(
         user: text(user),
         labels: labels.iter().map(|(name, value)| (name.clone(), qualify(value))).collect(),
         trusted_for_end_users: *trusted_for_end_users,
-        allowlist: allowed(loaded, limited_to),
+        allowlist: allowed(loaded, "spec", limited_to, problems),
         end_user: None,
         is_tenant: index.is_tenant(loaded),
     });
     let keys = api_keys.iter().enumerate().filter_map(|(i, key)| {
         let ApiKey { name, secret_ref, hash, not_after, limited_to } = key;
         let value = (hash.as_deref(), secret_ref.as_ref());
-        let digest = key_values::digest(index, (loaded, &format!("spec.apiKeys[{i}]")), value, problems)?;
+        let field = format!("spec.apiKeys[{i}]");
+        let digest = key_values::digest(index, (loaded, &field), value, problems)?;
         let record = KeyRecord {
             consumer: Arc::clone(&consumer),
             key: format!("{}/{name}", loaded.name).into(),
             not_after_s: not_after.as_deref().and_then(parse_unix_seconds),
-            allowlist: Some(allowed(loaded, limited_to))
+            allowlist: Some(allowed(loaded, &field, limited_to, problems))
                 .filter(|limits| *limits != Allowlist::default())
                 .map(Arc::new),
         };
@@ -131,7 +132,9 @@ impl Prepared {
 
 fn allowed(
     loaded: &Loaded,
-    LimitedTo { models, routes, gateways, requests_at_once: _ }: &LimitedTo,
+    field: &str,
+    LimitedTo { models, routes, gateways, addresses, requests_at_once: _ }: &LimitedTo,
+    problems: &mut Vec<Problem>,
 ) -> Allowlist {
     let qualify = |names: &[Pattern]| {
         names.iter().map(|name| covers::qualified(&loaded.name.namespace, name)).collect()
@@ -140,6 +143,10 @@ fn allowed(
         models: models.iter().map(|model| model.to_string()).collect(),
         routes: qualify(routes),
         gateways: qualify(gateways),
+        addresses: (!addresses.is_empty()).then(|| {
+            networks::read(loaded, &format!("{field}.limitedTo.addresses"), addresses, problems)
+                .unwrap_or_default()
+        }),
     }
 }
 

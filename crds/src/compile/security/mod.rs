@@ -2,6 +2,7 @@
 //! enforced disables its targets.
 
 mod api_keys;
+mod authorization;
 pub(super) mod ext_auth;
 pub(super) mod oauth;
 mod tokens;
@@ -195,23 +196,33 @@ fn access(
     problems: &mut Vec<Problem>,
 ) -> Option<Arc<Access>> {
     let Entry { loaded, spec } = policy;
-    let SecurityPolicySpec { jwt, api_key_auth, ext_auth, cors, .. } = spec;
+    let SecurityPolicySpec { jwt, api_key_auth, ext_auth, cors, authorization, .. } = spec;
     let mut enforceable = report_unsupported(loaded, problems);
     if targets(spec).is_empty() {
         let expected = "targetRef or targetRefs (without a target, all Gateways and routes in the namespace are disabled)";
         problems.push(loaded.problem("spec.targetRefs", "none", expected));
         enforceable = false;
     }
-    if enforceable && jwt.is_none() && api_key_auth.is_none() && ext_auth.is_none() && cors.is_none() {
-        problems.push(loaded.problem("spec", "", "jwt, apiKeyAuth, extAuth or cors"));
+    let has_settings = jwt.is_some()
+        || api_key_auth.is_some()
+        || ext_auth.is_some()
+        || cors.is_some()
+        || authorization.is_some();
+    if enforceable && !has_settings {
+        problems.push(loaded.problem("spec", "", "jwt, apiKeyAuth, authorization, extAuth or cors"));
     }
+    let authorization = match authorization {
+        Some(rules) => Some(Arc::new(authorization::compile(policy, rules, problems)?)),
+        None => None,
+    };
     let jwt = jwt.as_ref().map(|jwt| tokens::compile(index, loaded, jwt, problems));
     let api_keys = api_key_auth.as_ref().map(|auth| api_keys::compile(index, loaded, auth, problems));
     let (jwt, api_keys) =
         (jwt.map_or(Some(None), |jwt| jwt.map(Some))?, api_keys.map_or(Some(None), |keys| keys.map(Some))?);
     let cors = cors.as_ref().map(|cors| Arc::new(read_cors(cors)));
-    (enforceable && (jwt.is_some() || api_keys.is_some() || external.is_some() || cors.is_some()))
-        .then(|| Arc::new(Access { policy: loaded.name.to_string(), jwt, api_keys, external, cors }))
+    (enforceable && has_settings).then(|| {
+        Arc::new(Access { policy: loaded.name.to_string(), jwt, api_keys, external, cors, authorization })
+    })
 }
 
 /// Reports every unsupported field. Returns false if one of them is an access check.
@@ -222,9 +233,10 @@ fn report_unsupported(loaded: &Loaded, problems: &mut Vec<Problem>) -> bool {
     for (field, _) in present.filter(|(field, _)| !SECURITY_FIELDS.contains(&field.as_str())) {
         let path = format!("spec.{field}");
         if IGNORABLE_FIELDS.contains(&field.as_str()) {
-            problems.push(loaded.not_honoured(&path, "only jwt, apiKeyAuth, extAuth and cors"));
+            problems
+                .push(loaded.not_honoured(&path, "only jwt, apiKeyAuth, authorization, extAuth and cors"));
         } else {
-            let expected = "only jwt, apiKeyAuth, extAuth and cors (other checks are not supported, so the targets are disabled)";
+            let expected = "only jwt, apiKeyAuth, authorization, extAuth and cors (other checks are not supported, so the targets are disabled)";
             problems.push(loaded.problem(&path, "", expected));
             enforceable = false;
         }

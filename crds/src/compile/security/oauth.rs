@@ -40,7 +40,7 @@ pub(in crate::compile) fn access(
     let api_keys = keys.transpose()?;
     let policy = loaded.name.to_string();
     let has_auth = jwt.is_some() || api_keys.is_some() || external.is_some();
-    Ok(has_auth.then_some(Access { policy, jwt, api_keys, external, cors: None }))
+    Ok(has_auth.then_some(Access { policy, jwt, api_keys, external, cors: None, authorization: None }))
 }
 
 fn issuer(

@@ -1,6 +1,6 @@
 //! A compiled MCPRoute: its MCP (Model Context Protocol) servers, their credentials, and the authorization rules.
 
-mod permission;
+pub(super) mod permission;
 
 use std::sync::Arc;
 use std::time::Duration;

@@ -150,7 +150,7 @@ impl McpRule {
 
 /// Returns the scopes in `scope` or `scp`: a space-separated string (RFC 8693, section 4.2) or, from some issuers, a
 /// list.
-fn scopes(claims: &Value) -> Vec<&str> {
+pub(in crate::snapshot) fn scopes(claims: &Value) -> Vec<&str> {
     let claim = [&claims["scope"], &claims["scp"]].into_iter().find(|value| !value.is_null());
     let Some(claim) = claim else { return Vec::new() };
     match claim.as_str() {
@@ -160,8 +160,16 @@ fn scopes(claims: &Value) -> Vec<&str> {
 }
 
 impl McpClaim {
-    fn matches(&self, claims: &Value) -> bool {
-        let value = self.path.iter().fold(claims, |value, name| &value[name.as_str()]);
+    /// `name` has dots between nested names.
+    pub(crate) fn new(name: &str, values: &[String]) -> Self {
+        Self { path: name.split('.').map(str::to_owned).collect(), values: values.to_vec() }
+    }
+
+    pub(in crate::snapshot) fn matches(&self, claims: &Value) -> bool {
+        // A name may be a URL, whose dots separate nothing.
+        let nested = || self.path.iter().fold(claims, |value, name| &value[name.as_str()]);
+        let value =
+            Some(nested()).filter(|value| !value.is_null()).unwrap_or_else(|| &claims[self.path.join(".")]);
         let is_listed = |value: &Value| {
             value.as_str().is_some_and(|text| self.values.iter().any(|expected| expected == text))
         };

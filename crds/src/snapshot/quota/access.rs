@@ -10,6 +10,7 @@ use http::HeaderName;
 use super::consumers::ConsumerTable;
 use super::cors::Cors;
 use super::ext_auth::ExtAuth;
+use crate::snapshot::AccessRules;
 
 /// The authentication requirements of a rule. Every configured check must pass.
 #[derive(Clone, Debug)]
@@ -24,6 +25,8 @@ pub struct Access {
     pub external: Option<Arc<ExtAuth>>,
     /// The CORS settings.
     pub cors: Option<Arc<Cors>>,
+    /// The rules that allow or deny a request, after its token is verified.
+    pub authorization: Option<Arc<AccessRules>>,
 }
 
 /// JWT authentication settings.

@@ -1,8 +1,10 @@
 //! The models, routes and Gateways that a consumer or key may use.
 
+use std::net::IpAddr;
+
 use tollgate_ratelimit::selector::matches;
 
-use crate::snapshot::Rule;
+use crate::snapshot::{Network, Rule};
 
 /// Lists of allowed patterns. A name must match one pattern of its list. An empty list allows everything.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -11,6 +13,8 @@ pub struct Allowlist {
     /// Patterns for `namespace/name`.
     pub(crate) routes: Vec<String>,
     pub(crate) gateways: Vec<String>,
+    /// `None` allows all addresses. An invalid list allows none.
+    pub(crate) addresses: Option<Vec<Network>>,
 }
 
 /// The part of a request that an allowlist forbids.
@@ -28,6 +32,11 @@ impl Allowlist {
     /// Whether `model` is allowed. Pass an empty string for a request that names no model.
     pub fn allows_model(&self, model: &str) -> bool {
         is_allowed(&self.models, model)
+    }
+
+    /// Whether a client may call from `address`.
+    pub fn allows_address(&self, address: IpAddr) -> bool {
+        self.addresses.as_ref().is_none_or(|all| all.iter().any(|network| network.contains(address)))
     }
 
     /// The patterns of the allowed models. Empty if all are allowed.

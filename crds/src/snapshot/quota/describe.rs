@@ -56,7 +56,11 @@ fn write_consumer(f: &mut fmt::Formatter<'_>, consumer: &Consumer, keys: usize) 
     if *trusted_for_end_users {
         f.write_str(", trusted for end users")?;
     }
-    let Allowlist { models, routes, gateways } = allowlist;
+    let Allowlist { models, routes, gateways, addresses } = allowlist;
+    if let Some(networks) = addresses {
+        f.write_str(", only from")?;
+        networks.iter().try_for_each(|network| write!(f, " {network}"))?;
+    }
     for (label, names) in [("models", models), ("routes", routes), ("gateways", gateways)] {
         if !names.is_empty() {
             write!(f, ", only {label} {}", names.join(" "))?;
@@ -81,8 +85,11 @@ fn write_issuer(f: &mut fmt::Formatter<'_>, provider: &Issuer) -> fmt::Result {
 
 impl Display for Access {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let Self { policy, jwt, api_keys, external, cors } = self;
+        let Self { policy, jwt, api_keys, external, cors, authorization } = self;
         write!(f, "by {policy}:")?;
+        if let Some(rules) = authorization {
+            write!(f, " {} authorization rule(s), else {:?}", rules.rules.len(), rules.default_verdict)?;
+        }
         if let Some(cors) = cors {
             write!(f, " CORS origins {}", cors.origins.join(" "))?;
         }

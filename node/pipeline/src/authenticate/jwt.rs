@@ -41,7 +41,7 @@ pub(super) async fn authenticate_jwt(
                     auth.sources.push(source.clone());
                     let of_key = auth.identity.take();
                     auth.identity = Some(identity(Realm { config, scope }, issuer, &token, of_key)?);
-                    auth.claims = token.into_claims();
+                    (auth.issuer, auth.claims) = (Some(Arc::clone(issuer)), token.into_claims());
                     auth.token = text.into_owned();
                     return Ok(());
                 }

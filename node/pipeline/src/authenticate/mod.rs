@@ -3,6 +3,7 @@
 //! The credentials are then removed from the call, so that they never reach an upstream.
 
 mod jwt;
+pub(crate) mod network;
 
 use std::sync::Arc;
 
@@ -11,7 +12,8 @@ use serde_json::Value;
 use smallvec::SmallVec;
 use tollgate_config::ActiveConfig;
 use tollgate_crds::{
-    Access, ApiKeyAccess, ConsumerTable, KeyRecord, KeyRejection, KeySource, RequestScope, TenantTable,
+    Access, ApiKeyAccess, ConsumerTable, Issuer, KeyRecord, KeyRejection, KeySource, RequestScope,
+    TenantTable,
 };
 use tollgate_identity::consumer::Consumer;
 use tollgate_identity::extract::{CredentialFinder, default_sources, remove_credential};
@@ -34,6 +36,8 @@ pub(crate) struct Authentication {
     pub(crate) sources: SmallVec<[KeySource; 1]>,
     /// Headers that authentication sets, replacing the client's values. None removes the header.
     pub(crate) headers: Vec<(HeaderName, Option<HeaderValue>)>,
+    /// The issuer that has verified `token`.
+    issuer: Option<Arc<Issuer>>,
     pub(crate) claims: Value,
     pub(crate) token: String,
 }
@@ -107,12 +111,12 @@ pub(crate) async fn verify(
     Ingress { gateway, config, .. }: Ingress<'_>,
     access: Option<&Arc<Access>>,
     scope: RequestScope<'_>,
-    Call { headers, uri, .. }: &Call,
+    call @ Call { headers, uri, .. }: &Call,
 ) -> Result<Authentication, Refusal> {
     let (config, mut auth) = (&**config, Authentication::default());
     let finder = CredentialFinder { headers, query: uri.query().unwrap_or_default() };
     if let Some(access) = access {
-        let Access { policy: _, jwt, api_keys, external: _, cors: _ } = &**access;
+        let Access { policy: _, jwt, api_keys, external: _, cors: _, authorization: _ } = &**access;
         if let Some(keys) = api_keys {
             authenticate_policy_key(Realm { config, scope }, keys, &finder, &mut auth)?;
         }
@@ -126,6 +130,7 @@ pub(crate) async fn verify(
             ))
             .await?;
         }
+        network::check_rules(access, call, &auth)?;
     }
     if auth.identity.is_none() && config.snapshot.requires_auth(scope) {
         let (identity, source) = authenticate_consumer(gateway, config, &finder).await?;
@@ -136,6 +141,9 @@ pub(crate) async fn verify(
         })?;
         auth.identity = Some(identity);
         auth.sources.push(source);
+    }
+    if let Some(identity) = &auth.identity {
+        network::check_address(identity, call)?;
     }
     Ok(auth)
 }

@@ -7,11 +7,12 @@ use std::sync::Arc;
 use bytes::Bytes;
 use http::{HeaderName, header};
 use tollgate_api::endpoint::Dialect;
-use tollgate_crds::{Candidate, ObjectIds, Rule, Snapshot};
+use tollgate_crds::{Access, Candidate, ObjectIds, Rule, Snapshot};
 use tollgate_telemetry::context::RequestContext;
 
 use super::identify::{self, ExternalCheck, Identified};
 use super::{Admitted, Authorized, State};
+use crate::authenticate::{Authentication, network};
 use crate::call::caller::Caller;
 use crate::call::kind::Kind;
 use crate::call::plan::Plan;
@@ -118,6 +119,11 @@ impl Ingress<'_> {
         let mut rules = rules_with(self, &call.host, has_upload);
         remove_other_tenants(self, call, Some(origin.account.backend), &mut rules).await;
         let rule = rules.into_iter().next().ok_or_else(unknown)?;
+        let is_checkable =
+            |access: &&Access| access.authorization.as_ref().is_some_and(|rules| rules.need_no_credential());
+        if let Some(access) = rule.access.as_deref().filter(is_checkable) {
+            network::check_rules(access, call, &Authentication::default())?;
+        }
         // The ID does not tell the consumer's name, so an owner's uploads have a share of their own.
         let principal = self.gateway.principals.get(&origin.owner.to_hex());
         call.connection.take().map_or(Ok(()), |connection| connection.claim(&principal))?;

@@ -1,0 +1,64 @@
+//! Compiles a SecurityPolicy's `authorization`.
+
+use crate::compile::index::Entry;
+use crate::compile::networks;
+use crate::problem::{Problem, excerpt};
+use crate::resources::{
+    ActionSpec, AuthorizationRule, AuthorizationSpec, HeaderPrincipal, JwtPrincipal, PrincipalSpec,
+    SecurityPolicySpec,
+};
+use crate::snapshot::{AccessRule, AccessRules, McpClaim, TokenCondition, Verdict};
+
+/// Returns `None` if a rule is invalid.
+pub(super) fn compile(
+    policy: Entry<'_, SecurityPolicySpec>,
+    AuthorizationSpec { default_action, rules }: &AuthorizationSpec,
+    problems: &mut Vec<Problem>,
+) -> Option<AccessRules> {
+    let rules = rules
+        .iter()
+        .enumerate()
+        .map(|(i, spec)| rule(policy, &format!("spec.authorization.rules[{i}].principal"), spec, problems));
+    Some(AccessRules {
+        default_verdict: default_action.map_or(Verdict::Deny, verdict),
+        rules: rules.collect::<Option<_>>()?,
+    })
+}
+
+fn rule(
+    Entry { loaded, spec }: Entry<'_, SecurityPolicySpec>,
+    path: &str,
+    AuthorizationRule { action, operation, principal, .. }: &AuthorizationRule,
+    problems: &mut Vec<Problem>,
+) -> Option<AccessRule> {
+    let PrincipalSpec { client_cidrs, headers, jwt } = principal;
+    let mut providers = spec.jwt.iter().flat_map(|jwt| &jwt.providers);
+    if let Some(token) = jwt.as_ref().filter(|token| !providers.any(|known| known.name == token.provider)) {
+        let expected = "the name of a provider in spec.jwt";
+        problems.push(loaded.problem(&format!("{path}.jwt.provider"), excerpt(&token.provider), expected));
+        return None;
+    }
+    let header = |HeaderPrincipal { name, values }: &HeaderPrincipal| {
+        (name.parse().expect("the schema allows only valid header names"), values.clone())
+    };
+    let token = |JwtPrincipal { provider, claims, scopes }: &JwtPrincipal| TokenCondition {
+        issuer: format!("{}/{provider}", loaded.name),
+        scopes: scopes.clone().unwrap_or_default(),
+        claims: claims.iter().flatten().map(|claim| McpClaim::new(&claim.name, &claim.values)).collect(),
+    };
+    let ranges = client_cidrs.as_deref().unwrap_or_default();
+    Some(AccessRule {
+        verdict: verdict(*action),
+        methods: operation.as_ref().map(|operation| operation.methods.clone()).unwrap_or_default(),
+        networks: networks::read(loaded, &format!("{path}.clientCIDRs"), ranges, problems)?,
+        headers: headers.iter().flatten().map(header).collect(),
+        token: jwt.as_ref().map(token),
+    })
+}
+
+const fn verdict(action: ActionSpec) -> Verdict {
+    match action {
+        ActionSpec::Allow => Verdict::Allow,
+        ActionSpec::Deny => Verdict::Deny,
+    }
+}

@@ -1,0 +1,99 @@
+//! The rules of a SecurityPolicy's `authorization`. The first rule that matches applies.
+
+use std::net::IpAddr;
+
+use http::{HeaderMap, HeaderName, HeaderValue, Method};
+use serde_json::Value;
+
+use super::mcp::permission::scopes;
+use super::{McpClaim, Network, Verdict};
+
+/// An ordered list of rules and a default decision.
+#[derive(Debug)]
+pub struct AccessRules {
+    pub(crate) default_verdict: Verdict,
+    pub(crate) rules: Vec<AccessRule>,
+}
+
+/// All conditions must match. An empty list is no condition.
+#[derive(Debug)]
+pub(crate) struct AccessRule {
+    pub(crate) verdict: Verdict,
+    pub(crate) methods: Vec<String>,
+    pub(crate) networks: Vec<Network>,
+    pub(crate) headers: Vec<(HeaderName, Vec<String>)>,
+    pub(crate) token: Option<TokenCondition>,
+}
+
+#[derive(Debug)]
+pub(crate) struct TokenCondition {
+    /// As in `Issuer::name`.
+    pub(crate) issuer: String,
+    pub(crate) scopes: Vec<String>,
+    pub(crate) claims: Vec<McpClaim>,
+}
+
+/// What the rules know about a request.
+#[derive(Clone, Copy)]
+pub struct AccessRequest<'a> {
+    /// The client's address.
+    pub address: IpAddr,
+    /// The request's method.
+    pub method: &'a Method,
+    /// The client's headers.
+    pub headers: &'a HeaderMap,
+    /// The headers that authentication sets or removes. The last entry for a name replaces the client's values.
+    pub verified_headers: &'a [(HeaderName, Option<HeaderValue>)],
+    /// The `Issuer::name` and the claims of the client's verified token.
+    pub token: Option<(&'a str, &'a Value)>,
+}
+
+impl AccessRules {
+    /// Whether the request is allowed.
+    pub fn allow(&self, request: &AccessRequest<'_>) -> bool {
+        let rule = self.rules.iter().find(|rule| rule.matches(request));
+        rule.map_or(self.default_verdict, |rule| rule.verdict) == Verdict::Allow
+    }
+
+    /// Whether the decision depends on the address and the method alone.
+    pub fn need_no_credential(&self) -> bool {
+        self.rules.iter().all(|rule| rule.token.is_none() && rule.headers.is_empty())
+    }
+
+    /// Whether a request is denied unless a rule allows it.
+    pub fn deny_by_default(&self) -> bool {
+        self.default_verdict == Verdict::Deny
+    }
+}
+
+impl AccessRule {
+    fn matches(&self, request: &AccessRequest<'_>) -> bool {
+        (self.methods.is_empty() || self.methods.iter().any(|method| method == request.method.as_str()))
+            && (self.networks.is_empty()
+                || self.networks.iter().any(|network| network.contains(request.address)))
+            && self.headers.iter().all(|(name, values)| self.matches_header(name, values, request))
+            && self
+                .token
+                .as_ref()
+                .is_none_or(|condition| request.token.is_some_and(|token| condition.matches(token)))
+    }
+
+    /// By repeating a header, a client can neither meet a rule that allows nor avoid one that denies.
+    fn matches_header(&self, name: &HeaderName, listed: &[String], request: &AccessRequest<'_>) -> bool {
+        let sent: Vec<&HeaderValue> = match request.verified_headers.iter().rfind(|(other, _)| other == name)
+        {
+            Some((_, value)) => value.iter().collect(),
+            None => request.headers.get_all(name).iter().collect(),
+        };
+        let is_listed = |value: &&HeaderValue| listed.iter().any(|one| one.as_bytes() == value.as_bytes());
+        sent.iter().any(is_listed) && (self.verdict == Verdict::Deny || sent.iter().all(is_listed))
+    }
+}
+
+impl TokenCondition {
+    fn matches(&self, (issuer, claims): (&str, &Value)) -> bool {
+        issuer == self.issuer
+            && self.scopes.iter().all(|scope| scopes(claims).contains(&scope.as_str()))
+            && self.claims.iter().all(|claim| claim.matches(claims))
+    }
+}
