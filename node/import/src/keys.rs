@@ -12,7 +12,7 @@ use super::database::{Database, DatabaseError, Row, Table};
 use super::fields::{Fields, texts};
 use super::limits::{self, Scope, count};
 use super::report::Kind;
-use super::restrictions::{Grant, check_key, limited_to};
+use super::restrictions::{Grant, KeyLimits, check_key, limited_to};
 use super::settings::KeyPolicy;
 
 /// The label of keys without a team. Only they count toward their user's spending limit.
@@ -42,7 +42,7 @@ pub(super) fn write(
     converter.write_end_users()?;
     for (hash, row) in database.keys.rows.iter().filter(|(hash, _)| policy.master_hash.as_ref() != Some(hash))
     {
-        converter.write_key(hash, row)?;
+        converter.write_key(hash, row, policy)?;
     }
     for name in import.manifests.remove_unmatched_budgets() {
         import.report.dropped(format!("Budget {name}"), "No imported key is subject to this limit");
@@ -182,7 +182,7 @@ impl<'a> Converter<'_, 'a> {
         Ok(grant)
     }
 
-    fn write_key(&mut self, hash: &str, row: &Row) -> Result<(), DatabaseError> {
+    fn write_key(&mut self, hash: &str, row: &Row, policy: &KeyPolicy) -> Result<(), DatabaseError> {
         let Database { keys, teams, users, organizations, .. } = self.database;
         let mut fields = self.fields("keys", &keys.label(hash), row);
         let (path, team, user) = (fields.path.clone(), fields.text("team_id"), fields.text("user_id"));
@@ -191,7 +191,7 @@ impl<'a> Converter<'_, 'a> {
             .and_then(|team| teams.rows.get(team)?.get("organization_id")?.as_str().map(str::to_owned));
         let own_organization = fields.text("organization_id");
         let checked = check_key(self.import, hash, &mut fields, team.as_deref());
-        let Ok(not_after) =
+        let Ok(KeyLimits { not_after, addresses }) =
             checked.inspect_err(|reason| self.import.report.add(Kind::LeftOut, &path, &reason.to_string()))
         else {
             return Ok(());
@@ -221,7 +221,7 @@ impl<'a> Converter<'_, 'a> {
         }
         let name = self.import.manifests.name("Consumer", &keys.label(hash));
         grants.push(self.write_row(fields, Scope::new(format!("key-{name}"), &json!({"consumer": name})))?);
-        let limited_to = match limited_to(self.import, &grants, &path) {
+        let limited_to = match limited_to(self.import, &grants, &path, policy) {
             Ok(limited_to) => limited_to,
             Err(reason) => {
                 self.import.report.add(Kind::LeftOut, path, &reason.to_string());
@@ -236,7 +236,7 @@ impl<'a> Converter<'_, 'a> {
             "labels": {PERSONAL.0: (team.is_none() && user.is_some()).then_some(PERSONAL.1)},
             "trustedForEndUsers": self.has_end_user_limits.then_some(true),
             "limitedTo": limited_to,
-            "apiKeys": [{"name": "litellm", "hash": format!("sha256:{hash}"), "notAfter": not_after}],
+            "apiKeys": [{"name": "litellm", "hash": format!("sha256:{hash}"), "notAfter": not_after, "limitedTo": {"addresses": addresses}}],
         });
         self.import.manifests.push(json!({"kind": "Consumer", "metadata": {"name": name}, "spec": spec}));
         Ok(())

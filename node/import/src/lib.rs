@@ -15,6 +15,7 @@
 #![allow(clippy::missing_panics_doc, reason = "each `expect` says why it cannot fail")]
 
 mod access;
+mod addresses;
 mod backends;
 mod clouds;
 mod config;
@@ -38,12 +39,12 @@ use std::cell::RefCell;
 use std::io;
 use std::path::Path;
 
+use self::addresses::InvalidAddresses;
 use self::config::ConfigError;
 use self::database::DatabaseError;
 use self::fields::Fields;
 use self::manifests::Manifests;
 use self::report::Report;
-use self::settings::AllowedIpsError;
 use self::variables::{UNSET, Variables};
 
 /// Reads a text file.
@@ -78,7 +79,7 @@ pub enum ImportError {
     #[error(transparent)]
     Database(#[from] DatabaseError),
     #[error(transparent)]
-    AllowedIps(#[from] AllowedIpsError),
+    AllowedIps(#[from] InvalidAddresses),
 }
 
 /// The state that all steps share.

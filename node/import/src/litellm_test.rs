@@ -292,10 +292,29 @@ fn a_protected_proxy_stays_protected() {
         assert!(imported.spec("Consumer", "nobody").is_object(), "{settings}");
     }
     assert!(config("model_list: []", &[("LITELLM_MASTER_KEY", "k")]).spec("Consumer", "master").is_object());
-    let files = [("config.yaml", "general_settings: {allowed_ips: [192.0.2.1]}")];
+    let files = [("config.yaml", "general_settings: {allowed_ips: [office]}")];
     assert!(import(&files, &[], None).is_err_and(|error| error.contains("--ignore-allowed-ips")));
     let files = [("config.yaml", "model_list: []")];
     assert!(import(&files, &[], Some(&json!({"keys": []}))).is_err_and(|error| error.contains("teams")));
+}
+
+#[test]
+fn allowed_ips_limit_the_master_key_and_every_key() {
+    let files =
+        [("config.yaml", "general_settings: {master_key: sk-1, allowed_ips: [192.0.2.1, 10.0.0.0/8]}")];
+    let database =
+        export(json!({"keys": [{"token": hash(1), "key_alias": "ci", "allowed_ips": ["10.0.0.7"]}]}));
+    let imported = import(&files, &[], Some(&database)).unwrap();
+    for name in ["master", "ci"] {
+        assert_eq!(
+            imported.spec("Consumer", name)["limitedTo"]["addresses"],
+            json!(["192.0.2.1/32", "10.0.0.0/8"])
+        );
+    }
+    assert_eq!(
+        imported.spec("Consumer", "ci")["apiKeys"][0]["limitedTo"]["addresses"],
+        json!(["10.0.0.7/32"])
+    );
 }
 
 pub(super) const MODELS: &str = "
@@ -327,7 +346,7 @@ fn keys_never_get_more_access() {
         (json!({"team_id": "litellm-dashboard"}),                None),
         (json!({"project_id": "p"}),                             None),
         (json!({"allowed_routes": ["management_routes"]}),       None),
-        (json!({"allowed_ips": ["192.0.2.1"]}),                  None),
+        (json!({"allowed_ips": ["office"]}),                     None),
         (json!({"max_parallel_requests": 0}),                    None),
         (json!({"expires": "soon"}),                             None),
     ];

@@ -5,8 +5,9 @@ use serde_json::{Value, json};
 
 use super::Import;
 use super::access::Allowed;
+use super::addresses::{self, InvalidAddresses};
 use super::fields::{Fields, texts};
-use super::report::Kind;
+use super::settings::KeyPolicy;
 
 /// `UI_SESSION_TOKEN_TEAM_ID` in `constants.py`.
 const DASHBOARD_TEAM: &str = "litellm-dashboard";
@@ -23,6 +24,11 @@ pub(super) struct Grant {
     pub(super) at_once: Option<u64>,
 }
 
+pub(super) struct KeyLimits {
+    pub(super) not_after: Option<String>,
+    pub(super) addresses: Option<Vec<String>>,
+}
+
 /// Why a key is left out. No variant has a column's value, because the report never shows one.
 #[derive(Clone, Copy, Debug, thiserror::Error)]
 pub(super) enum KeyError {
@@ -32,8 +38,8 @@ pub(super) enum KeyError {
     DashboardLogin,
     #[error("It belongs to a project, whose restrictions are not in the export")]
     InProject,
-    #[error("It has allowed_ips, which Tollgate cannot check. --ignore-allowed-ips imports it")]
-    AllowedIps,
+    #[error(transparent)]
+    AllowedIps(#[from] InvalidAddresses),
     #[error("Its allowed_routes or key_type do not include all model endpoints")]
     RestrictedRoutes,
     #[error("Its expiry is not a time")]
@@ -44,13 +50,13 @@ pub(super) enum KeyError {
     NoModels,
 }
 
-/// Returns the key's expiry, or why it cannot be imported.
+/// Returns the key's own restrictions, or why it cannot be imported.
 pub(super) fn check_key(
     import: &mut Import<'_>,
     hash: &str,
     key: &mut Fields<'_>,
     team: Option<&str>,
-) -> Result<Option<String>, KeyError> {
+) -> Result<KeyLimits, KeyError> {
     // `hash_token` in `proxy/utils.py`.
     if hash.len() != 64 || !hash.bytes().all(|byte| matches!(byte, b'0'..=b'9' | b'a'..=b'f')) {
         return Err(KeyError::InvalidHash);
@@ -59,16 +65,7 @@ pub(super) fn check_key(
     } else if key.peek("project_id").is_some() {
         return Err(KeyError::InProject);
     }
-    if key.take("allowed_ips").is_some() {
-        if !import.input.ignores_allowed_ips {
-            return Err(KeyError::AllowedIps);
-        }
-        import.report.add(
-            Kind::Unenforced,
-            key.path_of("allowed_ips"),
-            "Tollgate does not check client addresses",
-        );
-    }
+    let addresses = addresses::take(import, key)?;
     // `LiteLLMRoutes` and `LiteLLMKeyType` in `proxy/_types.py`.
     let is_all_models = |route: &String| ["llm_api_routes", "/*"].contains(&route.as_str());
     let may_call = key
@@ -80,11 +77,19 @@ pub(super) fn check_key(
     // Prisma stores times in UTC, without a zone.
     let parse = |time: &str| time.parse::<Timestamp>().or_else(|_| format!("{time}Z").parse()).ok();
     let expiry = key.take("expires").map(|time| time.as_str().and_then(parse).ok_or(KeyError::InvalidExpiry));
-    Ok(expiry.transpose()?.map(|time| time.strftime("%Y-%m-%dT%H:%M:%SZ").to_string()))
+    Ok(KeyLimits {
+        not_after: expiry.transpose()?.map(|time| time.strftime("%Y-%m-%dT%H:%M:%SZ").to_string()),
+        addresses,
+    })
 }
 
 /// The restrictions that satisfy all grants.
-pub(super) fn limited_to(import: &mut Import<'_>, grants: &[Grant], path: &str) -> Result<Value, KeyError> {
+pub(super) fn limited_to(
+    import: &mut Import<'_>,
+    grants: &[Grant],
+    path: &str,
+    policy: &KeyPolicy,
+) -> Result<Value, KeyError> {
     let at_once = grants.iter().filter_map(|grant| grant.at_once).min();
     if grants.iter().any(|grant| grant.is_blocked) || at_once == Some(0) {
         return Err(KeyError::Blocked);
@@ -101,5 +106,7 @@ pub(super) fn limited_to(import: &mut Import<'_>, grants: &[Grant], path: &str) 
         import.report.changed(path, "Only the first 256 of its models are allowed");
     }
     let models = (!models.iter().any(|model| model == "*")).then_some(models);
-    Ok(json!({"models": models, "requestsAtOnce": at_once.map(|limit| limit.min(MAX_AT_ONCE))}))
+    Ok(
+        json!({"models": models, "addresses": policy.addresses, "requestsAtOnce": at_once.map(|limit| limit.min(MAX_AT_ONCE))}),
+    )
 }

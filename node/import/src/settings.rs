@@ -5,6 +5,7 @@ use serde_json::{Value, json};
 
 use super::Import;
 use super::access::Models;
+use super::addresses::{self, InvalidAddresses};
 use super::fields::Fields;
 use super::limits::{self, Scope};
 use super::report::{Kind, Report};
@@ -22,6 +23,8 @@ pub(super) struct KeyPolicy {
     pub(super) master_hash: Option<String>,
     pub(super) applies_user_budget_to_teams: bool,
     needs_authentication: bool,
+    /// The addresses that all clients are limited to.
+    pub(super) addresses: Option<Vec<String>>,
 }
 
 impl<'a> Sections<'a> {
@@ -55,30 +58,13 @@ impl<'a> Sections<'a> {
     }
 }
 
-/// The import would open the gateway to addresses that LiteLLM refuses.
-#[derive(Debug, thiserror::Error)]
-#[error(
-    "general_settings.allowed_ips: Tollgate cannot restrict client addresses. Enforce the list with a firewall, then \
-     pass --ignore-allowed-ips"
-)]
-pub struct AllowedIpsError;
-
 pub(super) fn write(
     import: &mut Import<'_>,
     sections: &mut Sections<'_>,
     models: &Models,
-) -> Result<KeyPolicy, AllowedIpsError> {
+) -> Result<KeyPolicy, InvalidAddresses> {
     let Sections { library, general, .. } = sections;
-    if general.take("allowed_ips").is_some_and(|addresses| addresses != json!([])) {
-        if !import.input.ignores_allowed_ips {
-            return Err(AllowedIpsError);
-        }
-        import.report.add(
-            Kind::Unenforced,
-            general.path_of("allowed_ips"),
-            "Tollgate does not check client addresses",
-        );
-    }
+    let addresses = addresses::take(import, general)?;
     // 0 is the default, and means no limit (`__init__.py`).
     if let Some(usd) = library.number("max_budget").filter(|usd| *usd > 0.0) {
         limits::write_cost(import, &Scope::new("all", &Value::Null), usd, library);
@@ -93,15 +79,25 @@ pub(super) fn write(
     let logins =
         ["custom_auth", "enable_jwt_auth", "enable_oauth2_auth", "enable_oauth2_proxy_auth", "master_key"];
     let has_login = logins.iter().any(|name| general.peek(name).is_some_and(|value| *value != false));
+    let master_hash = write_master_key(import, general, addresses.as_deref());
+    if addresses.is_some() {
+        let reason = "It is set on each imported Consumer, and clients need a key. Behind a proxy, pass --trusted-proxy to the nodes";
+        import.report.changed(general.path_of("allowed_ips"), reason);
+    }
     Ok(KeyPolicy {
-        master_hash: write_master_key(import, general),
+        master_hash,
         applies_user_budget_to_teams: general.flag("apply_user_budget_to_team_keys"),
-        needs_authentication: has_login || import.input.database.is_some(),
+        needs_authentication: has_login || import.input.database.is_some() || addresses.is_some(),
+        addresses,
     })
 }
 
 /// Clients often use the master key as their API key, so it becomes a Consumer. Returns its hash, if it is known.
-fn write_master_key(import: &mut Import<'_>, general: &mut Fields<'_>) -> Option<String> {
+fn write_master_key(
+    import: &mut Import<'_>,
+    general: &mut Fields<'_>,
+    addresses: Option<&[String]>,
+) -> Option<String> {
     let key =
         general.template("master_key").or_else(|| import.variables.first_set(&["LITELLM_MASTER_KEY"]))?;
     let value = import.variables.evaluate(&key);
@@ -122,7 +118,11 @@ fn write_master_key(import: &mut Import<'_>, general: &mut Fields<'_>) -> Option
             "The master key is required: without it, its Consumer is rejected and clients get 401",
         );
     }
-    import.manifests.add("Consumer", "master", json!({"apiKeys": [entry]}));
+    import.manifests.add(
+        "Consumer",
+        "master",
+        json!({"apiKeys": [entry], "limitedTo": {"addresses": addresses}}),
+    );
     let reason =
         "The master key is an API key for clients. The admin API has its own token, TOLLGATE_ADMIN_TOKEN";
     import.report.changed(general.path_of("master_key"), reason);

@@ -25,7 +25,7 @@ pub(crate) struct LitellmArgs {
     /// The file to create, readable only by its owner. An existing file is never overwritten [default: standard output].
     #[arg(short, long, value_name = "FILE")]
     pub(crate) output: Option<PathBuf>,
-    /// Import keys although Tollgate does not enforce their allowed_ips.
+    /// Leave out allowed_ips, for example because a firewall enforces it.
     #[arg(long)]
     pub(crate) ignore_allowed_ips: bool,
 }
