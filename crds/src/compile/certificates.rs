@@ -26,15 +26,9 @@ pub(super) fn read(
     (path, tls): (&str, &ListenerTls),
     problems: &mut Vec<Problem>,
 ) -> Option<Vec<Arc<CertifiedKey>>> {
-    let ListenerTls { mode, certificate_refs, options, frontend_validation } = tls;
+    let ListenerTls { mode, certificate_refs, options, frontend_validation: _ } = tls;
     if *mode == TlsMode::Passthrough {
         problems.push(loaded.problem(&format!("{path}.tls.mode"), "Passthrough", "Terminate"));
-        return None;
-    }
-    if frontend_validation.is_some() {
-        // Ignoring this field would admit clients that the operator wants verified.
-        let expected = "no frontendValidation (client certificate validation is not supported, so the listener is not opened)";
-        problems.push(loaded.problem(&format!("{path}.tls.frontendValidation"), "", expected));
         return None;
     }
     if !options.is_empty() {
@@ -117,6 +111,26 @@ pub(super) fn are_ca_certificates(pem: &str) -> bool {
     let all = CertificateDer::pem_slice_iter(pem.as_bytes())
         .all(|certificate| certificate.is_ok_and(|certificate| roots.add(certificate).is_ok()));
     all && !roots.is_empty()
+}
+
+/// Reads a key of a ConfigMap or a Secret. Returns that resource, the key's field and its text.
+pub(super) fn read_key<'a>(
+    index: &Index<'a>,
+    (group, kind): (&str, &str),
+    (name, key): (&ResourceName, &str),
+    problems: &mut Vec<Problem>,
+) -> Result<(&'a Loaded, String, String), String> {
+    match (group, kind) {
+        ("", "ConfigMap") => {
+            let map = index.config_map(name)?;
+            Ok((map.loaded, format!("data[{key}]"), map.spec.data.get(key).cloned().unwrap_or_default()))
+        }
+        ("", "Secret") => {
+            let secret = index.secret(name)?;
+            Ok((secret.loaded, secret.spec.field_path(key), text(secret, key, problems)?.expose().to_owned()))
+        }
+        _ => Err("a ConfigMap or a Secret of the core group".to_owned()),
+    }
 }
 
 /// Reads the text under a key of a Secret. An invalid value is reported as a problem of the Secret.

@@ -2,7 +2,9 @@
 //! disables its targets.
 
 use std::collections::BTreeMap;
+use std::sync::Arc;
 
+use super::client_validation::Reader;
 use super::index::{Entry, Index};
 use super::networks;
 use super::targets::{Target, TargetError, Targets};
@@ -12,7 +14,7 @@ use crate::resources::{
     CLIENT_CONNECTION_FIELD, CLIENT_FIELDS, ClientConnection, ClientIpDetection, ClientTrafficPolicySpec,
     CustomHeader, ForwardedFor, GATEWAY_GROUP, PolicyTarget, RejectedPolicy,
 };
-use crate::snapshot::{AddressDetection, Listener};
+use crate::snapshot::{AddressDetection, ClientValidation, Listener, Protocol};
 
 /// The compiled policies, by Gateway and optional listener name.
 #[derive(Debug, Default)]
@@ -25,6 +27,7 @@ struct ClientSettings {
     max_body_bytes: Option<u64>,
     address_detection: Option<AddressDetection>,
     health_path: Option<String>,
+    validation: Option<Arc<ClientValidation>>,
 }
 
 /// Compiles every ClientTrafficPolicy, oldest first. Marks the targets of unenforceable policies as disabled in the index.
@@ -34,13 +37,18 @@ pub(super) fn compile(index: &mut Index<'_>, problems: &mut Vec<Problem>) -> Cli
         let ClientTrafficPolicySpec { target_ref, target_refs, target_selectors, .. } = spec;
         let targets = Targets { target_ref: target_ref.as_ref(), target_refs, selectors: target_selectors };
         report_unsupported(loaded, problems);
-        let Some(settings) = read(policy, problems) else {
+        let Some(settings) = read(index, policy, problems) else {
             disable_targets(index, loaded);
             continue;
         };
         for (field, target) in targets.all(index, loaded) {
-            match resolve_target(index, loaded, &target) {
+            match resolve_target(index, loaded, &target)
+                .and_then(|target| settings.check_protocol(index, target))
+            {
                 Ok(target) if policies.by_target.contains_key(&target) => {
+                    if settings.validation.is_some() && policies.by_target[&target].validation.is_none() {
+                        disable_targets(index, loaded);
+                    }
                     let expected = "a target without another ClientTrafficPolicy (the older policy applies)";
                     problems.push(loaded.problem(&field, "", expected));
                 }
@@ -62,11 +70,31 @@ impl ClientPolicies {
     /// Gives a listener the settings of its own policy, or else those of its Gateway's policy.
     pub(super) fn apply(&self, listener: &mut Listener) {
         let find = |section| self.by_target.get(&Target::Gateway(listener.gateway.clone(), section));
-        let Some(settings) = find(Some(listener.name.clone())).or_else(|| find(None)) else { return };
-        let ClientSettings { max_body_bytes, address_detection, health_path } = settings.clone();
+        let (own, of_gateway) = (find(Some(listener.name.clone())), find(None));
+        let Some(settings) = own.or(of_gateway) else { return };
+        let ClientSettings { max_body_bytes, address_detection, health_path, validation } = settings.clone();
+        // A listener's policy that sets something else must not turn client certificates off.
+        let validation = validation.or_else(|| of_gateway?.validation.clone());
+        if listener.protocol == Protocol::Https && validation.is_some() {
+            listener.client_validation = validation;
+        }
         listener.max_body_bytes = max_body_bytes;
         listener.address_detection = address_detection;
         listener.health_path = health_path;
+    }
+}
+
+impl ClientSettings {
+    /// A target without an HTTPS listener would serve all clients, although the policy asks for certificates.
+    fn check_protocol(&self, index: &Index<'_>, target: Target) -> Result<Target, TargetError> {
+        let Target::Gateway(name, section) = &target else { return Ok(target) };
+        let mut listeners = index.gateways.find(name).into_iter().flat_map(|gateway| &gateway.spec.listeners);
+        let has_tls = listeners
+            .any(|one| one.protocol == "HTTPS" && section.as_deref().is_none_or(|name| name == &*one.name));
+        if has_tls || self.validation.is_none() {
+            return Ok(target);
+        }
+        Err((".name", "a target with an HTTPS listener, which client certificates need".to_owned()))
     }
 }
 
@@ -79,6 +107,7 @@ fn disable_targets(index: &mut Index<'_>, loaded: &Loaded) {
 
 /// Returns `None` if the policy cannot be enforced.
 fn read(
+    index: &Index<'_>,
     Entry { loaded, spec }: Entry<'_, ClientTrafficPolicySpec>,
     problems: &mut Vec<Problem>,
 ) -> Option<ClientSettings> {
@@ -88,13 +117,13 @@ fn read(
         target_selectors: _,
         connection,
         client_ip_detection,
+        tls,
         health_check,
     } = spec;
-    if !loaded.json()["spec"]["tls"]["clientValidation"].is_null() {
-        let expected = "no clientValidation (client certificate validation is not supported, so the Gateway is not opened)";
-        problems.push(loaded.problem("spec.tls.clientValidation", "", expected));
-        return None;
-    }
+    let path = "spec.tls.clientValidation".to_owned();
+    let validation = tls.as_ref().and_then(|tls| tls.client_validation.as_ref());
+    let validation =
+        validation.map(|spec| Reader { index, loaded, path, problems }.read_policy(spec)).transpose().ok()?;
     let address_detection = match client_ip_detection {
         Some(spec) => Some(address_detection(loaded, spec, problems)?),
         None => None,
@@ -105,6 +134,7 @@ fn read(
             .and_then(|connection| max_body_bytes(loaded, connection, problems)),
         address_detection,
         health_path: health_check.as_ref().map(|check| check.path.clone()),
+        validation,
     })
 }
 
@@ -160,10 +190,11 @@ fn max_body_bytes(
 /// Reports every field that is set but not supported.
 fn report_unsupported(loaded: &Loaded, problems: &mut Vec<Problem>) {
     let spec = &loaded.json()["spec"];
-    let expected = "only connection.bufferLimit, clientIPDetection and healthCheck (other settings of this policy are not supported)";
+    let expected = "only connection.bufferLimit, clientIPDetection, tls.clientValidation and healthCheck (other settings of this policy are not supported)";
     for (path, object, supported) in [
         ("spec", spec, &CLIENT_FIELDS[..]),
         ("spec.connection", &spec["connection"], &[CLIENT_CONNECTION_FIELD]),
+        ("spec.tls", &spec["tls"], &["clientValidation"]),
     ] {
         let fields = object.as_object().into_iter().flatten();
         for (field, _) in

@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 
 use super::certificates;
 use super::client_traffic::ClientPolicies;
+use super::client_validation::{self, Reader};
 use super::costs;
 use super::egress;
 use super::index::{Entry, Index};
@@ -145,8 +146,8 @@ fn compile_gateway(
     let GatewaySpec {
         gateway_class_name,
         listeners,
-        tls,
-        // `report_unsupported` reports these.
+        // `report_unsupported` and `compile_listener` read these.
+        tls: _,
         addresses: _,
         allowed_listeners: _,
         default_scope,
@@ -154,12 +155,6 @@ fn compile_gateway(
     } = gateway.spec;
     let loaded = gateway.loaded;
     report_unsupported(gateway, problems);
-    if tls.as_ref().is_some_and(|tls| tls.0.get("frontend").is_some()) {
-        // Ignoring this field would admit clients that the operator wants verified.
-        let expected = "no frontend TLS settings (client certificate validation is not supported, so the Gateway is not opened)";
-        problems.push(loaded.problem("spec.tls.frontend", "", expected));
-        return None;
-    }
     if index.has_unenforceable_policy(&["Gateway"], &loaded.name) {
         let expected = "a valid SecurityPolicy or ClientTrafficPolicy (the Gateway is not opened until its policy is fixed)";
         problems.push(loaded.problem("", "", expected));
@@ -182,7 +177,7 @@ fn compile_gateway(
     let CompiledConfig { costs, forward_proxy } = find_config(loaded, configs, problems)?;
     let mut entries = Vec::new();
     for (i, listener) in listeners.iter().enumerate() {
-        entries.extend(compile_listener(index, loaded, (i, listener), problems));
+        entries.extend(compile_listener(index, gateway, (i, listener), problems));
     }
     for entry in &mut entries {
         entry.listener.forward_proxy.clone_from(&forward_proxy);
@@ -225,7 +220,11 @@ fn report_unsupported(gateway: Entry<'_, GatewaySpec>, problems: &mut Vec<Proble
             "no infrastructure settings (Tollgate does not provision infrastructure)",
         ),
         ("spec.allowedListeners", spec.allowed_listeners.is_some(), "no ListenerSets (not supported)"),
-        ("spec.tls", spec.tls.is_some(), "TLS settings on listeners and backends instead"),
+        (
+            "spec.tls.backend",
+            spec.tls.as_ref().is_some_and(|tls| tls.backend.is_some()),
+            "no client certificate (mTLS to upstreams is not supported)",
+        ),
     ];
     for (field, _, expected) in unsupported.into_iter().filter(|(_, is_set, _)| *is_set) {
         problems.push(loaded.not_honoured(field, expected));
@@ -254,7 +253,7 @@ fn find_config(
 
 fn compile_listener(
     index: &Index<'_>,
-    loaded: &Loaded,
+    Entry { loaded, spec: gateway }: Entry<'_, GatewaySpec>,
     (i, spec): (usize, &GatewayListener),
     problems: &mut Vec<Problem>,
 ) -> Option<CompiledListener> {
@@ -277,7 +276,41 @@ fn compile_listener(
         }
         (Protocol::Https, Some(tls)) => certificates::read(index, loaded, (&path, tls), problems)?,
     };
-    let kinds = allowed_routes.kinds.iter();
+    let validation = client_validation::find(gateway, (i, spec));
+    let validation =
+        validation.map(|(path, spec)| Reader { index, loaded, path, problems }.read_gateway(spec));
+    let client_validation = validation.transpose().ok()?;
+    let kinds = read_kinds(loaded, &path, spec, problems);
+    let listener = Listener {
+        gateway: loaded.name.clone(),
+        name: name.to_string(),
+        port: *port,
+        protocol,
+        hostname: hostname.as_ref().map(|host| HostPattern::parse(host)),
+        certificates,
+        forward_proxy: None,
+        max_body_bytes: None,
+        address_detection: None,
+        client_validation,
+        health_path: None,
+    };
+    let namespaces = &allowed_routes.namespaces;
+    let allowed = match namespaces.from {
+        FromNamespaces::Same => AllowedNamespaces::One(loaded.name.namespace.clone()),
+        FromNamespaces::All => AllowedNamespaces::All,
+        FromNamespaces::None => AllowedNamespaces::None,
+        FromNamespaces::Selector => parse_selector(loaded, &path, namespaces.selector.as_ref(), problems),
+    };
+    Some(CompiledListener { listener, id: 0, allowed, kinds })
+}
+
+fn read_kinds(
+    loaded: &Loaded,
+    path: &str,
+    spec: &GatewayListener,
+    problems: &mut Vec<Problem>,
+) -> Vec<(String, String)> {
+    let kinds = spec.allowed_routes.kinds.iter();
     let kinds: Vec<_> = kinds.map(|kind| (kind.group.to_string(), kind.kind.to_string())).collect();
     for (number, (group, kind)) in kinds.iter().enumerate() {
         if ![(GATEWAY_GROUP, "HTTPRoute"), (AI_GROUP, "AIGatewayRoute"), (AI_GROUP, "MCPRoute")]
@@ -290,26 +323,7 @@ fn compile_listener(
             problems.push(loaded.problem(&field, format!("{kind} of {group}"), expected));
         }
     }
-    let listener = Listener {
-        gateway: loaded.name.clone(),
-        name: name.to_string(),
-        port: *port,
-        protocol,
-        hostname: hostname.as_ref().map(|host| HostPattern::parse(host)),
-        certificates,
-        forward_proxy: None,
-        max_body_bytes: None,
-        address_detection: None,
-        health_path: None,
-    };
-    let namespaces = &allowed_routes.namespaces;
-    let allowed = match namespaces.from {
-        FromNamespaces::Same => AllowedNamespaces::One(loaded.name.namespace.clone()),
-        FromNamespaces::All => AllowedNamespaces::All,
-        FromNamespaces::None => AllowedNamespaces::None,
-        FromNamespaces::Selector => parse_selector(loaded, &path, namespaces.selector.as_ref(), problems),
-    };
-    Some(CompiledListener { listener, id: 0, allowed, kinds })
+    kinds
 }
 
 fn parse_selector(

@@ -17,6 +17,7 @@ mod backends;
 mod base;
 mod certificates;
 mod client_traffic;
+mod client_validation;
 mod costs;
 mod credentials;
 mod edits;

@@ -200,19 +200,7 @@ fn ca_certificates(
 ) -> Result<String, String> {
     let LocalReference { group, kind, name } = reference;
     let name = ResourceName::new(namespace, &**name);
-    let (loaded, field, text) = match (&**group, &**kind) {
-        ("", "ConfigMap") => {
-            let map = index.config_map(&name)?;
-            let text = map.spec.data.get(CA_KEY).cloned().unwrap_or_default();
-            (map.loaded, format!("data[{CA_KEY}]"), text)
-        }
-        ("", "Secret") => {
-            let secret = index.secret(&name)?;
-            let text = certificates::text(secret, CA_KEY, problems)?;
-            (secret.loaded, secret.spec.field_path(CA_KEY), text.expose().to_owned())
-        }
-        _ => return Err("a ConfigMap or a Secret of the core group".to_owned()),
-    };
+    let (loaded, field, text) = certificates::read_key(index, (group, kind), (&name, CA_KEY), problems)?;
     if certificates::are_ca_certificates(&text) {
         return Ok(text);
     }

@@ -8,8 +8,7 @@ use super::reference::{PolicyTarget, TargetSelector};
 use super::text::{HeaderName, QuantityText};
 use super::{ENVOY_GROUP, Resource};
 
-/// Settings for the clients of Gateways. Unsupported fields are reported as not honoured. A policy that requires client
-/// certificates disables its Gateways.
+/// Settings for the clients of Gateways. Unsupported fields are reported as not honoured.
 #[derive(Clone, Debug, Deserialize, JsonSchema)]
 #[serde(rename_all = "camelCase")]
 #[schemars(extend("x-kubernetes-preserve-unknown-fields" = true))]
@@ -29,13 +28,15 @@ pub struct ClientTrafficPolicySpec {
     /// How the client's address is found behind proxies.
     #[serde(rename = "clientIPDetection")]
     pub(crate) client_ip_detection: Option<ClientIpDetection>,
+    /// TLS settings.
+    pub(crate) tls: Option<ClientTls>,
     /// A path for the health checks of load balancers.
     pub(crate) health_check: Option<HealthCheck>,
 }
 
 /// The supported fields.
-pub(crate) const SUPPORTED_FIELDS: [&str; 6] =
-    ["targetRef", "targetRefs", "targetSelectors", "connection", "clientIPDetection", "healthCheck"];
+pub(crate) const SUPPORTED_FIELDS: [&str; 7] =
+    ["targetRef", "targetRefs", "targetSelectors", "connection", "clientIPDetection", "healthCheck", "tls"];
 /// The only supported field of `connection`.
 pub(crate) const SUPPORTED_CONNECTION_FIELD: &str = "bufferLimit";
 
@@ -83,6 +84,15 @@ pub(crate) struct CustomHeader {
     /// If true, a request without an address in the header is refused.
     #[serde(default)]
     pub(crate) fail_closed: bool,
+}
+
+/// TLS settings for clients. Versions and cipher suites cannot be set.
+#[derive(Clone, Debug, Deserialize, JsonSchema)]
+#[serde(rename_all = "camelCase")]
+#[schemars(extend("x-kubernetes-preserve-unknown-fields" = true))]
+pub(crate) struct ClientTls {
+    /// How client certificates are validated.
+    pub(crate) client_validation: Option<super::ClientValidationSpec>,
 }
 
 /// A path for health checks.

@@ -34,6 +34,8 @@ pub struct ConsumerSpec {
     pub(crate) api_keys: Vec<ApiKey>,
     /// Identifies the consumer by the issuer and subject of a JWT.
     pub(crate) jwt: Option<JwtSubject>,
+    /// Identifies the consumer by a client certificate.
+    pub(crate) certificate: Option<CertificateSubject>,
     /// Restricts what the consumer may use, from where, and how much at once. `*` in a name matches any sequence of
     /// characters. Unrestricted by default.
     #[serde(default)]
@@ -105,11 +107,23 @@ pub(crate) struct KeyReference {
 #[serde(rename_all = "camelCase", deny_unknown_fields)]
 pub(crate) struct JwtSubject {
     /// The token's `iss` claim. Must equal the issuer of a JWT provider in a SecurityPolicy.
-    #[schemars(length(min = 1, max = 253))]
+    #[schemars(length(min = 1, max = 253), regex(pattern = r"^[^\x00]"))]
     pub(crate) issuer: String,
     /// The token's `sub` claim.
     #[schemars(length(min = 1, max = 253))]
     pub(crate) subject: String,
+}
+
+/// A client certificate that a Gateway has verified.
+#[derive(Clone, Debug, Deserialize, JsonSchema)]
+#[serde(rename_all = "camelCase", deny_unknown_fields)]
+pub(crate) struct CertificateSubject {
+    /// The Gateway whose CAs vouch for the name, as `namespace/name` or as a name in the Consumer's namespace.
+    #[schemars(length(min = 1, max = 317))]
+    pub(crate) gateway: String,
+    /// A URI or DNS name among the certificate's subject alternative names. If it has none, its common name.
+    #[schemars(length(min = 1, max = 1024))]
+    pub(crate) name: String,
 }
 
 pub(super) fn definition() -> Definition {

@@ -37,10 +37,20 @@ pub struct GatewaySpec {
     pub(crate) infrastructure: Option<Untyped>,
     /// The ListenerSets that may add listeners. Not supported.
     pub(crate) allowed_listeners: Option<Untyped>,
-    /// Gateway-wide TLS settings. Not supported.
-    pub(crate) tls: Option<Untyped>,
+    /// Gateway-wide TLS settings.
+    pub(crate) tls: Option<GatewayTls>,
     /// If `All`, routes can attach without naming this Gateway.
     pub(crate) default_scope: Option<String>,
+}
+
+/// Gateway-wide TLS settings.
+#[derive(Clone, Debug, Deserialize, JsonSchema)]
+#[serde(rename_all = "camelCase", deny_unknown_fields)]
+pub(crate) struct GatewayTls {
+    /// Settings for clients.
+    pub(crate) frontend: Option<super::FrontendTls>,
+    /// A client certificate for backends. Not supported.
+    pub(crate) backend: Option<Untyped>,
 }
 
 /// A listener of a Gateway.
@@ -83,8 +93,8 @@ pub(crate) struct ListenerTls {
     #[serde(default)]
     #[schemars(extend("maxProperties" = 16))]
     pub(crate) options: BTreeMap<String, String>,
-    /// Client certificate validation (mTLS). Not supported: a listener that sets it is disabled.
-    pub(crate) frontend_validation: Option<Untyped>,
+    /// Client certificate validation, where Gateway API had it before version 1.4.
+    pub(crate) frontend_validation: Option<super::FrontendValidation>,
 }
 
 /// Where TLS is terminated.

@@ -16,6 +16,7 @@ mod backend_traffic_policy;
 mod budget;
 mod client_selector;
 mod client_traffic_policy;
+mod client_validation;
 mod config_map;
 mod consumer;
 mod crd;
@@ -113,10 +114,14 @@ pub(crate) use client_selector::{
     SourceSelector, SourceSelectorType,
 };
 pub(crate) use client_traffic_policy::{
-    ClientConnection, ClientIpDetection, CustomHeader, ForwardedFor, SUPPORTED_CONNECTION_FIELD as CLIENT_CONNECTION_FIELD,
-    SUPPORTED_FIELDS as CLIENT_FIELDS,
+    ClientConnection, ClientIpDetection, CustomHeader, ForwardedFor,
+    SUPPORTED_CONNECTION_FIELD as CLIENT_CONNECTION_FIELD, SUPPORTED_FIELDS as CLIENT_FIELDS,
 };
-pub(crate) use consumer::{ApiKey, JwtSubject, KeyReference, LimitedTo};
+pub(crate) use client_validation::{
+    AltNamesSpec, ClientValidationSpec, CrlSpec, FrontendMode, FrontendTls, FrontendValidation, StringMatch,
+    StringMatchType, ValidationMode,
+};
+pub(crate) use consumer::{ApiKey, CertificateSubject, JwtSubject, KeyReference, LimitedTo};
 pub use crd::crd_yaml;
 pub(crate) use definition::{Definition, metadata_schema};
 pub(crate) use endpoint_slice::SERVICE_LABEL;

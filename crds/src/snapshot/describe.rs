@@ -44,6 +44,7 @@ fn write_listener(f: &mut fmt::Formatter<'_>, listener: &Listener) -> fmt::Resul
         forward_proxy,
         max_body_bytes,
         address_detection,
+        client_validation,
         health_path,
     } = listener;
     write!(f, "{gateway} {name}, {protocol} on {port}")?;
@@ -57,6 +58,9 @@ fn write_listener(f: &mut fmt::Formatter<'_>, listener: &Listener) -> fmt::Resul
     }
     if let Some(detection) = address_detection {
         write!(f, ", client address by {detection:?}")?;
+    }
+    if let Some(validation) = client_validation {
+        write!(f, ", {} client certificate", if validation.is_mandatory { "required" } else { "optional" })?;
     }
     write_optional(f, ", health at ", health_path.as_ref())?;
     writeln!(f)

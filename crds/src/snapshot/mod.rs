@@ -4,6 +4,7 @@
 
 mod access_rules;
 mod backend;
+mod client_validation;
 mod clouds;
 mod cost;
 mod describe;
@@ -41,6 +42,7 @@ pub use backend::{
     ApiKey, Backend, BetaFilter, Credential, CredentialKind, CredentialOverride, Endpoint, LoadBalancing,
     Picker, PickerFailureMode, Roots, Sensitive, UpstreamTls,
 };
+pub use client_validation::{ClientValidation, certificate_names};
 pub use clouds::{
     Aws, AwsFederation, AwsKeys, AwsSource, AzureApp, AzureAppCredential, Google, GoogleAccount,
     GoogleFederation, OidcClient, OpenAiFederation, ServiceAccount,
@@ -146,6 +148,8 @@ pub struct Listener {
     pub max_body_bytes: Option<u64>,
     /// How the client's address is found. If `None`, the node's setting applies.
     pub address_detection: Option<AddressDetection>,
+    /// How client certificates are validated. If `None`, clients are not asked for one.
+    pub client_validation: Option<Arc<ClientValidation>>,
     /// A further path at which the listener reports the node's readiness.
     pub health_path: Option<String>,
 }

@@ -39,8 +39,8 @@ metadata:
 spec:
   gatewayClassName: c
   listeners:
-  - {name: http, protocol: HTTP, port: 80}
-  tls: {frontend: {default: {}}}
+  - {name: http, protocol: HTTP, port: 81}
+  tls: {frontend: {default: {}}, backend: {}}
 ---
 apiVersion: aigateway.envoyproxy.io/v1beta1
 kind: AIServiceBackend

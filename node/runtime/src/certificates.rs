@@ -39,6 +39,11 @@ pub trait TrustClient: fmt::Debug + Send + Sync {
     /// The CA names that are sent to clients as hints.
     fn authorities(&self) -> &[DistinguishedName];
 
+    /// Whether a client must send a certificate.
+    fn is_mandatory(&self) -> bool {
+        true
+    }
+
     /// Verifies a client's certificate chain.
     fn verify_client(&self, chain: PeerChain<'_>) -> Result<(), Error>;
 }
@@ -98,6 +103,10 @@ impl<T: TrustServer> ServerCertVerifier for Verifier<T> {
 }
 
 impl<T: TrustClient> ClientCertVerifier for Verifier<T> {
+    fn client_auth_mandatory(&self) -> bool {
+        self.trust.is_mandatory()
+    }
+
     fn root_hint_subjects(&self) -> &[DistinguishedName] {
         self.trust.authorities()
     }

@@ -19,12 +19,13 @@ use hyper::{Request, Version};
 use hyper_util::rt::{TokioExecutor, TokioIo, TokioTimer};
 use hyper_util::server::conn::auto::Builder;
 use rustls::ServerConfig;
+use rustls::server::Acceptor;
 use tokio::io::{AsyncRead, AsyncWrite};
 use tokio::net::TcpStream;
-use tokio_rustls::TlsAcceptor;
+use tokio_rustls::LazyConfigAcceptor;
 use tollgate_crds::{InboundPort, Protocol};
 use tollgate_pipeline::call::Incoming;
-use tollgate_pipeline::call::client::Remote;
+use tollgate_pipeline::call::client::{ClientCertificate, Remote};
 use tollgate_pipeline::call::connection::Connection;
 use tollgate_protocols::websocket::Session;
 
@@ -71,6 +72,13 @@ pub(crate) async fn serve(
 
 type ConnectionResult = Result<(), Box<dyn Error + Send + Sync>>;
 
+/// What a client has sent in its TLS handshake.
+#[derive(Default)]
+struct Handshake {
+    server_name: Option<Arc<str>>,
+    certificate: Option<Arc<ClientCertificate>>,
+}
+
 struct ClientConnection {
     peer: SocketAddr,
     address: Address,
@@ -89,7 +97,7 @@ impl ClientConnection {
         // Boxed, so that a connection has the memory of only one of them.
         match tls {
             Some(config) => Box::pin(self.serve_tls(stream, config)).await,
-            None => Box::pin(self.serve_http(stream, (Protocol::Http, None))).await,
+            None => Box::pin(self.serve_http(stream, None)).await,
         }
     }
 
@@ -98,19 +106,30 @@ impl ClientConnection {
         stream: WriteTimeout<TcpStream>,
         config: Arc<ServerConfig>,
     ) -> ConnectionResult {
-        let accepted = TlsAcceptor::from(config).accept(stream);
+        let accepted = async {
+            let hello = LazyConfigAcceptor::new(Acceptor::default(), stream).await?;
+            let name = hello.client_hello().server_name().unwrap_or_default().to_ascii_lowercase();
+            hello
+                .into_stream(
+                    self.context.certificates.with_client_validation(self.address, &name).unwrap_or(config),
+                )
+                .await
+        };
         let handshake = async { tokio::time::timeout(HANDSHAKE_TIMEOUT, accepted).await? };
         let stream = self.unless_draining(handshake).await?;
-        let server_name = stream.get_ref().1.server_name().map(|name| name.to_ascii_lowercase().into());
-        self.serve_http(stream, (Protocol::Https, server_name)).await
+        let (_, session) = stream.get_ref();
+        let server_name = session.server_name().map(|name| name.to_ascii_lowercase().into());
+        let certificate = session.peer_certificates().and_then(ClientCertificate::new);
+        self.serve_http(stream, Some(Handshake { server_name, certificate })).await
     }
 
-    /// `server_name` is the TLS server name (SNI) that the client sent.
     async fn serve_http(
         &self,
         stream: impl AsyncRead + AsyncWrite + Send + Unpin + 'static,
-        (protocol, server_name): (Protocol, Option<Arc<str>>),
+        handshake: Option<Handshake>,
     ) -> ConnectionResult {
+        let protocol = if handshake.is_some() { Protocol::Https } else { Protocol::Http };
+        let Handshake { server_name, certificate } = handshake.unwrap_or_default();
         let gateway = Arc::clone(&self.context.gateway);
         let Address { port, is_node_address } = self.address;
         let inbound_port = InboundPort { port, protocol, is_node_address };
@@ -118,6 +137,7 @@ impl ClientConnection {
         let remote = Remote {
             address: peer.ip(),
             peer: Some(peer.ip()),
+            certificate,
             path_prefix: gateway.reverse_proxy.path_prefix,
         };
         let service = service_fn(move |request: Request<IncomingBody>| {

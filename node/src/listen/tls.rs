@@ -6,11 +6,12 @@ use std::fmt;
 use std::sync::Arc;
 
 use arc_swap::ArcSwap;
-use rustls::ServerConfig;
 use rustls::crypto::ring;
 use rustls::server::{ClientHello, ResolvesServerCert};
 use rustls::sign::CertifiedKey;
-use tollgate_crds::Snapshot;
+use rustls::{DistinguishedName, ServerConfig};
+use tollgate_crds::{ClientValidation, InboundPort, ListenerId, ListenerTable, Protocol, Snapshot};
+use tollgate_runtime::certificates::{PeerChain, TrustClient, Verifier};
 
 use super::Address;
 
@@ -26,22 +27,53 @@ struct TlsConfigs {
     by_port: BTreeMap<u16, Arc<ServerConfig>>,
     /// The certificates of all ports, for the node's own address.
     own: Option<Arc<ServerConfig>>,
+    listeners: Arc<ListenerTable>,
+    /// Those of the listeners that ask for client certificates. Each has its own sessions, so none is resumed elsewhere.
+    by_listener: BTreeMap<ListenerId, Arc<ServerConfig>>,
 }
+
+/// Ends the handshake of a client that a listener would refuse anyway.
+#[derive(Debug)]
+struct ClientTrust(Arc<ClientValidation>);
 
 impl Certificates {
     /// Replaces the certificates with those of the snapshot's listeners.
     pub(crate) fn load(&self, snapshot: &Snapshot) {
         let (mut by_port, mut own) = (BTreeMap::<u16, SniResolver>::new(), SniResolver::default());
-        for listener in snapshot.listeners.iter() {
+        let mut by_listener = BTreeMap::new();
+        for (id, listener) in snapshot.listeners.iter().enumerate() {
+            if let Some(validation) = &listener.client_validation {
+                let keys = SniResolver {
+                    fallback: listener.certificates.first().cloned(),
+                    ..SniResolver::default()
+                };
+                by_listener.insert(id, server_config(keys, Some(validation)));
+            }
             for key in &listener.certificates {
                 let name = listener.hostname.as_ref().map(ToString::to_string);
                 by_port.entry(listener.port).or_default().add(name.clone(), Arc::clone(key));
                 own.add(name, Arc::clone(key));
             }
         }
-        let by_port = by_port.into_iter().map(|(port, keys)| (port, server_config(keys))).collect();
-        let own = own.fallback.is_some().then(|| server_config(own));
-        self.shared.store(Arc::new(TlsConfigs { by_port, own }));
+        let by_port = by_port.into_iter().map(|(port, keys)| (port, server_config(keys, None))).collect();
+        let own = own.fallback.is_some().then(|| server_config(own, None));
+        self.shared.store(Arc::new(TlsConfigs {
+            by_port,
+            own,
+            listeners: Arc::clone(&snapshot.listener_table),
+            by_listener,
+        }));
+    }
+
+    /// Returns the configuration of the listener for a server name, if that listener asks for client certificates.
+    pub(crate) fn with_client_validation(
+        &self,
+        Address { port, is_node_address }: Address,
+        server_name: &str,
+    ) -> Option<Arc<ServerConfig>> {
+        let (configs, port) =
+            (self.shared.load(), InboundPort { port, protocol: Protocol::Https, is_node_address });
+        configs.by_listener.get(&configs.listeners.find(port, server_name)?).cloned()
     }
 
     /// Returns the current TLS configuration for an address.
@@ -54,14 +86,37 @@ impl Certificates {
     }
 }
 
-fn server_config(keys: SniResolver) -> Arc<ServerConfig> {
-    let mut config = ServerConfig::builder_with_provider(Arc::new(ring::default_provider()))
+fn server_config(keys: SniResolver, validation: Option<&Arc<ClientValidation>>) -> Arc<ServerConfig> {
+    let provider = Arc::new(ring::default_provider());
+    let builder = ServerConfig::builder_with_provider(Arc::clone(&provider))
         .with_safe_default_protocol_versions()
-        .expect("ring has suites for TLS 1.2 and 1.3")
-        .with_no_client_auth()
-        .with_cert_resolver(Arc::new(keys));
+        .expect("ring has suites for TLS 1.2 and 1.3");
+    let builder = match validation {
+        Some(validation) => {
+            builder.with_client_cert_verifier(Verifier::new(ClientTrust(Arc::clone(validation)), provider))
+        }
+        None => builder.with_no_client_auth(),
+    };
+    let mut config = builder.with_cert_resolver(Arc::new(keys));
     config.alpn_protocols = vec![b"h2".to_vec(), b"http/1.1".to_vec()];
     Arc::new(config)
+}
+
+impl TrustClient for ClientTrust {
+    fn authorities(&self) -> &[DistinguishedName] {
+        self.0.hints()
+    }
+
+    fn is_mandatory(&self) -> bool {
+        self.0.is_mandatory
+    }
+
+    fn verify_client(
+        &self,
+        PeerChain { leaf, intermediates, now }: PeerChain<'_>,
+    ) -> Result<(), rustls::Error> {
+        if self.0.accepts_invalid { Ok(()) } else { self.0.verify(leaf, intermediates, now) }
+    }
 }
 
 /// Certificates by hostname. A wildcard such as `*.example.com` matches exactly one label.

@@ -13,7 +13,7 @@ use super::covers;
 use crate::compile::index::{Entry, Index};
 use crate::load::Loaded;
 use crate::problem::{Problem, excerpt};
-use crate::resources::{ApiKey, ConsumerSpec, JwtSubject, LimitedTo, NameText, Pattern};
+use crate::resources::{ApiKey, CertificateSubject, ConsumerSpec, JwtSubject, LimitedTo, NameText, Pattern};
 use crate::schema::parse_unix_seconds;
 use crate::snapshot::{
     Allowlist, BudgetBuilder, CompiledBudget, Consumer, ConsumerTable, Digest, DuplicateCredential,
@@ -28,6 +28,8 @@ pub(super) struct Prepared {
     pub(super) consumer: Arc<Consumer>,
     /// Each with its position in `apiKeys`. A key whose Secret cannot be read is missing.
     keys: Vec<(usize, Digest, KeyRecord)>,
+    /// The issuer and the name of its client certificate.
+    certificate: Option<(String, String)>,
 }
 
 /// Something that identifies at most one Consumer.
@@ -52,6 +54,7 @@ pub(super) fn prepare(
         trusted_for_end_users,
         api_keys,
         jwt: _,
+        certificate,
         limited_to,
     } = spec;
     let qualify = |name: &str| tenants::qualify(index, loaded, name);
@@ -83,7 +86,25 @@ pub(super) fn prepare(
         };
         Some((i, digest, record))
     });
-    Prepared { keys: keys.collect(), consumer }
+    let keys = keys.collect();
+    let certificate =
+        certificate.as_ref().and_then(|spec| certificate_subject(&consumer, loaded, spec, problems));
+    Prepared { consumer, keys, certificate }
+}
+
+fn certificate_subject(
+    consumer: &Consumer,
+    loaded: &Loaded,
+    CertificateSubject { gateway, name }: &CertificateSubject,
+    problems: &mut Vec<Problem>,
+) -> Option<(String, String)> {
+    let gateway = covers::qualified(&loaded.name.namespace, gateway);
+    if consumer.is_tenant && gateway.split('/').next() != Some(&loaded.name.namespace) {
+        let expected = "a Gateway in the Consumer's namespace";
+        problems.push(loaded.problem("spec.certificate.gateway", excerpt(&gateway), expected));
+        return None;
+    }
+    Some((ConsumerTable::certificate_issuer(&gateway), name.clone()))
 }
 
 impl Prepared {
@@ -91,7 +112,13 @@ impl Prepared {
         let subject = spec.jwt.iter().map(|JwtSubject { issuer, subject }| {
             Credential::Subject(Box::new((issuer.clone(), subject.clone())))
         });
-        self.keys.iter().map(|(_, digest, _)| Credential::Key(*digest)).chain(subject).collect()
+        let certificate = self.certificate.clone().map(|subject| Credential::Subject(Box::new(subject)));
+        self.keys
+            .iter()
+            .map(|(_, digest, _)| Credential::Key(*digest))
+            .chain(subject)
+            .chain(certificate)
+            .collect()
     }
 
     /// Adds the Consumer, and those of its credentials that have no owner. Returns the others.
@@ -114,6 +141,13 @@ impl Prepared {
                 ));
                 taken.push(Credential::Key(digest));
             }
+        }
+        if let Some((issuer, name)) = self.certificate
+            && let Err(DuplicateCredential { owner }) = table.add_subject((&issuer, &name), &self.consumer)
+        {
+            let expected = format!("a unique name (this certificate already belongs to {owner})");
+            problems.push(loaded.problem("spec.certificate.name", excerpt(&name), expected));
+            taken.push(Credential::Subject(Box::new((issuer, name))));
         }
         let Some(JwtSubject { issuer, subject }) = &spec.jwt else { return taken };
         if issuers.find(issuer).is_empty() {

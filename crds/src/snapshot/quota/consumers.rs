@@ -104,12 +104,22 @@ impl ConsumerTable {
         self.by_subject.get(issuer)?.get(subject)
     }
 
+    /// Looks up the consumer for a name in a client certificate. A listener of `gateway` must have verified it.
+    pub fn by_certificate(&self, gateway: &ResourceName, name: &str) -> Option<&Arc<Consumer>> {
+        self.by_subject(&Self::certificate_issuer(&String::from(gateway)), name)
+    }
+
+    /// Stands for a Gateway's CAs among the issuers of tokens, whose names have no control characters.
+    pub(crate) fn certificate_issuer(gateway: &str) -> String {
+        ["\0", gateway].concat()
+    }
+
     /// Looks up a consumer by `namespace/name`.
     pub fn by_name(&self, full_name: &str) -> Option<&Arc<Consumer>> {
         self.by_name.get(full_name)
     }
 
-    /// Whether a token can authenticate the consumer. Scans all subjects.
+    /// Whether a token or a certificate can authenticate the consumer. Scans all subjects.
     pub fn has_subject(&self, consumer: &Consumer) -> bool {
         self.by_subject.values().flat_map(OrdMap::values).any(|one| one.name == consumer.name)
     }

@@ -84,7 +84,12 @@ pub(super) fn consumer_of_token<'c>(
     name: &str,
     subject: &str,
 ) -> Option<&'c Arc<tollgate_crds::Consumer>> {
-    let consumer = config.snapshot.quota.consumers.by_subject(name, subject);
+    let consumer = config
+        .snapshot
+        .quota
+        .consumers
+        .by_subject(name, subject)
+        .filter(|_| !name.contains(char::is_control));
     consumer.filter(|consumer| config.snapshot.tenants.can_authenticate(issuer, consumer))
 }
 

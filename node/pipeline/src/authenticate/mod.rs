@@ -108,12 +108,13 @@ pub(crate) fn set_headers(headers: &mut HeaderMap, updates: &[(HeaderName, Optio
 /// Applies the rule's SecurityPolicy. If the policy identifies no client, requires a Consumer's credentials, unless
 /// anonymous access is allowed.
 pub(crate) async fn verify(
-    Ingress { gateway, config, .. }: Ingress<'_>,
+    ingress @ Ingress { gateway, config, .. }: Ingress<'_>,
     access: Option<&Arc<Access>>,
     scope: RequestScope<'_>,
     call @ Call { headers, uri, .. }: &Call,
 ) -> Result<Authentication, Refusal> {
     let (config, mut auth) = (&**config, Authentication::default());
+    let certificate = network::check_certificate(ingress, call)?;
     let finder = CredentialFinder { headers, query: uri.query().unwrap_or_default() };
     if let Some(access) = access {
         let Access { policy: _, jwt, api_keys, external: _, cors: _, authorization: _ } = &**access;
@@ -133,14 +134,20 @@ pub(crate) async fn verify(
         network::check_rules(access, call, &auth)?;
     }
     if auth.identity.is_none() && config.snapshot.requires_auth(scope) {
-        let (identity, source) = authenticate_consumer(gateway, config, &finder).await?;
+        let (identity, source) = match (authenticate_consumer(gateway, config, &finder).await, certificate) {
+            (Ok((identity, source)), _) => (identity, Some(source)),
+            (Err(refusal), Some(verified)) => {
+                (verified.identity(&config.snapshot.quota.consumers, refusal)?, None)
+            }
+            (Err(refusal), None) => return Err(refusal),
+        };
         config.snapshot.tenants.check(&identity.consumer, scope).map_err(|scope| Refusal::Forbidden {
             caller: identity.consumer.full_name.clone(),
             scope,
             model: String::new(),
         })?;
         auth.identity = Some(identity);
-        auth.sources.push(source);
+        auth.sources.extend(source);
     }
     if let Some(identity) = &auth.identity {
         network::check_address(identity, call)?;
@@ -171,7 +178,7 @@ fn authenticate_policy_key(
     Ok(())
 }
 
-/// The identity of a client that authenticated with a JWT instead of an API key.
+/// The identity of a client that authenticated with a token or a certificate instead of an API key.
 fn keyless_identity(consumer: Arc<tollgate_crds::Consumer>) -> KeyRecord {
     KeyRecord { consumer, key: "".into(), not_after_s: None, allowlist: None }
 }

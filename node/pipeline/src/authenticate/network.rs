@@ -1,10 +1,69 @@
 //! The checks of where a request comes from.
 
-use tollgate_crds::{Access, AccessRequest, KeyRecord};
+use std::sync::Arc;
 
-use super::Authentication;
-use crate::call::Call;
+use tollgate_crds::{Access, AccessRequest, ConsumerTable, KeyRecord, ResourceName};
+
+use super::{Authentication, keyless_identity};
+use crate::call::client::ClientCertificate;
+use crate::call::{Call, Ingress};
 use crate::refusal::Refusal;
+
+/// A client certificate that is valid for a Gateway.
+#[derive(Clone, Copy)]
+pub(crate) struct VerifiedCertificate<'a> {
+    gateway: &'a ResourceName,
+    certificate: &'a ClientCertificate,
+}
+
+/// Applies the listener's validation. Returns the client's certificate if it is valid.
+pub(crate) fn check_certificate<'a>(
+    ingress: Ingress<'a>,
+    call: &'a Call,
+) -> Result<Option<VerifiedCertificate<'a>>, Refusal> {
+    let Some(listener) = ingress.listener.map(|id| &ingress.config.snapshot.listeners[id]) else {
+        return Ok(None);
+    };
+    let Some(validation) = listener.client_validation.as_ref().filter(|_| call.remote.peer.is_some()) else {
+        return Ok(None);
+    };
+    let refuse = |reason: &str| Err(Refusal::BadCertificate { reason: reason.to_owned() });
+    match call.remote.certificate.as_deref() {
+        Some(certificate) if certificate.is_valid(validation) => {
+            Ok(Some(VerifiedCertificate { gateway: &listener.gateway, certificate }))
+        }
+        Some(_) if !validation.accepts_invalid => {
+            refuse("it has expired, is revoked, or is not trusted here")
+        }
+        None if validation.is_mandatory => {
+            refuse("this connection has none; open a new one, with the host as the server name")
+        }
+        Some(_) | None => Ok(None),
+    }
+}
+
+impl VerifiedCertificate<'_> {
+    /// The Consumer that has one of the certificate's names. `without_key` is the refusal of the client's API key.
+    pub(super) fn identity(
+        self,
+        consumers: &ConsumerTable,
+        without_key: Refusal,
+    ) -> Result<KeyRecord, Refusal> {
+        let Self { gateway, certificate: ClientCertificate { names, .. } } = self;
+        match (names.iter().find_map(|name| consumers.by_certificate(gateway, name)), without_key) {
+            // SDKs insist on sending some key.
+            (Some(consumer), Refusal::NoKey | Refusal::UnknownKey) => {
+                Ok(keyless_identity(Arc::clone(consumer)))
+            }
+            (None, Refusal::NoKey) => Err(Refusal::BadCertificate {
+                reason: format!(
+                    "no Consumer has any of the names {names:?} for the Gateway {gateway}, and there is no API key"
+                ),
+            }),
+            (_, refusal) => Err(refusal),
+        }
+    }
+}
 
 /// Applies a SecurityPolicy's `authorization`. `auth` has what the policy itself has verified.
 pub(crate) fn check_rules(access: &Access, call: &Call, auth: &Authentication) -> Result<(), Refusal> {

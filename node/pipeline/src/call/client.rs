@@ -1,12 +1,18 @@
 //! What the network tells about a client, before it has sent a credential.
 
 use std::net::IpAddr;
+use std::sync::{Arc, Mutex, PoisonError};
+use std::time::{Duration, Instant};
 
 use http::uri::Authority;
 use http::{HeaderMap, HeaderName, HeaderValue, Uri, header};
-use tollgate_crds::{InboundPort, Protocol};
+use rustls::pki_types::{CertificateDer, UnixTime};
+use tollgate_crds::{ClientValidation, InboundPort, Protocol};
 
 pub const FORWARDED_FOR: HeaderName = HeaderName::from_static("x-forwarded-for");
+
+/// The longest time for which an open connection can use an expired certificate.
+const RECHECK_INTERVAL: Duration = Duration::from_secs(10);
 
 /// Where a request comes from.
 #[derive(Clone)]
@@ -15,8 +21,38 @@ pub struct Remote {
     pub address: IpAddr,
     /// The socket's address. `None` in a dry run, which has no connection.
     pub peer: Option<IpAddr>,
+    pub certificate: Option<Arc<ClientCertificate>>,
     /// See `ReverseProxy::path_prefix`.
     pub path_prefix: &'static str,
+}
+
+/// The certificate that a client has sent in its TLS handshake, and whose key it has.
+pub struct ClientCertificate {
+    leaf: CertificateDer<'static>,
+    intermediates: Vec<CertificateDer<'static>>,
+    pub(crate) names: Vec<String>,
+    last_check: Mutex<Option<(Arc<ClientValidation>, Instant, bool)>>,
+}
+
+impl ClientCertificate {
+    pub fn new(chain: &[CertificateDer<'static>]) -> Option<Arc<Self>> {
+        let (leaf, intermediates) = chain.split_first()?;
+        let names = tollgate_crds::certificate_names(leaf);
+        Some(Arc::new(Self {
+            leaf: leaf.clone(),
+            intermediates: intermediates.to_vec(),
+            names,
+            last_check: Mutex::default(),
+        }))
+    }
+
+    /// A connection can outlast the certificate, its CA and the listener's settings, so the handshake's check is repeated.
+    pub(crate) fn is_valid(&self, validation: &Arc<ClientValidation>) -> bool {
+        let mut last = self.last_check.lock().unwrap_or_else(PoisonError::into_inner);
+        last.take_if(|(used, at, _)| !Arc::ptr_eq(used, validation) || at.elapsed() > RECHECK_INTERVAL);
+        let verify = || validation.verify(&self.leaf, &self.intermediates, UnixTime::now()).is_ok();
+        last.get_or_insert_with(|| (Arc::clone(validation), Instant::now(), verify())).2
+    }
 }
 
 impl Remote {

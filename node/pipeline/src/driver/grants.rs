@@ -119,6 +119,7 @@ impl Ingress<'_> {
         let mut rules = rules_with(self, &call.host, has_upload);
         remove_other_tenants(self, call, Some(origin.account.backend), &mut rules).await;
         let rule = rules.into_iter().next().ok_or_else(unknown)?;
+        network::check_certificate(self, call)?;
         let is_checkable =
             |access: &&Access| access.authorization.as_ref().is_some_and(|rules| rules.need_no_credential());
         if let Some(access) = rule.access.as_deref().filter(is_checkable) {

@@ -31,7 +31,7 @@ impl Sample {
         let (mut parts, ()) = Request::new(()).into_parts();
         (parts.method, parts.uri) = (Method::POST, Uri::from_static("/v1/chat/completions"));
         parts.headers = self.headers.clone();
-        let remote = Remote { address: self.source, peer: None, path_prefix: "" };
+        let remote = Remote { address: self.source, peer: None, certificate: None, path_prefix: "" };
         let mut call = Call::from_parts(ingress, parts, remote, inbound_port);
         (call.kind, call.host, call.body) = (Kind::Model(Endpoint::ChatCompletions), self.host.clone(), body);
         call.set_peek(peek).map(|()| call)

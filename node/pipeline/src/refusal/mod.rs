@@ -96,6 +96,8 @@ pub enum Refusal {
     NoToken,
     #[error("invalid token: {reason}")]
     BadToken { reason: &'static str },
+    #[error("invalid client certificate: {reason}")]
+    BadCertificate { reason: String },
     #[error("cannot verify the token: the JWKS of {issuer} is unavailable; try again")]
     JwksUnavailable { issuer: String },
     #[error("{0}")]
@@ -256,6 +258,7 @@ impl Refusal {
             Self::ExternalAuthFailed { .. } => "ext_auth_failed",
             Self::NoToken => "no_token",
             Self::BadToken { .. } => "bad_token",
+            Self::BadCertificate { .. } => "bad_certificate",
             Self::JwksUnavailable { .. } => "no_key_set",
             Self::Budget(refusal) => refusal.name(),
             Self::Full(Full { resource: Resource::Memory, .. }) => "no_room",
@@ -326,6 +329,7 @@ impl Refusal {
             | Self::UnknownKey
             | Self::ExpiredKey { .. }
             | Self::NoToken
+            | Self::BadCertificate { .. }
             | Self::BadToken { .. } => (Code::UNAUTHORIZED, Kind::Authentication, Never),
             Self::Forbidden { .. }
             | Self::Denied { .. }
