@@ -23,8 +23,8 @@ mod schema;
 mod snapshot;
 
 pub use compile::{
-    Compilation, CompileSettings, Replacement, aws_keys, compile, compile_with, google_account, read_amount,
-    stages,
+    Compilation, CompileSettings, Replacement, aws_keys, certified_key, compile, compile_with,
+    google_account, read_amount, stages,
 };
 pub use load::{
     API_SERVER, Document, ForeignYaml, Loaded, ResourceSource, documents, parse, parse_as_is, parse_foreign,

@@ -51,6 +51,9 @@ admin:
   # An existing Secret in the release namespace. Its key `token` holds the token for the admin API and metrics.
   # If empty, the chart creates the Secret and the first node generates the token.
   existingSecret: ""
+  # A Secret of type kubernetes.io/tls that turns on TLS for the admin port. It must also have the key `ca.crt`, and its
+  # certificate must include the name `localhost`, which the CLI in a pod and the ServiceMonitor use.
+  tlsSecret: ""
 
 # The Secret for the cluster's join token. The first pod of a new cluster writes the token. While the Secret holds a token, no pod
 # creates a new cluster. Uninstalling keeps the Secret and the volumes: delete both or neither.

@@ -329,6 +329,10 @@ pub(crate) struct AdminArgs {
     /// File that contains the admin API token. Used if --admin-token is not set.
     #[arg(long, env = "TOLLGATE_ADMIN_TOKEN_FILE", value_name = "FILE")]
     pub(crate) admin_token_file: Option<PathBuf>,
+
+    /// PEM file with the CA certificates to trust for an https:// address [default: those of the system].
+    #[arg(long, env = "TOLLGATE_ADMIN_CA", value_name = "FILE")]
+    pub(crate) admin_ca: Option<PathBuf>,
 }
 
 /// Arguments of `tollgate apply`.

@@ -14,6 +14,7 @@ use std::time::{Duration, Instant};
 use tokio::net::TcpListener;
 use tokio::signal::unix::{SignalKind, signal};
 use tokio::sync::watch;
+use tollgate_admin::port::AdminPort;
 use tollgate_admin::starting::StartupServer;
 use tollgate_admin::{self as admin, Admin};
 use tollgate_cluster::run::InquiryHandler;
@@ -112,6 +113,7 @@ const STOP_TIMEOUT: Duration = Duration::from_secs(10);
 struct BoundListeners {
     clients: TcpListener,
     admin: std::net::TcpListener,
+    admin_port: AdminPort,
 }
 
 impl BoundListeners {
@@ -120,7 +122,8 @@ impl BoundListeners {
             .map_err(|error| error.to_string())?;
         let admin = std::net::TcpListener::bind(settings.admin)
             .map_err(|error| format!("--admin {}: {error}", settings.admin))?;
-        Ok(Self { clients: bind("--listen", settings.listen())?, admin })
+        let admin_port = settings.network.admin_port().map_err(|error| format!("admin TLS: {error}"))?;
+        Ok(Self { clients: bind("--listen", settings.listen())?, admin, admin_port })
     }
 
     fn starting(&self, settings: &Run) -> std::io::Result<StartupServer> {
@@ -128,7 +131,7 @@ impl BoundListeners {
             admin: self.admin.try_clone()?,
             clients: self.clients.as_fd().try_clone_to_owned()?.into(),
             token: settings.admin_token.clone().filter(|token| !token.is_empty()),
-            path_prefix: settings.network.admin_path_prefix.unwrap_or_default(),
+            admin_port: self.admin_port.clone(),
         })
     }
 }
@@ -153,7 +156,7 @@ impl Node {
         join_secret: Option<JoinSecret>,
         started: Instant,
     ) -> Result<Self, Box<dyn Error>> {
-        let BoundListeners { clients: listener, admin: admin_listener } = listeners;
+        let BoundListeners { clients: listener, admin: admin_listener, admin_port } = listeners;
         let metrics = Metrics::new()?;
         metrics.install()?;
         let (prometheus, gauges) = (metrics.handle(), metrics.gauges());
@@ -212,7 +215,7 @@ impl Node {
             draining: draining.clone(),
             store,
             token: settings.admin_token.clone().filter(|token| !token.is_empty()),
-            path_prefix: settings.network.admin_path_prefix.unwrap_or_default(),
+            port: admin_port,
             join_secret,
             differences,
             limits: admin::ConcurrencyLimits::default(),
@@ -291,11 +294,12 @@ fn upstreams(settings: &Run, workers: usize, member: &Member) -> Upstreams {
 
 fn serve_admin(listener: std::net::TcpListener, admin_state: Admin) -> Result<(), String> {
     let address = listener.local_addr().map_err(|error| error.to_string())?;
+    let scheme = if admin_state.port.certificate().is_some() { "https" } else { "http" };
     std::thread::Builder::new()
         .name("admin".to_owned())
         .spawn(move || admin::serve(listener, admin_state))
         .map_err(|error| format!("cannot start the admin API thread: {error}"))?;
-    tracing::info!("admin on http://{address}");
+    tracing::info!("admin on {scheme}://{address}");
     Ok(())
 }
 

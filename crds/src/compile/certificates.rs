@@ -76,7 +76,7 @@ fn certificate(
 }
 
 /// Parses and matches a certificate chain and private key. An error names the invalid Secret key, never its content.
-fn certified_key(chain_pem: &str, key_pem: &str) -> Result<CertifiedKey, (&'static str, String)> {
+pub fn certified_key(chain_pem: &str, key_pem: &str) -> Result<CertifiedKey, (&'static str, String)> {
     let chain = CertificateDer::pem_slice_iter(chain_pem.as_bytes()).collect::<Result<Vec<_>, _>>();
     let Some(chain) = chain.ok().filter(|chain| !chain.is_empty()) else {
         return Err((CHAIN, "a PEM certificate chain, server certificate first".to_owned()));

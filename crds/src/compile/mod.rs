@@ -52,6 +52,7 @@ mod tls;
 mod traffic_policies;
 
 pub use aws::keys as aws_keys;
+pub use certificates::certified_key;
 pub use google::account as google_account;
 pub use incremental::{Compilation, Replacement};
 pub use quota::{read_amount, stages};

@@ -68,6 +68,10 @@ spec:
     {{- if not $values.admin.existingSecret }}
     - --admin-token-secret={{ include "tollgate.adminSecret" $root }}
     {{- end }}
+    {{- if $values.admin.tlsSecret }}
+    - --admin-tls-cert=/admin-tls/tls.crt
+    - --admin-tls-key=/admin-tls/tls.key
+    {{- end }}
     - --gateway-ports
     - --kubernetes=on
     {{- with $values.clusterName }}
@@ -110,6 +114,12 @@ spec:
     {{- else }}
     - name: TOLLGATE_ADMIN_TOKEN_FILE
       value: /data/admin-token
+    {{- end }}
+    {{- if $values.admin.tlsSecret }}
+    - name: TOLLGATE_ADMIN
+      value: https://localhost:1064
+    - name: TOLLGATE_ADMIN_CA
+      value: /admin-tls/ca.crt
     {{- end }}
     {{- with $values.extraEnv }}
     {{- toYaml . | nindent 4 }}
@@ -159,6 +169,15 @@ spec:
     volumeMounts:
     - name: data
       mountPath: /data
+  {{- with $values.admin.tlsSecret }}
+    - name: admin-tls
+      mountPath: /admin-tls
+      readOnly: true
+  volumes:
+  - name: admin-tls
+    secret:
+      secretName: {{ . }}
+  {{- end }}
   {{- with $values.topologySpread }}
   topologySpreadConstraints:
   {{- range . }}

@@ -18,6 +18,15 @@ spec:
   - port: admin
     path: /metrics
     interval: {{ .Values.serviceMonitor.interval }}
+    {{- with .Values.admin.tlsSecret }}
+    scheme: https
+    tlsConfig:
+      serverName: localhost
+      ca:
+        secret:
+          name: {{ . }}
+          key: ca.crt
+    {{- end }}
     authorization:
       credentials:
         name: {{ include "tollgate.adminSecret" . }}

@@ -23,6 +23,7 @@ mod missing_regions;
 mod nodes;
 mod openapi;
 mod params;
+pub mod port;
 mod principal;
 mod pseudonymize;
 pub mod refusals;
@@ -41,6 +42,7 @@ pub mod sign_in;
 mod spending;
 pub mod starting;
 mod status;
+pub mod tls;
 mod tokens;
 mod volumes;
 
@@ -60,7 +62,7 @@ use tokio::sync::watch;
 use tollgate_config::Store;
 use tollgate_kubernetes::JoinSecret;
 use tollgate_pipeline::gateway::Gateway;
-use tollgate_pipeline::path;
+
 use tollgate_telemetry::metrics::Gauges;
 
 use self::reply::ApiError;
@@ -85,8 +87,7 @@ pub struct Admin {
     pub store: Arc<Store>,
     /// If set, required even on loopback, because the host may have other users or a reverse proxy.
     pub token: Option<String>,
-    /// See `--admin-path-prefix`.
-    pub path_prefix: &'static str,
+    pub port: port::AdminPort,
     /// The Kubernetes Secret from which new nodes read the join token.
     pub join_secret: Option<JoinSecret>,
     pub differences: tollgate_kubernetes::DifferenceRequests,
@@ -120,7 +121,7 @@ pub fn check_address(address: SocketAddr, token: Option<&str>) -> Result<(), Unp
 /// Serves until the process exits. Blocks, so it needs a dedicated thread.
 pub fn serve(listener: std::net::TcpListener, admin: Admin) -> std::io::Result<()> {
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build()?;
-    let (prometheus, path_prefix) = (admin.prometheus.clone(), admin.path_prefix);
+    let (prometheus, port) = (admin.prometheus.clone(), admin.port.clone());
     let admin = Arc::new(admin);
     let (router, handle) = (router::new(Arc::clone(&admin)), runtime.handle().clone());
     std::thread::Builder::new()
@@ -140,11 +141,12 @@ pub fn serve(listener: std::net::TcpListener, admin: Admin) -> std::io::Result<(
                     continue;
                 }
             };
-            let router = router.clone();
+            let (router, port) = (router.clone(), port.clone());
             tokio::spawn(async move {
-                let service = service_fn(move |mut request: Request<_>| {
-                    path::strip_prefix(request.uri_mut(), path_prefix);
-                    router::respond(router.clone(), request, peer).map(Ok::<_, std::convert::Infallible>)
+                let Some((stream, link)) = port.accept(stream).await else { return };
+                let service = service_fn(move |request| {
+                    router::respond(router.clone(), request, peer, link)
+                        .map(Ok::<_, std::convert::Infallible>)
                 });
                 let mut builder = Builder::new(TokioExecutor::new());
                 builder.http1().timer(TokioTimer::new());
@@ -188,7 +190,8 @@ fn is_cross_site(uri: &Uri, headers: &HeaderMap) -> bool {
         host.rsplit_once(':').map_or(host, |(name, port)| if port.ends_with(']') { host } else { name });
     let is_address = name.trim_matches(['[', ']']).parse::<std::net::IpAddr>().is_ok();
     let is_local = host.is_empty() || is_address || name == "localhost";
-    let origin = text(header::ORIGIN).map(|origin| origin.trim_start_matches("http://"));
+    let origin = text(header::ORIGIN)
+        .map(|origin| origin.trim_start_matches("http://").trim_start_matches("https://"));
     !is_local || origin.is_some_and(|origin| origin != host)
 }
 

@@ -15,6 +15,7 @@ use hyper::body::Incoming;
 use tokio::runtime::Handle;
 use tower_service::Service as _;
 
+use super::port::Link;
 use super::principal::{self, Principal};
 use super::reply::ApiError;
 use super::route::{Access, Call, Kind, RequestBody, Route};
@@ -42,7 +43,11 @@ pub(super) async fn respond(
     mut router: Router,
     mut request: Request<Incoming>,
     peer: SocketAddr,
+    link: Link,
 ) -> Response {
+    if let Err(error) = link.admit(&mut request) {
+        return error.into_response();
+    }
     let is_index = request.uri().path() == "/" && request.method() == Method::GET;
     if is_index && dashboard::is_browser(request.headers()) {
         return dashboard::page();

@@ -18,6 +18,7 @@ use tokio::net::{TcpListener, TcpStream};
 use tokio::time::{sleep, timeout};
 use tollgate_cluster::run::Node;
 
+use super::port::AdminPort;
 use super::reply::{ApiError, Reply as _};
 use super::{ACCEPT_BACKOFF, authenticate, regions};
 
@@ -32,7 +33,7 @@ pub struct StartupServer {
     pub admin: std::net::TcpListener,
     pub clients: std::net::TcpListener,
     pub token: Option<String>,
-    pub path_prefix: &'static str,
+    pub admin_port: AdminPort,
 }
 
 /// The condition that startup is waiting for.
@@ -78,8 +79,13 @@ impl StartupServer {
     }
 
     async fn serve(&self, stream: TcpStream, port: Port, waiting_for: WaitingFor<'_>) {
-        let service = service_fn(|request| async move {
-            Ok::<_, Infallible>(self.respond(request, port, waiting_for).await)
+        let settings = if port == Port::Admin { self.admin_port.clone() } else { AdminPort::default() };
+        let Ok(Some((stream, link))) = timeout(READ_TIMEOUT, settings.accept(stream)).await else { return };
+        let service = service_fn(|mut request| async move {
+            Ok::<_, Infallible>(match link.admit(&mut request) {
+                Ok(()) => self.respond(request, port, waiting_for).await,
+                Err(error) => error.into_response(),
+            })
         });
         let mut builder = Builder::new();
         builder.keep_alive(false).timer(TokioTimer::new()).header_read_timeout(READ_TIMEOUT);
@@ -92,7 +98,6 @@ impl StartupServer {
         port: Port,
         waiting_for: WaitingFor<'_>,
     ) -> Response {
-        tollgate_pipeline::path::strip_prefix(request.uri_mut(), self.path_prefix);
         match (port, request.uri().path(), waiting_for) {
             (Port::Admin, "/healthz", _) => return "ok\n".to_owned().into_response(),
             (Port::Admin, regions::RECOVER_PATH, WaitingFor::Leader(node))

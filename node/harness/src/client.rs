@@ -58,7 +58,7 @@ impl Drop for Connection {
 impl Client {
     /// Creates a client for a URL such as `http://127.0.0.1:1975`.
     pub fn new(url: &str) -> Self {
-        let address = url.trim_start_matches("http://").parse();
+        let address = url.trim_start_matches("http://").trim_start_matches("https://").parse();
         Self { address: address.unwrap_or_else(|error| panic!("{url}: {error}")) }
     }
 

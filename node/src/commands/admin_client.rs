@@ -5,8 +5,9 @@ use std::time::Duration;
 use bytes::Bytes;
 use http::{Method, Request, StatusCode, Uri, header};
 use tollgate_admin::backup;
-use tollgate_crds::Egress;
+use tollgate_crds::{Egress, Roots};
 use tollgate_upstream::SendOnceError;
+use tollgate_upstream::connect::TransportConfig;
 
 use super::sessions;
 use crate::settings::AdminArgs;
@@ -78,7 +79,7 @@ pub(super) fn send_request(
     path: &str,
     payload: Option<RequestBody>,
 ) -> Result<AdminResponse, String> {
-    let AdminArgs { admin: _, admin_token, admin_token_file } = target;
+    let AdminArgs { admin_token, admin_token_file, .. } = target;
     let token = match (admin_token, admin_token_file) {
         (Some(token), _) => Some(token.clone()),
         (None, Some(path)) => {
@@ -107,16 +108,15 @@ pub(super) fn send_with_token(
     } else {
         TIMEOUT
     };
-    let response = async {
-        tokio::time::timeout(timeout, exchange((&target.admin, token), method, path, payload)).await
-    };
+    let response =
+        async { tokio::time::timeout(timeout, exchange((target, token), method, path, payload)).await };
     runtime
         .block_on(response)
         .map_err(|_elapsed| format!("{}: no response within {timeout:?}", target.admin))?
 }
 
 async fn exchange(
-    (admin, token): (&str, Option<&str>),
+    (AdminArgs { admin, admin_ca, .. }, token): (&AdminArgs, Option<&str>),
     method: Method,
     path: &str,
     payload: Option<RequestBody>,
@@ -136,14 +136,24 @@ async fn exchange(
     // The admin token must not pass a proxy in the clear.
     let egress =
         if request.uri().scheme_str() == Some("https") { Egress::Environment } else { Egress::Direct };
+    let mut transport = TransportConfig::for_uri(request.uri(), egress);
+    if let Some(path) = admin_ca {
+        let pem = std::fs::read_to_string(path)
+            .map_err(|error| format!("--admin-ca {}: {error}", path.display()))?;
+        transport.set_roots(Roots::Pem(pem));
+    }
     let max_bytes = if path == backup::PATH { MAX_STATE_BYTES } else { MAX_BYTES };
-    let response =
-        tollgate_upstream::send_once(request, &egress, max_bytes).await.map_err(|error| match error {
+    let response = tollgate_upstream::send_once_over(request, &transport, max_bytes).await.map_err(
+        |error| match error {
+            SendOnceError::NoResponse(cause) if cause.contains("certificate") => {
+                format!("cannot verify {admin}: {cause}; --admin-ca names its CA")
+            }
             SendOnceError::NoResponse(cause) => {
                 format!("cannot reach {admin}: {cause}; is a node running there?")
             }
             SendOnceError::TooLarge(_) | SendOnceError::Incomplete(_) => format!("{admin}: {error}"),
-        })?;
+        },
+    )?;
     Ok(AdminResponse { status: response.status(), body: response.into_body() })
 }
 

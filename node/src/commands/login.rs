@@ -111,7 +111,7 @@ fn read_code(uri: &Uri, state: &str) -> Option<Result<String, String>> {
 }
 
 fn describe(target: &AdminArgs) -> Result<String, String> {
-    let session = AdminArgs { admin: target.admin.clone(), admin_token: None, admin_token_file: None };
+    let session = AdminArgs { admin_token: None, admin_token_file: None, ..target.clone() };
     let me = parse_response(&call_admin(&session, Method::GET, "/v1/me")?)?;
     let [user, role, team] = format_fields(&me, ["user", "role", "team"]);
     let team = if me["team"].is_null() { String::new() } else { format!(", team {team}") };

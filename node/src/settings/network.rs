@@ -1,6 +1,10 @@
 //! The arguments of `tollgate run` that describe the network around a node.
 
+use std::path::PathBuf;
+
 use clap::Args;
+use tollgate_admin::port::AdminPort;
+use tollgate_admin::tls::{CertificateError, CertificateFiles};
 use tollgate_crds::{AddressDetection, Network};
 use tollgate_pipeline::gateway::ReverseProxy;
 
@@ -16,10 +20,24 @@ pub(crate) struct NetworkArgs {
 
     /// Path under which a reverse proxy publishes the admin port. Requests may have it or not.
     #[arg(long, value_name = "PATH", value_parser = path_prefix)]
-    pub(crate) admin_path_prefix: Option<&'static str>,
+    admin_path_prefix: Option<&'static str>,
+
+    /// PEM file with the admin port's certificate chain. It turns TLS on, and is reloaded on change.
+    #[arg(long, value_name = "FILE", requires = "admin_tls_key")]
+    admin_tls_cert: Option<PathBuf>,
+
+    /// PEM file with the private key of --admin-tls-cert.
+    #[arg(long, value_name = "FILE", requires = "admin_tls_cert")]
+    admin_tls_key: Option<PathBuf>,
 }
 
 impl NetworkArgs {
+    pub(crate) fn admin_port(&self) -> Result<AdminPort, CertificateError> {
+        let files = self.admin_tls_cert.clone().zip(self.admin_tls_key.clone());
+        let certificate = files.map(|(chain, key)| CertificateFiles::open(chain, key)).transpose()?;
+        Ok(AdminPort::new(certificate, self.admin_path_prefix.unwrap_or_default()))
+    }
+
     pub(crate) fn reverse_proxy(&self) -> ReverseProxy {
         ReverseProxy {
             address_detection: AddressDetection::Proxies(self.trusted_proxy.clone()),

@@ -88,6 +88,13 @@ impl TransportConfig {
         Self { unix: None, egress, tls, h2: false }
     }
 
+    /// Sets the CAs that a TLS connection trusts.
+    pub fn set_roots(&mut self, roots: Roots) {
+        if let Some(tls) = &mut self.tls {
+            tls.roots = roots;
+        }
+    }
+
     /// Whether a connection may use HTTP/2.
     pub(super) fn may_h2(&self) -> bool {
         self.h2 || self.tls.as_ref().is_some_and(|tls| tls.offers_h2)

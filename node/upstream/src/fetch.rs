@@ -139,8 +139,17 @@ pub async fn send_once(
     egress: &Egress,
     max_bytes: usize,
 ) -> Result<Response<Bytes>, SendOnceError> {
-    let connector = Connector::new(&TransportConfig::for_uri(request.uri(), egress.clone()))
-        .map_err(SendOnceError::NoResponse)?;
+    let transport = TransportConfig::for_uri(request.uri(), egress.clone());
+    send_once_over(request, &transport, max_bytes).await
+}
+
+/// Like [`send_once`], with other connection settings.
+pub async fn send_once_over(
+    request: Request<Bytes>,
+    transport: &TransportConfig,
+    max_bytes: usize,
+) -> Result<Response<Bytes>, SendOnceError> {
+    let connector = Connector::new(transport).map_err(SendOnceError::NoResponse)?;
     // No connection pooling: requests are minutes apart and may run on different workers.
     let client: Client<_, Full<Bytes>> =
         Client::builder(TokioExecutor::new()).pool_max_idle_per_host(0).build(connector);

@@ -55,7 +55,7 @@ use sharded_client::ShardedClient;
 
 pub use capabilities::StreamingSupport;
 pub use exchange::exchange_token;
-pub use fetch::{SendOnceError, download, send_once};
+pub use fetch::{SendOnceError, download, send_once, send_once_over};
 pub use sharded_client::StreamPermit;
 
 /// How long an idle connection is kept for the next request; below what common load balancers allow (60 s).
