@@ -211,6 +211,7 @@ impl<'a> PreparedBackend<'a> {
         for locality in &mut upstream.localities {
             *locality = std::mem::take(locality).or_from_labels(&loaded.metadata().labels);
         }
+        upstream.labels.extend(loaded.metadata().labels.clone());
         let fallback = upstream.fallback;
         let mut backend = upstream.into_backend(name);
         if let Some(BackendAuth::Usable { configured, credential_override }) = auth {

@@ -21,6 +21,7 @@ use crate::snapshot::{Backend, Egress, Endpoint, LoadBalancing, Locality, Resour
 pub(super) struct Upstream {
     pub(super) endpoints: Vec<Endpoint>,
     pub(super) localities: Vec<Locality>,
+    pub(super) labels: BTreeMap<String, String>,
     pub(super) tls: Option<UpstreamTls>,
     /// Use HTTP/2 without negotiation.
     pub(super) h2: bool,
@@ -32,9 +33,10 @@ pub(super) struct Upstream {
 impl Upstream {
     /// Builds a backend with the OpenAI schema, without credentials or a proxy. Only model requests use the schema.
     pub(super) fn into_backend(self, name: ResourceName) -> Backend {
-        let Self { endpoints, localities, tls, h2, fallback: _, load_balancing } = self;
+        let Self { endpoints, localities, labels, tls, h2, fallback: _, load_balancing } = self;
         Backend {
             name,
+            labels,
             schema: Schema::OpenAi,
             version: None,
             prefix: None,
@@ -273,7 +275,15 @@ fn compile_backend(
     }
     let tls = tls.as_ref().map(|tls| tls::read_backend_tls(index, loaded, tls, problems)).transpose()?;
     let fallback = fallback.unwrap_or(false);
-    Ok(Upstream { endpoints: found, localities, tls, h2, fallback, ..Upstream::default() })
+    Ok(Upstream {
+        endpoints: found,
+        localities,
+        labels: loaded.metadata().labels.clone(),
+        tls,
+        h2,
+        fallback,
+        ..Upstream::default()
+    })
 }
 
 fn address(

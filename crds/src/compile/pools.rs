@@ -45,7 +45,14 @@ pub(super) fn resolve(
             }
         },
     };
-    Some(Upstream { endpoints, localities, h2, load_balancing, ..Upstream::default() })
+    Some(Upstream {
+        endpoints,
+        localities,
+        labels: loaded.metadata().labels.clone(),
+        h2,
+        load_balancing,
+        ..Upstream::default()
+    })
 }
 
 /// An invalid `endpointPickerRef`: the field, its value, and what was expected.

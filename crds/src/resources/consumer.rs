@@ -59,6 +59,14 @@ pub(crate) struct LimitedTo {
     #[serde(default)]
     #[schemars(length(max = 64))]
     pub(crate) gateways: Vec<Pattern>,
+    /// The allowed backends, in the same format as `routes`. If empty, all are allowed. At most 256.
+    #[serde(default)]
+    #[schemars(length(max = 256))]
+    pub(crate) backends: Vec<Pattern>,
+    /// Labels that a backend must all have, each with a value that matches. At most 32.
+    #[serde(default)]
+    #[schemars(extend("maxProperties" = 32))]
+    pub(crate) backend_labels: BTreeMap<String, Pattern>,
     /// The allowed client addresses, or ranges such as `10.0.0.0/8`. If empty, all are allowed. At most 256.
     #[serde(default)]
     #[schemars(length(max = 256))]

@@ -15,6 +15,8 @@ use super::egress::Egress;
 pub struct Backend {
     /// The AIServiceBackend's name.
     pub name: ResourceName,
+    /// Its labels, and those of the Backend or InferencePool that has its addresses.
+    pub labels: std::collections::BTreeMap<String, String>,
     /// The upstream's API.
     pub schema: Schema,
     /// The API version, such as `api-version`, if the API has one.

@@ -20,13 +20,15 @@ fn is_allowed_by_default(method: &str) -> bool {
 }
 
 impl McpContext {
-    /// The indexes of the servers that the route's backend selector allows for this client.
+    /// The indexes of the servers that the route's backend selector and the client's `limitedTo` allow.
     pub(super) fn selected_servers(&self) -> impl Iterator<Item = usize> {
         (0..self.route.servers.len()).filter(|index| {
             let server = &self.route.servers[*index].name;
             let operation = McpOperation { method: "initialize", server, tool: None, params: &Value::Null };
             let selector = self.route.selector.as_ref();
-            selector.is_none_or(|selector| selector.verdict(&self.mcp_caller(), &operation) == Verdict::Allow)
+            self.caller.may_use(&self.route.rules[*index].candidates[0])
+                && selector
+                    .is_none_or(|selector| selector.verdict(&self.mcp_caller(), &operation) == Verdict::Allow)
         })
     }
 

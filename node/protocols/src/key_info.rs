@@ -116,9 +116,9 @@ fn add_buckets(
             let known = rule.models.iter().map(String::as_str).chain(patterns).filter(is_served);
             known.chain(rule.any_model.then_some(ANY_MODEL)).collect()
         };
-        for (model, candidate) in
-            models.iter().flat_map(|model| rule.candidates.iter().map(move |one| (*model, one)))
-        {
+        for (model, candidate) in models.iter().flat_map(|model| {
+            rule.candidates.iter().filter(|one| grant.caller().may_use(one)).map(move |one| (*model, one))
+        }) {
             let request = BudgetRequest {
                 consumer: grant.caller().consumer.authenticated(),
                 api_key: grant.caller().api_key.as_deref(),

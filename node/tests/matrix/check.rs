@@ -37,7 +37,9 @@ pub(super) async fn during(caller: &mut Caller<'_>, policy: Policy) {
             caller.wait_for_end().await;
             verify(expected, &[401], caller.call(&plain).await);
         }
-        Policy::ModelLimit | Policy::RouteLimit => verify(expected, &[403, 404], caller.call(&plain).await),
+        Policy::ModelLimit | Policy::RouteLimit | Policy::BackendLimit => {
+            verify(expected, &[403, 404], caller.call(&plain).await);
+        }
         Policy::AddressLimit => {
             caller.wait_for_end().await;
             verify(expected, &[401, 403], caller.call(&plain).await);

@@ -14,6 +14,8 @@ pub(super) enum Policy {
     ModelLimit,
     /// `limitedTo.routes`
     RouteLimit,
+    /// `limitedTo.backendLabels`
+    BackendLimit,
     /// `limitedTo.addresses`
     AddressLimit,
     /// `extAuth` with `bodyToExtAuth`
@@ -46,7 +48,8 @@ impl Policy {
             cors: None,
             authorization: None,
         };
-        let unconditional = [Self::RouteLimit, Self::AddressLimit, Self::Memory, Self::AccessLog];
+        let unconditional =
+            [Self::RouteLimit, Self::BackendLimit, Self::AddressLimit, Self::Memory, Self::AccessLog];
         steps
             .into_iter()
             .flat_map(Self::of_step)
@@ -95,6 +98,7 @@ impl Policy {
         match self {
             Self::ModelLimit => "limitedTo: {models: ['other-*']}",
             Self::RouteLimit => "limitedTo: {routes: [other]}",
+            Self::BackendLimit => "limitedTo: {backendLabels: {region: eu}}",
             Self::AddressLimit => "limitedTo: {addresses: [192.0.2.0/24]}",
             Self::Concurrency => "limitedTo: {requestsAtOnce: 1}",
             Self::EndUserBudget => "trustedForEndUsers: true",
@@ -130,6 +134,7 @@ impl Policy {
             Self::Revocation
             | Self::ModelLimit
             | Self::RouteLimit
+            | Self::BackendLimit
             | Self::AddressLimit
             | Self::Concurrency
             | Self::Memory

@@ -26,7 +26,7 @@ pub(super) fn expectation(entry: Entry, policy: Policy) -> Expectation {
     match policy {
         Policy::Revocation | Policy::AddressLimit => revocation(entry),
         Policy::ModelLimit => model_limit(entry),
-        Policy::RouteLimit => route_limit(entry),
+        Policy::RouteLimit | Policy::BackendLimit => route_limit(entry),
         Policy::ExtAuth => ext_auth(entry),
         Policy::RequestBudget | Policy::TokenBudget | Policy::CostBudget => budget(entry),
         Policy::RateLimit => rate_limit(entry),

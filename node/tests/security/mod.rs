@@ -1,6 +1,7 @@
 //! What a company's security review asks for: network controls, data residency, and secrets that stay secret.
 
 mod billing;
+mod residency;
 
 use serde_json::json;
 use tollgate_harness::TestRequest;

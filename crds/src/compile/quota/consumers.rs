@@ -167,7 +167,7 @@ impl Prepared {
 fn allowed(
     loaded: &Loaded,
     field: &str,
-    LimitedTo { models, routes, gateways, addresses, requests_at_once: _ }: &LimitedTo,
+    LimitedTo { models, routes, gateways, backends, backend_labels, addresses, requests_at_once: _ }: &LimitedTo,
     problems: &mut Vec<Problem>,
 ) -> Allowlist {
     let qualify = |names: &[Pattern]| {
@@ -177,6 +177,11 @@ fn allowed(
         models: models.iter().map(|model| model.to_string()).collect(),
         routes: qualify(routes),
         gateways: qualify(gateways),
+        backends: qualify(backends),
+        backend_labels: backend_labels
+            .iter()
+            .map(|(name, value)| (name.clone(), value.to_string()))
+            .collect(),
         addresses: (!addresses.is_empty()).then(|| {
             networks::read(loaded, &format!("{field}.limitedTo.addresses"), addresses, problems)
                 .unwrap_or_default()

@@ -1,10 +1,10 @@
-//! The models, routes and Gateways that a consumer or key may use.
+//! What a consumer or key may use, and from where.
 
 use std::net::IpAddr;
 
 use tollgate_ratelimit::selector::matches;
 
-use crate::snapshot::{Network, Rule};
+use crate::snapshot::{Backend, Network, Rule};
 
 /// Lists of allowed patterns. A name must match one pattern of its list. An empty list allows everything.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -13,6 +13,9 @@ pub struct Allowlist {
     /// Patterns for `namespace/name`.
     pub(crate) routes: Vec<String>,
     pub(crate) gateways: Vec<String>,
+    pub(crate) backends: Vec<String>,
+    /// A backend must have each of these labels, with a value that matches.
+    pub(crate) backend_labels: Vec<(String, String)>,
     /// `None` allows all addresses. An invalid list allows none.
     pub(crate) addresses: Option<Vec<Network>>,
 }
@@ -26,12 +29,23 @@ pub enum Forbidden {
     Route,
     /// The Gateway is not allowed.
     Gateway,
+    /// No backend that could serve the request is allowed.
+    Backend,
 }
 
 impl Allowlist {
     /// Whether `model` is allowed. Pass an empty string for a request that names no model.
     pub fn allows_model(&self, model: &str) -> bool {
         is_allowed(&self.models, model)
+    }
+
+    /// Whether a client's content may go to `backend`.
+    pub fn allows_backend(&self, backend: &Backend) -> bool {
+        let has_label = |(name, pattern): &(String, String)| {
+            backend.labels.get(name).is_some_and(|value| matches(pattern, value))
+        };
+        (self.backends.is_empty() || is_allowed(&self.backends, &String::from(&backend.name)))
+            && self.backend_labels.iter().all(has_label)
     }
 
     /// Whether a client may call from `address`.
@@ -49,7 +63,7 @@ impl Allowlist {
         !self.models.is_empty()
     }
 
-    /// Checks the rule's Gateway and route, and `model`.
+    /// Checks the rule's Gateway, route and backends, and `model`.
     pub fn check(&self, rule: &Rule, model: &str) -> Result<(), Forbidden> {
         let allows =
             |patterns: &[String], name| patterns.is_empty() || is_allowed(patterns, &String::from(name));
@@ -57,6 +71,10 @@ impl Allowlist {
             Err(Forbidden::Gateway)
         } else if !allows(&self.routes, &rule.route) {
             Err(Forbidden::Route)
+        } else if !rule.candidates.is_empty()
+            && !rule.candidates.iter().any(|one| self.allows_backend(&one.backend))
+        {
+            Err(Forbidden::Backend)
         } else if !self.allows_model(model) {
             Err(Forbidden::Model)
         } else {

@@ -56,12 +56,15 @@ fn write_consumer(f: &mut fmt::Formatter<'_>, consumer: &Consumer, keys: usize) 
     if *trusted_for_end_users {
         f.write_str(", trusted for end users")?;
     }
-    let Allowlist { models, routes, gateways, addresses } = allowlist;
+    let Allowlist { models, routes, gateways, backends, backend_labels, addresses } = allowlist;
+    backend_labels.iter().try_for_each(|(name, value)| write!(f, ", only backends with {name}={value}"))?;
     if let Some(networks) = addresses {
         f.write_str(", only from")?;
         networks.iter().try_for_each(|network| write!(f, " {network}"))?;
     }
-    for (label, names) in [("models", models), ("routes", routes), ("gateways", gateways)] {
+    for (label, names) in
+        [("models", models), ("routes", routes), ("gateways", gateways), ("backends", backends)]
+    {
         if !names.is_empty() {
             write!(f, ", only {label} {}", names.join(" "))?;
         }

@@ -38,6 +38,7 @@ pub(crate) async fn reserve(
     context: &mut RequestContext,
 ) -> Result<Admission, Refusal> {
     let (Routed { gateway, plan, call }, started) = (routed, Instant::now());
+    plan.pinned.map_or(Ok(()), |pinned| plan.caller.authorize_backend(&plan.rule.candidates[pinned]))?;
     let slot = call.kind.passes(Step::Slot).then(|| gateway.slots.take(call.memory.principal()));
     let mut admission = Admission::new(routed, slot.transpose()?);
     if !call.kind.passes(Step::Budgets) {
@@ -119,7 +120,7 @@ async fn reserve_any(
         }
     }
     let Some((candidate, denial)) = first_denial else {
-        return Err(Refusal::NoBackend { route: plan.rule.route.to_string() });
+        return Err(plan.no_backend());
     };
     if !denial.is_temporary() {
         return Err(denial.refusal);

@@ -21,6 +21,8 @@ pub(crate) type Unpaid = (Refusal, OnExhausted);
 /// reservations.
 pub(crate) async fn check(routed: Routed<'_>, candidate: usize, counter: InputCounter) -> Result<(), Unpaid> {
     let (member, refuse) = (&routed.gateway.member, |refusal| (refusal, OnExhausted::Refuse));
+    let allowed = routed.plan.caller.authorize_backend(&routed.plan.rule.candidates[candidate]);
+    allowed.map_err(|refusal| (refusal, OnExhausted::NextPriority))?;
     let mut estimate = estimate(routed, candidate).await.map_err(refuse)?;
     estimate.refine(counter).await.map_err(refuse)?;
     estimate.update_bound();

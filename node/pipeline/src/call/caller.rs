@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use serde_json::Value;
-use tollgate_crds::{Allowlist, Forbidden, KeyRecord, Rule};
+use tollgate_crds::{Allowlist, Candidate, Forbidden, KeyRecord, Rule};
 use tollgate_identity::consumer::Consumer;
 use tollgate_upstream::breaker::CallerId;
 
@@ -59,6 +59,16 @@ impl Caller {
     pub fn authorize_route(&self, rule: &Rule) -> Result<(), Refusal> {
         let mut reasons = self.allowlists().filter_map(|allowed| allowed.check(rule, "").err());
         self.refuse(reasons.find(|reason| *reason != Forbidden::Model), "")
+    }
+
+    /// Whether the consumer and its key both allow the backend of `candidate`.
+    pub fn may_use(&self, candidate: &Candidate) -> bool {
+        self.allowlists().all(|allowed| allowed.allows_backend(&candidate.backend))
+    }
+
+    /// Like `may_use`, with the refusal.
+    pub(crate) fn authorize_backend(&self, candidate: &Candidate) -> Result<(), Refusal> {
+        self.refuse((!self.may_use(candidate)).then_some(Forbidden::Backend), "")
     }
 
     fn refuse(&self, reason: Option<Forbidden>, model: &str) -> Result<(), Refusal> {

@@ -17,14 +17,15 @@ const INLINE_CANDIDATES: usize = 8;
 /// One flag per candidate of a rule: whether it was already tried or is excluded.
 pub(crate) type Tried = SmallVec<[bool; INLINE_CANDIDATES]>;
 
-/// Picks an untried candidate by priority, health, distance and weight. Returns `None` if none is left.
+/// Picks an untried candidate that the caller may use, by priority, health, distance and weight. Returns `None` if none is
+/// left.
 pub(crate) fn choose(gateway: &Gateway, plan: &Plan, call: &Call, tried: &[bool]) -> Option<usize> {
     if let ([only], [false]) = (&plan.rule.candidates[..], tried) {
-        return (only.weight > 0).then_some(0); // The only candidate is used even if it is unhealthy.
+        return (only.weight > 0 && plan.caller.may_use(only)).then_some(0); // The only candidate is used even if it is unhealthy.
     }
     let now_ms = gateway.elapsed_ms();
     let states = plan.rule.candidates.iter().zip(tried).enumerate().map(|(index, (candidate, tried))| {
-        plan.affinity.apply(
+        let state = plan.affinity.apply(
             index,
             candidate,
             CandidateState {
@@ -35,7 +36,8 @@ pub(crate) fn choose(gateway: &Gateway, plan: &Plan, call: &Call, tried: &[bool]
                 tried: *tried,
                 session_draw: None,
             },
-        )
+        );
+        CandidateState { weight: if plan.caller.may_use(candidate) { state.weight } else { 0 }, ..state }
     });
     // Collected because `choice::next` iterates more than once.
     let states: SmallVec<[CandidateState; INLINE_CANDIDATES]> = states.collect();

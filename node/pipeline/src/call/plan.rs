@@ -11,6 +11,7 @@ use super::caller::Caller;
 use crate::gateway::Gateway;
 use crate::objects::affinity::Affinity;
 use crate::objects::scope::{Involvement, Scope};
+use crate::refusal::Refusal;
 
 /// The matched rule and the caller, from which the later steps choose a backend.
 #[derive(Clone)]
@@ -30,6 +31,13 @@ pub(crate) struct Plan {
 }
 
 impl Plan {
+    /// The refusal if no candidate can be chosen at all.
+    pub(crate) fn no_backend(&self) -> Refusal {
+        let forbidden =
+            self.rule.candidates.iter().find_map(|candidate| self.caller.authorize_backend(candidate).err());
+        forbidden.unwrap_or_else(|| Refusal::NoBackend { route: self.rule.route.to_string() })
+    }
+
     /// A plan without billing terms, affinity or stored objects.
     pub(crate) fn new(config: Arc<ActiveConfig>, rule: Arc<Rule>, caller: Caller) -> Self {
         let (terms, affinity) = (BillingTerms::default(), Affinity::default());

@@ -85,8 +85,9 @@ impl DryRun {
         for candidate in 0..plan.rule.candidates.len() {
             self.verdicts.push(preview::check(routed, candidate, token_count::count_input).await);
         }
-        let no_backend = || Refusal::NoBackend { route: plan.rule.route.to_string() };
-        let candidate = preview::deciding_candidate(routed, &self.verdicts).ok_or_else(no_backend)?;
+
+        let candidate =
+            preview::deciding_candidate(routed, &self.verdicts).ok_or_else(|| plan.no_backend())?;
         self.deciding = Some(candidate);
         if self.verdicts[candidate].is_ok() {
             headers::check_credential(&plan.rule.candidates[candidate].backend, &call.headers)?;

@@ -7,7 +7,7 @@ use std::sync::Arc;
 use bytes::Bytes;
 use http::{HeaderName, header};
 use tollgate_api::endpoint::Dialect;
-use tollgate_crds::{Access, Candidate, ObjectIds, Rule, Snapshot};
+use tollgate_crds::{Access, Candidate, Forbidden, ObjectIds, Rule, Snapshot};
 use tollgate_telemetry::context::RequestContext;
 
 use super::identify::{self, ExternalCheck, Identified};
@@ -59,7 +59,7 @@ impl Ingress<'_> {
                 // No other rule could take a body that was read only in part.
                 self.read_body(call).await?;
             }
-            match self.grant(call, group, context).await {
+            match self.grant(call, group, wanted, context).await {
                 Ok(grant) => grants.extend(grant),
                 Err(error) => _ = refusal.get_or_insert(error),
             }
@@ -71,6 +71,7 @@ impl Ingress<'_> {
                 refusal @ (Refusal::ExternalAuthFailed { .. }
                 | Refusal::ExternalAuthDenied { .. }
                 | Refusal::JwksUnavailable { .. }
+                | Refusal::Forbidden { scope: Forbidden::Backend, .. }
                 | Refusal::TooLarge { .. }
                 | Refusal::Full(_)),
             ) = refusal
@@ -86,6 +87,7 @@ impl Ingress<'_> {
         self,
         head: &mut Call,
         mut granted: Vec<Arc<Rule>>,
+        wanted: Wanted<'_>,
         context: &mut RequestContext,
     ) -> Result<Option<Authorized>, Refusal> {
         let mut call = Call { rule: Some(granted[0].index), body: head.body.clone(), ..head.without_body() };
@@ -96,9 +98,13 @@ impl Ingress<'_> {
         let routes = &self.config.snapshot.routes;
         let matching = self.listener.map(|id| routes.rules_of_host(id, &call.host, Some(&call.headers)));
         let matching: hashbrown::HashSet<usize> = matching.iter().flatten().map(|rule| rule.index).collect();
-        granted.retain(|rule| {
-            matching.contains(&rule.index) && authorize::may_use(&self.config.snapshot, &caller, rule, &call)
-        });
+        granted.retain(|rule| matching.contains(&rule.index));
+        let suitable =
+            granted.iter().flat_map(|rule| &rule.candidates).filter(|one| (wanted.is_suitable)(one));
+        if call.kind != Kind::Lookup {
+            suitable.map(|candidate| caller.authorize_backend(candidate)).reduce(Result::or).transpose()?;
+        }
+        granted.retain(|rule| authorize::may_use(&self.config.snapshot, &caller, rule, &call));
         let Some(rule) = granted.first().cloned() else { return Ok(None) };
         let (gateway, plan) = (Arc::clone(self.gateway), Plan::new(Arc::clone(self.config), rule, caller));
         Ok(Some(Authorized(Box::new(State { gateway, call, plan, http: None, granted }))))
@@ -180,8 +186,9 @@ impl Admitted {
         let mut seen = hashbrown::HashSet::new();
         for rule in granted.iter().filter(|rule| rule.objects.ids != ObjectIds::Provider) {
             for (index, candidate) in rule.candidates.iter().enumerate() {
-                let is_new =
-                    objects::api(&candidate.backend).serves(dialect) && seen.insert(&candidate.backend.name);
+                let is_new = objects::api(&candidate.backend).serves(dialect)
+                    && plan.caller.may_use(candidate)
+                    && seen.insert(&candidate.backend.name);
                 let Some(upstream) = plan.config.upstream(candidate).filter(|_| is_new) else { continue };
                 for key in
                     upstream.auth.keys.as_ref().map_or_else(|| vec![0], |keys| keys.numbers().collect())

@@ -275,7 +275,9 @@ impl RealtimeLink {
             candidate.backend.name == self.backend && candidate.model(&call.peek.model) == self.backend_model
         });
         let reason = "the route no longer has it; open a new connection";
-        plan.pinned.ok_or_else(|| Refusal::Unreachable { backend: self.backend.to_string(), reason })
+        let pinned =
+            plan.pinned.ok_or_else(|| Refusal::Unreachable { backend: self.backend.to_string(), reason })?;
+        plan.caller.authorize_backend(&plan.rule.candidates[pinned]).map(|()| pinned)
     }
 }
 

@@ -366,6 +366,11 @@ fn forbidden_message(caller: &str, scope: Forbidden, model: &str) -> String {
             format!("{caller} is not allowed to use the model `{model}`")
         }
         Forbidden::Model | Forbidden::Route => format!("{caller} is not allowed to use this route"),
+        Forbidden::Backend => {
+            format!(
+                "no backend that could serve this request is within the `limitedTo.backends` and `limitedTo.backendLabels` of {caller}"
+            )
+        }
         Forbidden::Gateway => format!("{caller} is not allowed to use this Gateway"),
     }
 }

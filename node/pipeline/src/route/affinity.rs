@@ -48,8 +48,12 @@ pub(super) fn resolve_objects(
     // A cache can be listed, so its name must tell its account before it is sent.
     if endpoint == Endpoint::CreateCache
         && rule.objects.ids != ObjectIds::Provider
-        && let Some((_, index, key)) =
-            placement::in_rule(gateway, &plan.config, RuleApi { rule, dialect: Dialect::Gemini }, &scope)
+        && let Some((_, index, key)) = placement::in_rule(
+            gateway,
+            &plan.config,
+            RuleApi { rule, dialect: Dialect::Gemini, caller: &plan.caller },
+            &scope,
+        )
     {
         let origin = scope.new_origin(&rule.candidates[index], key);
         scope.pin = Some(Pin { account: origin.account, need: Need::Object });

@@ -6,6 +6,7 @@ use tollgate_config::ActiveConfig;
 use tollgate_crds::{Backend, Distance, Endpoint, Rule};
 use tollgate_upstream::choice::{self, CandidateState, Readiness};
 
+use crate::call::caller::Caller;
 use crate::gateway::Gateway;
 use crate::objects::affinity::Affinity;
 use crate::objects::scope::Scope;
@@ -21,18 +22,19 @@ pub enum Rank {
     Compatible,
 }
 
-/// A rule, and the API that its backend must have.
+/// A rule, the API that its backend must have, and who must be allowed to use it.
 #[derive(Clone, Copy)]
 pub struct RuleApi<'a> {
     pub rule: &'a Rule,
     pub dialect: Dialect,
+    pub caller: &'a Caller,
 }
 
 /// Returns the candidate and the key at which a rule stores a new object. `scope` has resolved the request's body.
 pub fn in_rule(
     gateway: &Gateway,
     config: &ActiveConfig,
-    RuleApi { rule, dialect }: RuleApi<'_>,
+    RuleApi { rule, dialect, caller }: RuleApi<'_>,
     scope: &Scope,
 ) -> Option<(Rank, usize, u32)> {
     if let Some(pin) = scope.pin
@@ -42,7 +44,9 @@ pub fn in_rule(
     }
     let session = scope.owner_with(rule.objects.sharing).session();
     let states = rule.candidates.iter().enumerate().map(|(index, candidate)| {
-        let is_eligible = api(&candidate.backend).serves(dialect) && !candidate.is_context_fallback;
+        let is_eligible = api(&candidate.backend).serves(dialect)
+            && !candidate.is_context_fallback
+            && caller.may_use(candidate);
         let state = CandidateState {
             priority: candidate.priority,
             distance: Distance::default(),

@@ -63,7 +63,8 @@ pub(super) fn of_new(
         .flat_map(|(at, scope)| grants[*at].granted().iter().enumerate().map(move |rule| (*at, scope, rule)));
     let places = rules.filter(|(.., (_, rule))| rule.objects.ids != ObjectIds::Provider).filter_map(
         |(grant, scope, (index, rule))| {
-            let (rank, candidate, key) = in_rule(gateway, config, RuleApi { rule, dialect }, scope)?;
+            let (rank, candidate, key) =
+                in_rule(gateway, config, RuleApi { rule, dialect, caller: grants[grant].caller() }, scope)?;
             Some((rank, Place { grant, rule: index, candidate, key }))
         },
     );
