@@ -167,6 +167,7 @@ impl Node {
         let config = Config::open(&settings.data()?)?;
         let store = Store::new(Arc::clone(&member), config::default_resources(), settings.compile_settings());
         let (store, differences) = (Arc::new(store), DifferenceRequests::default());
+        member.runtime().spawn(Arc::clone(&store).encrypt_old_entries());
         let upstreams = upstreams(settings, count, &member);
         let breakers = upstreams.breakers();
         let kubernetes = kubernetes::Setup {

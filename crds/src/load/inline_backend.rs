@@ -5,8 +5,8 @@ use http::{HeaderValue, Uri};
 use serde_json::{Map, Value, json};
 
 use super::lines::Lines;
-use super::source::REDACTED;
 use crate::resources::TOLLGATE_GROUP;
+use crate::schema::REDACTED;
 use crate::schema::SchemaError;
 use crate::snapshot::Sensitive;
 
@@ -115,7 +115,7 @@ mod tests {
         let (snapshot, more) = compile(&loaded);
         problems.extend(more);
         let backend = snapshot.backends.first().cloned();
-        (backend, problems, loaded[0].source().redacted().to_string())
+        (backend, problems, loaded[0].source().redacted(crate::Audience::Admins).to_string())
     }
 
     #[test]

@@ -70,7 +70,7 @@ impl Lines {
 }
 
 /// Splits a path: `a.b[0][c.d]` becomes `a`, `b`, `0`, `c.d`.
-fn segments(path: &str) -> impl Iterator<Item = &str> {
+pub(super) fn segments(path: &str) -> impl Iterator<Item = &str> {
     let mut rest = path;
     std::iter::from_fn(move || {
         rest = rest.strip_prefix('.').unwrap_or(rest);

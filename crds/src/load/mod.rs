@@ -12,6 +12,7 @@ mod intended;
 mod lines;
 mod object;
 mod placeholder;
+mod redact;
 mod scalar;
 mod secret_variables;
 mod shorthand;
@@ -284,14 +285,14 @@ impl Loaded {
         kinds().iter().find(|known| known.kind == self.kind).map_or("", |known| known.group)
     }
 
-    /// Creates a problem for a field of this resource. The value is redacted if it comes from a variable or a Secret.
+    /// Creates a problem for a field of this resource. The value is redacted if it comes from a variable or is secret.
     pub fn problem(&self, field: &str, value: impl Into<String>, expected: impl Into<String>) -> Problem {
         let (line, hidden) = self
             .details
             .get()
             .map_or_else(|| self.parse_details().lines.find(field), |kept| kept.lines.find(field));
         let hidden = hidden || matches!(self.resource, Resource::Secret(_));
-        let value = value.into();
+        let value = redact::problem_value(self.kind, field, value.into());
         Problem {
             resource: format!("{} {}", self.kind, self.name),
             field: field.to_owned(),

@@ -63,6 +63,11 @@ static KIND_VERSIONS: LazyLock<Vec<KindVersion>> = LazyLock::new(|| {
 static METADATA: LazyLock<Shape> =
     LazyLock::new(|| Shape::read(&metadata_schema()).expect("a test parses every built-in schema"));
 
+/// The shape of a kind's storage version.
+pub(super) fn shape_of(kind: &str) -> Option<&'static Shape> {
+    KIND_VERSIONS.iter().find(|known| known.definition.kind == kind).map(KindVersion::shape)
+}
+
 /// The namespace of an object that sets none.
 pub(super) const DEFAULT_NAMESPACE: &str = "default";
 /// The problem text for a document that is not a mapping.
@@ -268,6 +273,13 @@ fn content(
         };
         for error in errors.iter_mut().filter(|error| !error.value.is_empty() && is_hidden(&error.path)) {
             "[redacted]".clone_into(&mut error.value);
+        }
+        for error in &mut errors {
+            error.value = super::redact::problem_value(
+                known.definition.kind,
+                &error.path,
+                std::mem::take(&mut error.value),
+            );
         }
         return Err(origin.problems(lines, errors));
     }

@@ -135,7 +135,14 @@ mod tests {
             );
             let reported: Vec<_> = problems.iter().map(|one| (&*one.field, one.severity)).collect();
             assert_eq!(reported, [(field, Severity::Rejected)], "{head}");
-            assert!(loaded.iter().all(|one| !one.source().redacted().to_string().contains("sk-1")), "{head}");
+            assert!(
+                loaded.iter().all(|one| !one
+                    .source()
+                    .redacted(crate::Audience::Admins)
+                    .to_string()
+                    .contains("sk-1")),
+                "{head}"
+            );
         }
     }
 

@@ -187,7 +187,10 @@ mod tests {
             assert!(loaded[0].is_rejected(), "{spec}");
             assert!(problems.iter().any(|problem| problem.field == field), "{spec}: {problems:?}");
             assert!(!problems.iter().any(|problem| problem.to_string().contains("sk-1")), "{problems:?}");
-            assert!(!loaded[0].source().redacted().to_string().contains("sk-1"), "{spec}");
+            assert!(
+                !loaded[0].source().redacted(crate::Audience::Admins).to_string().contains("sk-1"),
+                "{spec}"
+            );
         }
     }
 
@@ -205,7 +208,7 @@ mod tests {
         let text = format!("{CONSUMER}spec: {{apiKeys: [{{key: sk-1}}, {{key: \"${{K}}\"}}]}}\n");
         let (loaded, _) = parse("a.yaml", &text, &|_| Some("sk-2".to_owned()));
         assert!(!loaded[0].json().to_string().contains("sk-"), "{}", loaded[0].json());
-        let shown = loaded[0].source().redacted().to_string();
+        let shown = loaded[0].source().redacted(crate::Audience::Admins).to_string();
         assert!(shown.contains("REDACTED") && shown.contains("${K}") && !shown.contains("sk-"), "{shown}");
     }
 }

@@ -1,8 +1,7 @@
 //! The source of a resource: its text and the values of its variables. With these, the resource can be stored and
 //! loaded again on another node.
 //!
-//! Loading a source again gives the same resource and problems, with the same line numbers. Secrets are redacted for
-//! display.
+//! Loading a source again gives the same resource and problems, with the same line numbers.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -10,14 +9,8 @@ use std::sync::Arc;
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
 
-use super::{Loaded, Variables, inline_backend, read_document};
+use super::{Loaded, Variables, read_document};
 use crate::problem::Problem;
-
-/// Replaces a secret value.
-pub(super) const REDACTED: &str = "REDACTED";
-/// The fields of a Secret that are safe to display.
-const PUBLIC_FIELDS: [&str; 4] = ["apiVersion", "kind", "type", "immutable"];
-const PUBLIC_METADATA: [&str; 5] = ["name", "namespace", "labels", "creationTimestamp", "uid"];
 
 /// The source text of one resource and the values of its variables.
 #[derive(Clone, PartialEq, Eq, Serialize, Deserialize)]
@@ -90,79 +83,11 @@ impl ResourceSource {
         let substituted = self.variables.as_ref().is_some_and(|all| !all.is_empty());
         substituted || self.item.is_some_and(|item| item.hidden)
     }
-
-    /// The resource for display: variables are not substituted, and Secret values and API keys are redacted.
-    pub fn redacted(&self) -> Value {
-        let Some(mut value) = self.to_raw_json() else { return Value::Null };
-        if value["kind"] == "Secret" || self.item.is_some_and(|item| item.hidden) {
-            redact_object(&mut value);
-        }
-        if value["kind"] == inline_backend::KIND {
-            redact_backend(&mut value);
-        }
-        // Redact API keys for every kind, because the kind may be mistyped.
-        let keys = value.pointer_mut("/spec/apiKeys").and_then(Value::as_array_mut).into_iter().flatten();
-        for (name, field) in keys.filter_map(Value::as_object_mut).flatten() {
-            if !is_public_key_field(name, field) {
-                redact(field);
-            }
-        }
-        value
-    }
 }
 
 impl std::fmt::Debug for ResourceSource {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         write!(f, "ResourceSource({}:{}, {} bytes)", self.file, self.line, self.text.len())
-    }
-}
-
-/// Whether a field of a Consumer's API key is safe to display. A plaintext key may be in `hash` or in a misspelled
-/// field.
-fn is_public_key_field(name: &str, value: &Value) -> bool {
-    let text = value.as_str().unwrap_or_default();
-    match name {
-        "name" | "notAfter" | "secretRef" | "limitedTo" => true,
-        "hash" => text.strip_prefix("sha256:").is_some_and(|hash| hash.len() == 64),
-        _ => text.starts_with("${") && text.ends_with('}'),
-    }
-}
-
-/// Redacts all but the known safe fields, because an unknown field may be a misspelled secret one.
-fn redact_object(value: &mut Value) {
-    let Some(fields) = value.as_object_mut() else { return redact(value) };
-    for (name, field) in fields.iter_mut() {
-        if let (Some(metadata), "metadata") = (field.as_object_mut(), name.as_str()) {
-            let private = metadata.iter_mut().filter(|(name, _)| !PUBLIC_METADATA.contains(&name.as_str()));
-            private.for_each(|(_, value)| redact(value));
-        } else if !PUBLIC_FIELDS.contains(&name.as_str()) {
-            redact(field);
-        }
-    }
-}
-
-/// Redacts the key of an AIServiceBackend, even if its field is misspelled or indented too little.
-fn redact_backend(value: &mut Value) {
-    for (name, field) in value.as_object_mut().into_iter().flatten() {
-        match (name.as_str(), field) {
-            ("apiVersion" | "kind" | "metadata" | "status", _) => {}
-            ("spec", Value::Object(spec)) => {
-                let private =
-                    spec.iter_mut().filter(|(name, field)| !inline_backend::is_displayable(name, field));
-                private.for_each(|(_, field)| redact(field));
-            }
-            (_, field) => redact(field),
-        }
-    }
-}
-
-/// Redacts every value and keeps the mapping keys.
-fn redact(value: &mut Value) {
-    match value {
-        Value::Object(fields) => fields.values_mut().for_each(redact),
-        Value::Array(items) => items.iter_mut().for_each(redact),
-        Value::Null => {}
-        Value::Bool(_) | Value::Number(_) | Value::String(_) => *value = Value::from(REDACTED),
     }
 }
 

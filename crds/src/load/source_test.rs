@@ -61,7 +61,7 @@ fn possible_secrets_are_detected_and_redacted() {
         let (loaded, _) = parse("a.yaml", text, &variables);
         let source = loaded[0].source();
         assert_eq!(source.has_variables(), has_variables, "{text}");
-        let shown = source.redacted().to_string();
+        let shown = source.redacted(crate::Audience::Admins).to_string();
         assert!(shown.contains(word) && shown.contains("\"name\":\"a\""), "{shown}");
         assert!(!shown.contains("sk-1") && !format!("{source:?}").contains("sk-1"), "{shown}");
     }

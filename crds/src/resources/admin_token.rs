@@ -27,6 +27,7 @@ pub struct AdminTokenSpec {
     pub(crate) secret_ref: Option<KeyReference>,
     /// The SHA-256 hash of the token, as `sha256:` followed by 64 lowercase hex digits.
     #[schemars(regex(pattern = r"^sha256:[0-9a-f]{64}$"))]
+    #[schemars(extend("x-tollgate-secret" = "adminOnly"))]
     pub(crate) hash: Option<String>,
     /// The time (RFC 3339) at which the token expires. By default, it never expires.
     #[schemars(extend("format" = "date-time"))]

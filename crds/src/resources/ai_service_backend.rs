@@ -43,6 +43,7 @@ pub(crate) struct VersionedSchema {
     /// clouds.
     pub(crate) version: Option<String>,
     /// The path prefix, with or without a leading slash. Defaults to /v1 for OpenAI and Anthropic.
+    #[schemars(extend("x-tollgate-secret" = "url"))]
     pub(crate) prefix: Option<String>,
 }
 

@@ -65,6 +65,7 @@ pub(crate) struct HeaderPrincipal {
     pub(crate) name: HeaderName,
     /// The header must have one of these values.
     #[schemars(length(min = 1, max = 256))]
+    #[schemars(extend("x-tollgate-secret" = "value"))]
     pub(crate) values: Vec<String>,
 }
 

@@ -164,6 +164,7 @@ pub(crate) struct OidcProvider {
     #[schemars(length(min = 1))]
     pub(crate) issuer: String,
     /// URL of the token endpoint. Defaults to the one found by OIDC discovery.
+    #[schemars(extend("x-tollgate-secret" = "url"))]
     pub(crate) token_endpoint: Option<String>,
 }
 

@@ -134,6 +134,7 @@ pub(crate) struct HeaderPattern {
     /// Name of the header.
     pub(crate) name: HeaderName,
     /// The value to match. `*` matches any sequence of characters.
+    #[schemars(extend("x-tollgate-secret" = "adminOnly"))]
     pub(crate) value: Pattern,
 }
 

@@ -40,6 +40,7 @@ pub(crate) struct HeaderSelector {
     pub(crate) name: HeaderName,
     /// The value or regular expression to match. Omit for Distinct. At most 1024 characters.
     #[schemars(length(max = 1024))]
+    #[schemars(extend("x-tollgate-secret" = "adminOnly"))]
     pub(crate) value: Option<String>,
     /// If true, the condition matches when the header does not match `value`. It also matches when the header is
     /// missing, so that clients cannot avoid a limit by omitting the header.

@@ -90,6 +90,7 @@ pub(crate) struct ApiKey {
     pub(crate) secret_ref: Option<KeyReference>,
     /// The SHA-256 hash of the key, as `sha256:` followed by 64 lowercase hex digits.
     #[schemars(regex(pattern = r"^sha256:[0-9a-f]{64}$"))]
+    #[schemars(extend("x-tollgate-secret" = "adminOnly"))]
     pub(crate) hash: Option<String>,
     /// The time (RFC 3339) at which the key expires. By default, it never expires.
     #[schemars(extend("format" = "date-time"))]

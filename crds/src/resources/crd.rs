@@ -43,6 +43,7 @@ fn crd_document(definition: &Definition, crd: &Crd) -> Value {
 
 fn version_entry(definition: &Definition, version: &str) -> Value {
     let mut schema = super::crd_defaults::add(definition.kind, definition.schema_for(version));
+    crate::schema::remove_marks(&mut schema);
     let descriptions =
         [("apiVersion", "API group and version of this object."), ("kind", "Kind of this object.")];
     for (name, description) in descriptions {

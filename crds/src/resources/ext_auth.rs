@@ -53,8 +53,10 @@ pub(crate) struct ExtAuthService {
     /// Connection settings. Not supported.
     pub(crate) backend_settings: Option<Untyped>,
     /// For HTTP, a prefix for the request's path.
+    #[schemars(extend("x-tollgate-secret" = "url"))]
     pub(crate) path: Option<String>,
     /// For HTTP, a path that replaces the request's path.
+    #[schemars(extend("x-tollgate-secret" = "url"))]
     pub(crate) path_override: Option<String>,
     /// For HTTP, the response headers that are set on an allowed request.
     #[serde(default)]
@@ -81,6 +83,7 @@ pub(crate) struct ContextExtension {
     #[serde(rename = "type")]
     pub(crate) source: Option<String>,
     /// The value.
+    #[schemars(extend("x-tollgate-secret" = "value"))]
     pub(crate) value: Option<String>,
     /// A key of a ConfigMap or Secret in the same namespace.
     pub(crate) value_ref: Option<Untyped>,

@@ -170,6 +170,7 @@ pub(crate) struct HeaderSpec {
     pub(crate) name: HeaderName,
     /// Value of the header.
     #[schemars(length(min = 1, max = 4096))]
+    #[schemars(extend("x-tollgate-secret" = "value"))]
     pub(crate) value: String,
 }
 

@@ -25,6 +25,7 @@ pub(crate) struct McpBackendSecurity {
 pub(crate) struct McpTokenExchange {
     /// URL of the token endpoint that performs the exchange.
     #[schemars(regex(pattern = "^https?://[^/?#]+"))]
+    #[schemars(extend("x-tollgate-secret" = "url"))]
     pub(crate) sts_endpoint: String,
     /// The type of the client's token. Defaults to an access token.
     pub(crate) subject_token_type: Option<String>,
@@ -140,6 +141,7 @@ pub(crate) struct McpApiKey {
     /// The Secret that holds the API key.
     pub(crate) secret_ref: Option<SecretReference>,
     /// The API key in plain text.
+    #[schemars(extend("x-tollgate-secret" = "value"))]
     pub(crate) inline: Option<String>,
     /// The header that carries the key. Defaults to Authorization, with the key as a bearer token.
     #[schemars(length(min = 1))]

@@ -95,6 +95,7 @@ pub(crate) struct McpBackendRef {
     pub(crate) port: Option<u16>,
     /// The HTTP path of the server's MCP endpoint. Defaults to /mcp.
     #[schemars(length(max = 1024))]
+    #[schemars(extend("x-tollgate-secret" = "url"))]
     pub(crate) path: Option<String>,
     /// Selects the tools to expose. Exclusions take precedence over inclusions. Defaults to all tools.
     pub(crate) tool_selector: Option<NameSelector>,
@@ -214,6 +215,7 @@ pub(crate) struct McpOauth {
     pub(crate) jwks: Option<McpJwks>,
     /// URL of the authorization server's metadata. Defaults to the issuer's well-known location.
     #[schemars(length(max = 1024))]
+    #[schemars(extend("x-tollgate-secret" = "url"))]
     pub(crate) authorization_server_metadata_url: Option<String>,
     /// The protected resource metadata to publish to clients (RFC 9728).
     pub(crate) protected_resource_metadata: ResourceMetadata,

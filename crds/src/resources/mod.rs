@@ -3,7 +3,7 @@
 //! Limits and validation rules are schema attributes on the types. The same schema validates manifest files and
 //! generates the CRDs, so files and API servers accept the same resources. Field doc comments become the CRD
 //! descriptions. Code that reads a spec destructures it without `..`, so a new field does not compile until it is
-//! handled.
+//! handled. A field that may hold a secret is marked with `x-tollgate-secret`: see `schema::Secrecy`.
 
 mod admin_token;
 mod ai_gateway_route;

@@ -27,6 +27,7 @@ pub(crate) struct HttpHeader {
     pub(crate) name: HeaderName,
     /// Value of the header. At most 4096 characters.
     #[schemars(length(min = 1, max = 4096))]
+    #[schemars(extend("x-tollgate-secret" = "value"))]
     pub(crate) value: String,
 }
 
@@ -53,5 +54,6 @@ pub(crate) struct BodyField {
     pub(crate) path: String,
     /// The value as a JSON literal: `"\"text\""`, `"42"`, `"{\"a\": 1}"`.
     #[schemars(length(min = 1))]
+    #[schemars(extend("x-tollgate-secret" = "value"))]
     pub(crate) value: String,
 }

@@ -35,6 +35,7 @@ pub(crate) struct OpenAiFederationConfig {
     /// The URL of the token exchange. Defaults to OpenAI's.
     #[serde(rename = "tokenURL")]
     #[schemars(regex(pattern = "^https?://[^/?#]+"))]
+    #[schemars(extend("x-tollgate-secret" = "url"))]
     pub(crate) token_url: Option<String>,
     /// The token to exchange.
     pub(crate) subject_token: SubjectToken,

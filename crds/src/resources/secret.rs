@@ -21,9 +21,11 @@ pub struct SecretContent {
     pub(crate) secret_type: Option<String>,
     /// Base64-encoded values by key.
     #[serde(default)]
+    #[schemars(extend("x-tollgate-secret" = "value"))]
     pub(crate) data: BTreeMap<String, String>,
     /// Plain-text values by key. They take precedence over `data`.
     #[serde(default)]
+    #[schemars(extend("x-tollgate-secret" = "value"))]
     pub(crate) string_data: BTreeMap<String, String>,
     /// If true, the Secret can be replaced but not updated.
     pub(crate) immutable: Option<bool>,

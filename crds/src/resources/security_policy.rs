@@ -118,6 +118,7 @@ pub(crate) struct JwtProvider {
 pub(crate) struct RemoteJwks {
     /// The HTTP or HTTPS URL of the key set.
     #[schemars(length(min = 1, max = 253), regex(pattern = "^https?://[^/?#]+"))]
+    #[schemars(extend("x-tollgate-secret" = "url"))]
     pub(crate) uri: String,
     /// A backend to fetch the key set from. Not supported.
     pub(crate) backend_ref: Option<Untyped>,
@@ -144,6 +145,7 @@ pub(crate) struct LocalJwks {
     #[expect(dead_code, reason = "a schema rule validates it against the other fields")]
     pub(crate) jwks_type: LocalJwksType,
     /// The key set as JSON, for type Inline.
+    #[schemars(extend("x-tollgate-secret" = "value"))]
     pub(crate) inline: Option<String>,
     /// The ConfigMap that holds the key set under the key `jwks`, or as its first value. For type ValueRef.
     pub(crate) value_ref: Option<ValueReference>,

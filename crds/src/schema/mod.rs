@@ -7,13 +7,16 @@
 
 mod check;
 mod date_time;
+mod secrecy;
 mod shape;
 mod structural;
 mod yaml;
 
+pub use secrecy::{Audience, REDACTED};
 pub use yaml::write as yaml_of;
 
 pub(crate) use check::{SchemaError, check, push_index, push_key, summarize};
 pub(crate) use date_time::{parse_unix_day, parse_unix_seconds};
-pub(crate) use shape::Shape;
+pub(crate) use secrecy::{Secrecy, remove_marks};
+pub(crate) use shape::{Shape, ShapeKind};
 pub(crate) use structural::schema_of;

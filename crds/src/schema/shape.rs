@@ -7,12 +7,15 @@ use cel::Program;
 use regex::Regex;
 use serde_json::Value;
 
+use super::Secrecy;
+
 /// The constraints on a value.
 #[derive(Debug, Default)]
 pub(crate) struct Shape {
     pub(crate) kind: ShapeKind,
     pub(crate) default: Option<Value>,
     pub(crate) rules: Vec<Rule>,
+    pub(crate) secrecy: Option<Secrecy>,
 }
 
 /// The type of a value, with its type-specific constraints.
@@ -126,7 +129,21 @@ impl Shape {
         let default = schema.get("default").cloned();
         let rules = schema["x-kubernetes-validations"].as_array();
         let rules = rules.into_iter().flatten().map(rule).collect::<Result<_, _>>()?;
-        Ok(Self { kind, default, rules })
+        Ok(Self { kind, default, rules, secrecy: Secrecy::of_schema(schema)? })
+    }
+
+    /// The shape of a field of an object, or of any item of a list.
+    pub(crate) fn child(&self, name: &str) -> Option<&Self> {
+        match &self.kind {
+            ShapeKind::Object(object) => object.fields.get(name).or(object.additional.as_deref()),
+            ShapeKind::List(list) => Some(&list.item),
+            ShapeKind::Any
+            | ShapeKind::String(_)
+            | ShapeKind::Integer { .. }
+            | ShapeKind::IntegerEnum(_)
+            | ShapeKind::Boolean
+            | ShapeKind::IntegerOrString => None,
+        }
     }
 
     /// Compiles all rules and patterns, and returns their number. Panics if one is invalid.

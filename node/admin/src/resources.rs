@@ -15,7 +15,7 @@ use tollgate_config::entry::{ResourceMap, StoredResource, key_of, name_of};
 use tollgate_config::resource_map::of_kind;
 use tollgate_config::store::StoreWriteError;
 use tollgate_config::{ActiveConfig, created_keys};
-use tollgate_crds::{Kind, Problem, ResourceSource, Role, Severity, Snapshot};
+use tollgate_crds::{Audience, Kind, Problem, ResourceSource, Role, Severity, Snapshot};
 use tollgate_runtime::clock;
 
 use super::Admin;
@@ -243,6 +243,7 @@ pub(super) async fn change(
         let edits = match request {
             ChangeRequest::Apply(body) => {
                 let mut request = body.load()?;
+                request.restore_secrets(&current.resources);
                 notes = created_keys::keep(&mut request, &current.resources);
                 applied(request)
             }
@@ -385,10 +386,11 @@ fn resource_status(
         (true, false) => "rejected",
     };
     let written = &stored.entry.written;
-    let mut object = written.redacted();
-    if principal.grant.role != Role::Admin {
-        hide_credentials("", &mut object);
-    }
+    let object = written.redacted(if principal.grant.role == Role::Admin {
+        Audience::Admins
+    } else {
+        Audience::Others
+    });
     let ResourceKey { group, kind, namespace, name } = key.clone();
     ResourceStatus {
         group,
@@ -401,22 +403,6 @@ fn resource_status(
         status,
         problems: problems.into_iter().map(ConfigProblem::from).collect(),
         object,
-    }
-}
-
-/// Hides what may contain or reveal a credential: key hashes, inline values, and the values of headers that are added.
-fn hide_credentials(field: &str, value: &mut Value) {
-    match value {
-        _ if field == "matches" => {}
-        Value::Object(fields) => fields.iter_mut().for_each(|(name, value)| hide_credentials(name, value)),
-        Value::Array(items) => items.iter_mut().for_each(|item| hide_credentials(field, item)),
-        Value::String(_) | Value::Number(_)
-            if ["hash", "inline", "value"].contains(&field)
-                || field.ends_with("last-applied-configuration") =>
-        {
-            *value = "REDACTED".into();
-        }
-        Value::Null | Value::Bool(_) | Value::Number(_) | Value::String(_) => {}
     }
 }
 

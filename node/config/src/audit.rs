@@ -5,7 +5,7 @@ use std::collections::BTreeSet;
 use serde_json::Value;
 use tollgate_cluster::state::history::AuditEntry;
 use tollgate_cluster::wallet::clock;
-use tollgate_crds::ResourceSource;
+use tollgate_crds::{Audience, ResourceSource};
 
 use super::entry::{ResourceMap, name_of};
 use super::plan::Change;
@@ -52,8 +52,8 @@ fn difference(
         return None;
     }
     let mut fields = Vec::new();
-    let old = before.map_or(Value::Null, |before| content(before.redacted()));
-    compare("", &old, &content(after.redacted()), &mut fields);
+    let old = before.map_or(Value::Null, |before| content(before.redacted(Audience::Others)));
+    compare("", &old, &content(after.redacted(Audience::Others)), &mut fields);
     let loaded =
         |written: &ResourceSource| written.load().0.map(|loaded| content(loaded.to_json().into_owned()));
     match before {
@@ -87,12 +87,9 @@ fn compare(path: &str, old: &Value, new: &Value, fields: &mut Vec<String>) {
     for index in 0..[old, new].into_iter().filter_map(Value::as_array).map(Vec::len).max().unwrap_or(0) {
         compare(&format!("{path}[{index}]"), &old[index], &new[index], fields);
     }
-    // The audit log is unencrypted and outlives the resource, so it must not contain key hashes or header values.
-    let is_hidden = matches!(path.rsplit('.').next(), Some("hash" | "inline"))
-        || (path.ends_with("].value") && !path.contains("matches"));
     let text = |value: &Value| match value {
         Value::Null | Value::Array(_) | Value::Object(_) => None,
-        Value::String(_) | Value::Number(_) if is_hidden => Some("(hidden)".to_owned()),
+        Value::String(text) if text == tollgate_crds::REDACTED => Some("(hidden)".to_owned()),
         Value::String(text) => Some(text.clone()),
         Value::Bool(_) | Value::Number(_) => Some(value.to_string()),
     };

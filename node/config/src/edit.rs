@@ -30,6 +30,20 @@ pub enum EditScope {
     ApiAndFiles,
 }
 
+impl ApplyRequest {
+    /// Keeps the stored value of each secret that the request has as `tollgate get` shows it.
+    pub fn restore_secrets(&mut self, resources: &ResourceMap) {
+        for loaded in &mut self.loaded {
+            let stored = resources.get(&key_of(loaded)).and_then(|stored| stored.written.as_deref());
+            match loaded.with_secrets_of(stored).map(|source| source?.load().0) {
+                Ok(Some(restored)) => *loaded = restored,
+                Ok(None) => {}
+                Err(problem) => self.problems.push(*problem),
+            }
+        }
+    }
+}
+
 impl EditScope {
     fn covers(self, stored: &StoredResource) -> bool {
         match stored.entry.source {

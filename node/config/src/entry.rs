@@ -1,6 +1,6 @@
 //! The stored form of a resource: its source, its text and, if that is invalid, its last valid version.
 //!
-//! Entries that may contain secrets are encrypted, and the ciphertext is bound to the resource's key.
+//! Entries are encrypted, and the ciphertext is bound to the resource's key. Earlier releases encrypted only some kinds.
 
 use std::fmt;
 use std::sync::{Arc, OnceLock};
@@ -10,9 +10,7 @@ use tollgate_cluster::identity::ClusterId;
 use tollgate_cluster::identity::secret::{ClusterSecret, DecryptError, Purpose};
 use tollgate_cluster::state::ciphertext::Ciphertext;
 use tollgate_cluster::state::resources::{MAX_MANIFEST_BYTES, Manifest, ResourceKey};
-use tollgate_crds::{Loaded, Problem, ResourceSource, Severity};
-
-use super::fail_closed::CONSUMER;
+use tollgate_crds::{Audience, Loaded, Problem, ResourceSource, Severity};
 
 /// Version of the entry format. Increment it when older releases could not read new entries.
 const FORMAT: u32 = 1;
@@ -118,13 +116,6 @@ impl Entry {
         let Versioned { entry, .. } = serde_json::from_slice(bytes)?;
         Ok(entry)
     }
-
-    fn may_be_secret(&self, key: &ResourceKey) -> bool {
-        let versions = [Some(&self.written), self.good.as_ref()];
-        // A Consumer may contain a plaintext key instead of its hash, and an AIServiceBackend its `apiKey`.
-        let is_secret = ["Secret", CONSUMER, "AdminToken", "AIServiceBackend"].contains(&key.kind.as_str());
-        is_secret || versions.into_iter().flatten().any(ResourceSource::has_variables)
-    }
 }
 
 impl StoredResource {
@@ -180,7 +171,7 @@ impl StoredResource {
     }
 }
 
-/// Converts entries to and from their stored form, encrypting those that may contain secrets.
+/// Converts entries to and from their stored form.
 #[derive(Clone)]
 pub(crate) struct EntryCodec {
     pub secret: ClusterSecret,
@@ -191,11 +182,18 @@ impl EntryCodec {
     /// Encodes an entry for the store.
     pub(crate) fn encode(&self, key: &ResourceKey, entry: &Entry) -> Manifest {
         let bytes = entry.encode();
-        if !entry.may_be_secret(key) {
-            return Manifest::Plain(bytes);
-        }
+
         let bound = (&bytes[..], &*key.to_string());
         Manifest::Encrypted(Ciphertext(self.secret.encrypt_named(self.cluster, Purpose::Resources, bound)))
+    }
+
+    /// The encrypted form of an entry that is stored in the clear, if its view hides anything.
+    pub(crate) fn encrypt_old(&self, key: &ResourceKey, manifest: &Manifest) -> Option<Manifest> {
+        let Manifest::Plain(bytes) = manifest else { return None };
+        let entry = Entry::decode(bytes).ok()?;
+        let has_secret =
+            |source: &ResourceSource| source.to_raw_json() != Some(source.redacted(Audience::Others));
+        entry.good.iter().chain([&entry.written]).any(has_secret).then(|| self.encode(key, &entry))
     }
 
     /// Decodes a stored entry.
@@ -267,36 +265,22 @@ mod tests {
     const MAP: &str = "apiVersion: v1\nkind: ConfigMap\nmetadata: {name: a}\ndata: {k: VALUE}\n";
 
     #[test]
-    fn possible_secrets_are_encrypted_and_bound_to_their_key() {
-        let from_variable = MAP.replace("VALUE", "\"${KEY}\"");
-        #[rustfmt::skip]
-        let rows = [
-            (SECRET,         true),   // a Secret always is
-            (&from_variable, true),   // the variable may hold a secret
-            (BACKEND,        true),
-            (MAP,            false),
-        ];
+    fn entries_are_encrypted_and_bound_to_their_key() {
         let vault = codec();
-        for (text, is_encrypted) in rows {
+        for text in [SECRET, BACKEND, &MAP.replace("VALUE", "sk-1")] {
             let (key, entry) = entry(text);
             let manifest = vault.encode(&key, &entry);
-            assert_eq!(matches!(manifest, Manifest::Encrypted(_)), is_encrypted, "{text}");
             assert_eq!(vault.decode(&key, &manifest).unwrap(), entry, "{text}");
             let (Manifest::Plain(bytes) | Manifest::Encrypted(Ciphertext(bytes))) = &manifest;
-            assert!(!is_encrypted || !String::from_utf8_lossy(bytes).contains("sk-1"), "{text}");
-            let other = ResourceKey { name: "b".to_owned(), ..key };
+            assert!(!String::from_utf8_lossy(bytes).contains("sk-1"), "{text}");
             assert_eq!(
-                vault.decode(&other, &manifest).is_err(),
-                is_encrypted,
-                "moved to another name: {text}"
+                vault.decode(&key, &Manifest::Plain(entry.encode())).unwrap(),
+                entry,
+                "as earlier releases stored it"
             );
+            let other = ResourceKey { name: "b".to_owned(), ..key };
+            assert!(vault.decode(&other, &manifest).is_err(), "moved to another name: {text}");
         }
-        let (key, mut entry) = entry(MAP);
-        entry.good = Some(self::entry(&from_variable).1.written);
-        assert!(
-            matches!(vault.encode(&key, &entry), Manifest::Encrypted(_)),
-            "the version before it counts, too"
-        );
     }
 
     #[test]

@@ -23,10 +23,17 @@ use super::fail_closed::placeholder_changes;
 use super::local_objects::ScopedResources;
 use super::parallel::map_in_parallel;
 use super::plan::Change;
+use super::resource_map::is_numerous;
 use super::revision::{Baseline, CompileContext};
 
 /// The audit log's author name for changes from Kubernetes.
 const KUBERNETES_AUTHOR: &str = "Kubernetes";
+
+/// The data format from which every node encrypts all entries.
+const ENCRYPTION_FORMAT: u32 = 8;
+const ENCRYPTION_INTERVAL: Duration = Duration::from_secs(5);
+/// This many of the largest entries fit into one write.
+const MAX_ENCRYPTIONS: usize = 10;
 
 /// A node's handle to the resource store.
 pub struct Store {
@@ -265,9 +272,43 @@ impl Store {
         self.finish_write(self.member.node.forward().write(proposal, timeout).await, timeout).await
     }
 
+    /// Encrypts the entries that an earlier release has stored in the clear although they have a secret. It waits until no
+    /// node of such a release is left, and ends when there are none.
+    pub async fn encrypt_old_entries(self: Arc<Self>) {
+        loop {
+            tokio::time::sleep(ENCRYPTION_INTERVAL).await;
+            if !self.has_format(ENCRYPTION_FORMAT) || !self.has_caught_up() {
+                continue;
+            }
+            let (entries, none) = (
+                self.member.node.replica().with_state(|state| state.resources().clone()),
+                Resources::default(),
+            );
+            let stored = entries.changes_since(&none).filter(|(key, _)| !is_numerous(key));
+            let edits = stored.filter_map(|(key, resource)| {
+                let Resource { revision, manifest } = &**resource?;
+                Some(Edit {
+                    key: key.clone(),
+                    expects: Expected::Revision(*revision),
+                    manifest: Some(self.codec.encrypt_old(key, manifest)?),
+                })
+            });
+            let edits: Vec<Edit> = edits.take(MAX_ENCRYPTIONS).collect();
+            if edits.is_empty() {
+                return;
+            }
+            let _retried_later =
+                self.member.node.forward().write(Proposal::Edit(edits), ENCRYPTION_INTERVAL).await;
+        }
+    }
+
     /// Whether the cluster's data format allows a registry of Kubernetes clusters.
     pub fn supports_registry(&self) -> bool {
-        let supports = |state: &State| state.cluster().is_some_and(|cluster| cluster.format >= SINCE_FORMAT);
+        self.has_format(SINCE_FORMAT)
+    }
+
+    fn has_format(&self, format: u32) -> bool {
+        let supports = |state: &State| state.cluster().is_some_and(|cluster| cluster.format >= format);
         self.member.node.replica().with_state(supports)
     }
 

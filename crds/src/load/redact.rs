@@ -1,0 +1,241 @@
+//! Hides the secrets of a resource, by the marks in its schema, and restores them when that view is applied again.
+//!
+//! A resource may be invalid, with a secret in a misspelled or misplaced field. What the schema does not know is therefore
+//! hidden if it stands beside a secret field, or has the name of one.
+
+use serde_json::Value;
+
+use super::{Loaded, ResourceSource, inline_backend, intended, lines, object, scalar};
+use crate::problem::Problem;
+use crate::schema::{Audience, REDACTED, Secrecy, Shape, ShapeKind, push_index, push_key};
+
+/// The fields that no schema has, and that hold no secret.
+const HEAD_FIELDS: [&str; 4] = ["apiVersion", "kind", "metadata", "status"];
+const PUBLIC_METADATA: [&str; 5] = ["name", "namespace", "labels", "creationTimestamp", "uid"];
+const SECRET_NAMES: [&str; 8] = ["value", "values", "inline", "hash", "key", "apiKey", "data", "stringData"];
+/// `kubectl apply` copies the whole resource into this annotation.
+const LAST_APPLIED: &str = "/metadata/annotations/kubectl.kubernetes.io~1last-applied-configuration";
+
+impl ResourceSource {
+    /// The resource for display. Variables are not substituted.
+    pub fn redacted(&self, audience: Audience) -> Value {
+        let Some(mut value) = self.to_raw_json() else { return Value::Null };
+        let kind = value["kind"].as_str().filter(|kind| object::shape_of(kind).is_some()).map(str::to_owned);
+        let kind = kind.or_else(|| Some(intended::kind(&value)?.kind.to_owned())).unwrap_or_default();
+        let is_all_secret =
+            kind == "Secret" || self.item.is_some_and(|item| item.hidden) || !value.is_object();
+        let (view, shape) =
+            (View { audience, has_variables: self.variables.is_some() }, object::shape_of(&kind));
+        if is_all_secret {
+            hide_all(&mut value);
+            return value;
+        } else if kind == inline_backend::KIND {
+            hide_inline_backend(&mut value);
+        }
+        value.pointer_mut(LAST_APPLIED).into_iter().for_each(hide);
+        for (name, field) in value.as_object_mut().into_iter().flatten() {
+            let is_short_form = kind == inline_backend::KIND && name == "spec";
+            let key =
+                field.as_object_mut().filter(|_| is_short_form).and_then(|spec| spec.get("apiKey").cloned());
+            if !HEAD_FIELDS.contains(&name.as_str()) {
+                view.redact(name, field, shape.and_then(|shape| shape.child(name)));
+            }
+            if let Some(key) = key {
+                field["apiKey"] = key;
+            }
+        }
+        value
+    }
+}
+
+#[derive(Clone, Copy)]
+struct View {
+    audience: Audience,
+    has_variables: bool,
+}
+
+impl View {
+    fn redact(self, name: &str, value: &mut Value, shape: Option<&Shape>) {
+        let shape = shape.filter(|shape| !matches!(shape.kind, ShapeKind::Any));
+        let secrecy = match shape {
+            // A key may have been written in place of its hash.
+            Some(Shape { secrecy: Some(Secrecy::AdminOnly), .. }) if name == "hash" && !is_hash(value) => {
+                Some(Secrecy::Value)
+            }
+            Some(shape) => {
+                shape.secrecy.or((holds_secret(shape) && !fits(shape, value)).then_some(Secrecy::Value))
+            }
+            None => SECRET_NAMES.contains(&name).then_some(Secrecy::Value),
+        };
+        match (secrecy, value) {
+            (Some(secrecy), value) => self.hide(secrecy, value),
+            (None, Value::Array(items)) => {
+                items
+                    .iter_mut()
+                    .for_each(|item| self.redact(name, item, shape.and_then(|shape| shape.child(""))));
+            }
+            (None, Value::Object(fields)) => {
+                for (name, field) in fields {
+                    match shape.and_then(|shape| shape.child(name)) {
+                        None if shape.is_some_and(holds_secret) => self.hide(Secrecy::Value, field),
+                        child => self.redact(name, field, child),
+                    }
+                }
+            }
+            (None, Value::Null | Value::Bool(_) | Value::Number(_) | Value::String(_)) => {}
+        }
+    }
+
+    /// The name of a variable is no secret, but its default may be one.
+    fn hide(self, secrecy: Secrecy, value: &mut Value) {
+        let is_variable =
+            |text: &str| self.has_variables && scalar::is_one_variable(text) && !text.contains(":-");
+        if !value.as_str().is_some_and(is_variable) {
+            secrecy.redact(value, self.audience);
+        }
+    }
+}
+
+/// Whether this is an object that has a credential among its fields, or a list of such objects.
+fn holds_secret(shape: &Shape) -> bool {
+    if let ShapeKind::Object(object) = &shape.kind {
+        return object
+            .fields
+            .values()
+            .any(|field| field.secrecy.is_some_and(|secrecy| secrecy != Secrecy::Url));
+    }
+    shape.child("").is_some_and(holds_secret)
+}
+
+const fn fits(shape: &Shape, value: &Value) -> bool {
+    matches!(
+        (&shape.kind, value),
+        (ShapeKind::Object(_), Value::Object(_)) | (ShapeKind::List(_), Value::Array(_))
+    )
+}
+
+fn is_hash(value: &Value) -> bool {
+    value.as_str().and_then(|text| text.strip_prefix("sha256:")).is_some_and(|hash| hash.len() == 64)
+}
+
+fn hide(value: &mut Value) {
+    Secrecy::Value.redact(value, Audience::Others);
+}
+
+/// Hides all but what identifies the resource.
+fn hide_all(value: &mut Value) {
+    let Some(fields) = value.as_object_mut() else { return hide(value) };
+    for (name, field) in fields {
+        if let (Some(metadata), "metadata") = (field.as_object_mut(), name.as_str()) {
+            let private = metadata.iter_mut().filter(|(name, _)| !PUBLIC_METADATA.contains(&name.as_str()));
+            private.for_each(|(_, value)| hide(value));
+        } else if !["apiVersion", "kind", "type", "immutable"].contains(&name.as_str()) {
+            hide(field);
+        }
+    }
+}
+
+/// The short form of an AIServiceBackend is not in the schema. Its key may be misspelled or indented too little.
+fn hide_inline_backend(value: &mut Value) {
+    for (name, field) in value.as_object_mut().into_iter().flatten() {
+        match (name.as_str(), field) {
+            (name, _) if HEAD_FIELDS.contains(&name) => {}
+            ("spec", Value::Object(spec)) => {
+                let private =
+                    spec.iter_mut().filter(|(name, field)| !inline_backend::is_displayable(name, field));
+                private.for_each(|(_, field)| hide(field));
+            }
+            (_, field) => hide(field),
+        }
+    }
+}
+
+/// The offending value of a problem, without what the mark of its field hides.
+pub(super) fn problem_value(kind: &str, path: &str, value: String) -> String {
+    let mut shape = object::shape_of(kind);
+    let secrecy = lines::segments(path).find_map(|segment| {
+        shape = shape?.child(segment);
+        shape?.secrecy
+    });
+    match secrecy {
+        Some(Secrecy::Url) => {
+            let mut url = Value::from(value);
+            Secrecy::Url.redact(&mut url, Audience::Others);
+            url.as_str().unwrap_or_default().to_owned()
+        }
+        Some(Secrecy::Value | Secrecy::AdminOnly) if !value.is_empty() => "[redacted]".to_owned(),
+        Some(Secrecy::Value | Secrecy::AdminOnly) | None => value,
+    }
+}
+
+impl Loaded {
+    /// Returns the source with each redacted value replaced by that of `stored`, or `None` if it has no such value.
+    pub fn with_secrets_of(&self, stored: Option<&Self>) -> Result<Option<ResourceSource>, Box<Problem>> {
+        let shape = object::shape_of(self.kind).filter(|_| self.source.text.contains(REDACTED));
+        let Some((shape, mut value)) = shape.zip(self.source.to_raw_json()) else { return Ok(None) };
+        let (stored, before) = (stored.map(Self::to_json).unwrap_or_default(), value.clone());
+        let restorer = Restorer { has_variables: self.source.variables.is_some() };
+        restorer.restore(String::new(), (&mut value, &stored), (shape, None)).map_err(|field| {
+            Box::new(self.problem(
+                &field,
+                "",
+                "the value itself, not the placeholder that `tollgate get` shows",
+            ))
+        })?;
+        Ok((value != before).then(|| self.source.with_text(&value.to_string())))
+    }
+}
+
+#[derive(Clone, Copy)]
+struct Restorer {
+    has_variables: bool,
+}
+
+impl Restorer {
+    /// `inherited` is the mark of a field above. The error is the path of a value that `stored` does not have.
+    fn restore(
+        self,
+        path: String,
+        (value, stored): (&mut Value, &Value),
+        (shape, inherited): (&Shape, Option<Secrecy>),
+    ) -> Result<(), String> {
+        let secrecy = shape.secrecy.or(inherited);
+        match value {
+            Value::Object(fields) => fields.iter_mut().try_for_each(|(name, field)| {
+                let (Some(child), mut path) = (shape.child(name), path.clone()) else { return Ok(()) };
+                push_key(&mut path, name);
+                self.restore(path, (field, &stored[name]), (child, secrecy))
+            }),
+            Value::Array(items) => items.iter_mut().enumerate().try_for_each(|(i, item)| {
+                let (Some(child), mut path) = (shape.child(""), path.clone()) else { return Ok(()) };
+                push_index(&mut path, i);
+                let stored = counterpart(item, i, stored);
+                self.restore(path, (item, stored), (child, secrecy))
+            }),
+            Value::String(text) if let Some(secrecy) = secrecy.filter(|_| text.contains(REDACTED)) => {
+                let mut shown = stored.clone();
+                secrecy.redact(&mut shown, Audience::Others);
+                match stored.as_str().filter(|_| shown == *text) {
+                    Some(secret) if self.has_variables => *text = secret.replace('$', "$$"),
+                    Some(secret) => secret.clone_into(text),
+                    None if secrecy == Secrecy::Url || text == REDACTED => return Err(path),
+                    None => {}
+                }
+                Ok(())
+            }
+            Value::Null | Value::Bool(_) | Value::Number(_) | Value::String(_) => Ok(()),
+        }
+    }
+}
+
+/// The stored item with the same name, so that reordering a list never sends a secret elsewhere.
+fn counterpart<'s>(item: &Value, position: usize, stored: &'s Value) -> &'s Value {
+    let id = if item["name"].is_null() && item["value"].is_string() { "path" } else { "name" };
+    let is_same = |other: &&Value| other[id] == item[id];
+    let mut all = [&stored[position]].into_iter().chain(stored.as_array().into_iter().flatten());
+    all.find(is_same).unwrap_or(&Value::Null)
+}
+
+#[cfg(test)]
+#[path = "redact_test.rs"]
+mod tests;

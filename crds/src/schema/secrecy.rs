@@ -1,0 +1,98 @@
+//! The mark of a secret field. Views, the audit log and problems all hide a value by this mark.
+
+use serde_json::Value;
+
+/// Replaces a secret value.
+pub const REDACTED: &str = "REDACTED";
+/// The schema keyword. Kubernetes does not know it, so the CRDs leave it out.
+const KEYWORD: &str = "x-tollgate-secret";
+/// A segment of a URL's path that is this long, and has a digit, may be a key.
+const MIN_KEY_BYTES: usize = 20;
+
+/// What is hidden of a field.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Secrecy {
+    /// Its whole value.
+    Value,
+    /// Its whole value, except from admins. It is no credential, but may help to guess one.
+    AdminOnly,
+    /// The parts of a URL or path that may be a key.
+    Url,
+}
+
+/// Who sees a resource.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Audience {
+    /// Somebody who can change it.
+    Admins,
+    /// Anybody else, or a log.
+    Others,
+}
+
+impl Secrecy {
+    pub(super) fn of_schema(schema: &Value) -> Result<Option<Self>, String> {
+        match schema[KEYWORD].as_str() {
+            None => Ok(None),
+            Some("value") => Ok(Some(Self::Value)),
+            Some("adminOnly") => Ok(Some(Self::AdminOnly)),
+            Some("url") => Ok(Some(Self::Url)),
+            Some(other) => Err(format!("unknown {KEYWORD}: {other}")),
+        }
+    }
+
+    /// Hides what `audience` must not see of a value. The keys of mappings stay.
+    pub(crate) fn redact(self, value: &mut Value, audience: Audience) {
+        match value {
+            _ if self == Self::AdminOnly && audience == Audience::Admins => {}
+            Value::Object(fields) => fields.values_mut().for_each(|field| self.redact(field, audience)),
+            Value::Array(items) => items.iter_mut().for_each(|item| self.redact(item, audience)),
+            Value::Null => {}
+            Value::String(text) if self == Self::Url => *text = redact_url(text),
+            Value::Bool(_) | Value::Number(_) | Value::String(_) => *value = REDACTED.into(),
+        }
+    }
+}
+
+fn redact_url(url: &str) -> String {
+    let (base, query) = url.find(['?', '#']).map_or((url, ""), |at| (&url[..at], &url[at..=at]));
+    let authority = base.find("://").map(|at| base[..at].matches('/').count() + 2);
+    let segments = base.split('/').enumerate().map(|(i, segment)| match segment.rsplit_once('@') {
+        Some((_, host)) => format!("{REDACTED}@{host}"),
+        None if Some(i) != authority
+            && segment.len() >= MIN_KEY_BYTES
+            && segment.contains(|c: char| c.is_ascii_digit()) =>
+        {
+            REDACTED.to_owned()
+        }
+        None => segment.to_owned(),
+    });
+    segments.collect::<Vec<_>>().join("/") + query + if query.is_empty() { "" } else { REDACTED }
+}
+
+/// Removes the marks from a schema.
+pub(crate) fn remove_marks(schema: &mut Value) {
+    if let Value::Object(fields) = schema {
+        fields.retain(|name, _| name != KEYWORD);
+        fields.values_mut().for_each(remove_marks);
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_url_keeps_only_what_cannot_be_a_key() {
+        #[rustfmt::skip]
+        let rows = [
+            ("https://login-1.eu-central-1.example.com/.well-known/jwks.json", None),
+            ("/openai/v1",                             None),
+            ("https://me:pw@a.test/keys?key=1#x",      Some("https://REDACTED@a.test/keys?REDACTED")),
+            ("/api/s/YWJjZGVmZ2hpams3ODkwMTIzNDU/mcp", Some("/api/s/REDACTED/mcp")),
+            ("/mcp?url=https://a/b",                   Some("/mcp?REDACTED")),
+        ];
+        for (url, redacted) in rows {
+            assert_eq!(redact_url(url), redacted.unwrap_or(url));
+        }
+    }
+}
