@@ -28,6 +28,7 @@ pub use compile::{
 };
 pub use load::{
     API_SERVER, Document, ForeignYaml, Loaded, ResourceSource, documents, parse, parse_as_is, parse_foreign,
+    secret_fields,
 };
 pub use problem::{Problem, Severity, SourceLocation};
 pub use resources::{

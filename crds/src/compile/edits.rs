@@ -90,7 +90,7 @@ fn read_headers(
     };
     for (index, header) in set.iter().enumerate() {
         match (HeaderName::from_bytes(header.name.as_bytes()), HeaderValue::from_str(&header.value)) {
-            (Ok(name), Ok(value)) => edits.set.push((name, value)),
+            (Ok(name), Ok(value)) => edits.set.push(marked_as_secret(name, value)),
             (Err(_), _) => report(&format!("set[{index}].name"), &header.name, "a valid header name"),
             (_, Err(_)) => {
                 let expected = "a valid header value, without control characters";
@@ -105,6 +105,21 @@ fn read_headers(
         }
     }
     edits
+}
+
+/// Marks an operator's header as sensitive, which removes its value from errors, unless it is known to be no credential.
+pub(super) fn marked_as_secret(name: HeaderName, mut value: HeaderValue) -> (HeaderName, HeaderValue) {
+    const PUBLIC: [&str; 7] = [
+        "accept",
+        "anthropic-beta",
+        "anthropic-version",
+        "content-type",
+        "host",
+        "openai-beta",
+        "user-agent",
+    ];
+    value.set_sensitive(!PUBLIC.contains(&name.as_str()));
+    (name, value)
 }
 
 #[cfg(test)]

@@ -36,6 +36,7 @@ use inline_backend::InlineBackend;
 use lines::Lines;
 
 pub use foreign::{ForeignYaml, parse_foreign};
+pub use redact::secret_fields;
 pub use source::ResourceSource;
 
 /// A resource after schema validation, with its source location.

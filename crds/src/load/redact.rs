@@ -3,6 +3,8 @@
 //! A resource may be invalid, with a secret in a misspelled or misplaced field. What the schema does not know is therefore
 //! hidden if it stands beside a secret field, or has the name of one.
 
+use std::collections::BTreeSet;
+
 use serde_json::Value;
 
 use super::{Loaded, ResourceSource, inline_backend, intended, lines, object, scalar};
@@ -70,9 +72,9 @@ impl View {
         match (secrecy, value) {
             (Some(secrecy), value) => self.hide(secrecy, value),
             (None, Value::Array(items)) => {
-                items
-                    .iter_mut()
-                    .for_each(|item| self.redact(name, item, shape.and_then(|shape| shape.child(""))));
+                for item in items {
+                    self.redact(name, item, shape.and_then(|shape| shape.child("")));
+                }
             }
             (None, Value::Object(fields)) => {
                 for (name, field) in fields {
@@ -148,6 +150,24 @@ fn hide_inline_backend(value: &mut Value) {
             (_, field) => hide(field),
         }
     }
+}
+
+/// The fields that not even admins see, each as the last two names on its path.
+pub fn secret_fields() -> BTreeSet<String> {
+    fn collect((parent, name): (&str, &str), shape: &Shape, all: &mut BTreeSet<String>) {
+        if shape.secrecy.is_some_and(|secrecy| secrecy != Secrecy::AdminOnly) {
+            all.insert(format!("{parent}.{name}"));
+        } else if let ShapeKind::Object(object) = &shape.kind {
+            object.fields.iter().for_each(|(child, shape)| collect((name, child), shape, all));
+        } else if let Some(item) = shape.child("") {
+            collect((parent, name), item, all);
+        }
+    }
+    let mut all = BTreeSet::new();
+    for shape in crate::kinds().iter().filter_map(|known| object::shape_of(known.kind)) {
+        collect(("", ""), shape, &mut all);
+    }
+    all
 }
 
 /// The offending value of a problem, without what the mark of its field hides.

@@ -2,6 +2,7 @@
 
 mod billing;
 mod residency;
+mod secrets;
 
 use serde_json::json;
 use tollgate_harness::TestRequest;

@@ -20,6 +20,7 @@ pub mod keys;
 mod oidc;
 pub mod per_model;
 mod pool;
+pub mod redact;
 mod renewal;
 pub mod response;
 pub mod retry;

@@ -14,6 +14,8 @@ use flate2::write::MultiGzDecoder;
 use http::{HeaderMap, Response, header};
 use hyper::body::{Body, Frame, Incoming, SizeHint};
 
+use super::redact::Redactor;
+
 /// Compressed bytes decoded in one step.
 const STEP_BYTES: usize = 1024;
 /// Max output of one step. The complete body has the same limits as an uncompressed one.
@@ -22,6 +24,11 @@ const BROTLI_BUFFER_BYTES: usize = 4 * 1024;
 
 /// A streaming upstream response body.
 pub struct UpstreamResponse {
+    decoded: DecodedBody,
+    redactor: Redactor,
+}
+
+struct DecodedBody {
     body: Incoming,
     /// `None` if the body is not compressed.
     decompression: Option<Box<Decompression>>,
@@ -57,8 +64,36 @@ pub enum ResponseBodyError {
 }
 
 impl UpstreamResponse {
+    /// Decompresses a response, and removes the request's secrets from its errors.
+    pub fn new(response: Response<Incoming>, redactor: Redactor) -> Response<Self> {
+        DecodedBody::new(response).map(|decoded| Self { decoded, redactor })
+    }
+}
+
+impl Body for UpstreamResponse {
+    type Data = Bytes;
+    type Error = ResponseBodyError;
+
+    fn poll_frame(
+        mut self: Pin<&mut Self>,
+        context: &mut Context<'_>,
+    ) -> Poll<Option<Result<Frame<Bytes>, ResponseBodyError>>> {
+        let Self { decoded, redactor } = &mut *self;
+        redactor.poll_frame(|| Pin::new(&mut *decoded).poll_frame(context))
+    }
+
+    fn is_end_stream(&self) -> bool {
+        self.redactor.is_end_stream(&self.decoded)
+    }
+
+    fn size_hint(&self) -> SizeHint {
+        self.redactor.size_hint(&self.decoded)
+    }
+}
+
+impl DecodedBody {
     /// Wraps the body in a decoder and removes the encoding headers. An unknown encoding is left unchanged.
-    pub fn decompress(response: Response<Incoming>) -> Response<Self> {
+    fn new(response: Response<Incoming>) -> Response<Self> {
         if !response.headers().contains_key(header::CONTENT_ENCODING) {
             return response.map(|body| Self { body, decompression: None });
         }
@@ -93,7 +128,7 @@ fn encoding(headers: &HeaderMap) -> String {
     all.join(", ")
 }
 
-impl Body for UpstreamResponse {
+impl Body for DecodedBody {
     type Data = Bytes;
     type Error = ResponseBodyError;
 

@@ -91,7 +91,7 @@ fn read_headers(spec: Option<&HeaderModifier>, into: &mut HeaderChanges) -> Resu
     let header = |HeaderSpec { name, value }: &HeaderSpec| {
         let read = (HeaderName::from_bytes(name.as_bytes()), HeaderValue::from_str(value));
         if let (Ok(name), Ok(value)) = read {
-            Ok((name, value))
+            Ok(crate::compile::edits::marked_as_secret(name, value))
         } else {
             Err(format!("a valid header name and value ({} is invalid)", &**name))
         }

@@ -15,6 +15,7 @@ use tollgate_telemetry::context::ExhaustedBudget;
 use tollgate_upstream::StreamPermit;
 use tollgate_upstream::breaker::Breaker;
 use tollgate_upstream::keys::KeyGuard;
+use tollgate_upstream::redact::Redactor;
 use tollgate_upstream::response::UpstreamResponse;
 use tollgate_upstream::selection::InFlightGuard;
 
@@ -68,6 +69,7 @@ pub(crate) struct ClientLink {
 pub struct PermitBody {
     pub(crate) body: IncomingBody,
     pub(crate) permit: StreamPermit,
+    pub(crate) redactor: Redactor,
 }
 
 impl Body for PermitBody {
@@ -78,14 +80,15 @@ impl Body for PermitBody {
         mut self: Pin<&mut Self>,
         cx: &mut Context<'_>,
     ) -> Poll<Option<Result<Frame<Bytes>, hyper::Error>>> {
-        Pin::new(&mut self.body).poll_frame(cx)
+        let Self { body, redactor, .. } = &mut *self;
+        redactor.poll_frame(|| Pin::new(&mut *body).poll_frame(cx))
     }
 
     fn is_end_stream(&self) -> bool {
-        self.body.is_end_stream()
+        self.redactor.is_end_stream(&self.body)
     }
 
     fn size_hint(&self) -> SizeHint {
-        self.body.size_hint()
+        self.redactor.size_hint(&self.body)
     }
 }

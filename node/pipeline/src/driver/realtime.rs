@@ -255,7 +255,9 @@ impl RealtimeLink {
     pub async fn next(&mut self) -> Result<Message, LinkLost> {
         let message = self.socket.stream.next().await.and_then(Result::ok).ok_or(LinkLost)?;
         self.read_buffer.grow_anyway(message.len().saturating_sub(self.read_buffer.amount()));
-        Ok(message)
+        let masked =
+            message.to_text().ok().and_then(|text| self.socket.redactor.mask_message(text.as_bytes()));
+        Ok(masked.map_or(message, |masked| Message::text(String::from_utf8_lossy(&masked).into_owned())))
     }
 
     pub async fn close(&mut self) {

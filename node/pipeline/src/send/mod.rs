@@ -128,8 +128,8 @@ impl<'a> Attempt<'a> {
             };
         let call = UpstreamCall { upstream, endpoint: &endpoint, credential };
         let in_flight = selection.record_response(&endpoint, &response);
-        let (head, PermitBody { body, permit }) = response.into_parts();
-        let response = UpstreamResponse::decompress(Response::from_parts(head, body));
+        let (head, PermitBody { body, permit, redactor }) = response.into_parts();
+        let response = UpstreamResponse::new(Response::from_parts(head, body), redactor);
         if let Some(id) = context::upstream_request_id(response.headers()) {
             let _only_the_first_is_kept = self.tracking.upstream_request_id.set(id);
         }

@@ -9,6 +9,7 @@ use http::{Request, Response, header};
 use hyper_util::client::legacy::Error as ClientError;
 use hyper_util::client::legacy::connect::capture_connection;
 use tollgate_upstream::body::UpstreamBody;
+use tollgate_upstream::redact::Redactor;
 use tollgate_upstream::{Endpoint, connect};
 
 use super::{tls_error, with_timeout};
@@ -71,9 +72,12 @@ pub(crate) fn start(
     // Capturing allocates, so it is skipped for servers that are known not to need it.
     let keeps_connections = Arc::clone(&endpoint.keeps_connections);
     let connection = (!keeps_connections.load(Ordering::Relaxed)).then(|| capture_connection(&mut request));
+    let query = request.extensions_mut().remove();
+    let mut redactor = Redactor::new(request.headers(), query);
     let response = client.request(request);
     async move {
-        let response = response.await?;
+        let mut response = response.await?;
+        redactor.begin(&mut response);
         // llama.cpp closes the connection after every stream, without saying so. It discards a request that arrives
         // meanwhile without a reset, so the failure would be charged.
         let is_llama_cpp = response.headers().get(header::SERVER).is_some_and(|server| server == "llama.cpp");
@@ -87,7 +91,7 @@ pub(crate) fn start(
         {
             connection.poison();
         }
-        Ok(response.map(|body| PermitBody { body, permit }))
+        Ok(response.map(|body| PermitBody { body, permit, redactor }))
     }
 }
 

@@ -13,6 +13,7 @@ use tollgate_api::error::ApiError;
 use tollgate_crds::Backend;
 use tollgate_upstream::connect::{Connector, Stream, TransportConfig};
 use tollgate_upstream::keys::KeyGuard;
+use tollgate_upstream::redact::Redactor;
 use tollgate_upstream::retry::parse_retry_after;
 use tower_service::Service as _;
 
@@ -31,6 +32,7 @@ const READ_BUFFER_BYTES: usize = 16 * 1024;
 /// An open connection to a provider.
 pub(crate) struct ProviderSocket {
     pub(crate) stream: WebSocketStream<Box<dyn Stream>>,
+    pub(crate) redactor: Redactor,
     /// Counts the connection toward the load of its key.
     _key: Option<KeyGuard>,
 }
@@ -50,6 +52,7 @@ impl AccountClient {
         let (Parts { uri, headers, .. }, ()) = head.into_parts();
         let request = uri.to_string().replacen("http", "ws", 1).into_client_request();
         let mut request = request.map_err(|_| self.unreachable("its URI is invalid"))?;
+        let mut redactor = Redactor::new(&headers, None);
         request.headers_mut().extend(headers);
         let config = WebSocketConfig::default()
             .read_buffer_size(READ_BUFFER_BYTES)
@@ -58,8 +61,15 @@ impl AccountClient {
             async { client_async_with_config(request, connect(backend, uri).await?, Some(config)).await };
         // A backend may serve HTTP but no WebSocket, so a failure does not count against the circuit breaker.
         let refusal = match with_timeout(Some(timeout), handshake).await {
-            Some(Ok((stream, _))) => return Ok(ProviderSocket { stream, _key: credential.into_key() }),
-            Some(Err(Error::Http(response))) => self.refused_handshake(*response, &credential),
+            Some(Ok((stream, _))) => {
+                return Ok(ProviderSocket { stream, redactor, _key: credential.into_key() });
+            }
+            Some(Err(Error::Http(mut response))) => {
+                redactor.begin(&mut response);
+                let response =
+                    response.map(|body| body.map(|body| redactor.mask_message(&body).unwrap_or(body)));
+                self.refused_handshake(response, &credential)
+            }
             Some(Err(error)) => {
                 tracing::debug!(backend = %backend.name, %error, "WebSocket handshake failed");
                 self.unreachable("the connection failed")

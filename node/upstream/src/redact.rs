@@ -1,0 +1,209 @@
+//! Removes the secrets of a request from the errors in its response. Some backends quote the key that they reject.
+//!
+//! A response with a success status is changed only from its first error event on, because a key such as `not-needed` may
+//! also occur in a model's output. A mask has the length of its secret, so `Content-Length` stays true.
+
+use std::sync::LazyLock;
+use std::task::{Poll, ready};
+
+use bytes::Bytes;
+use http::{HeaderMap, HeaderValue, Response};
+use hyper::body::{Body, Frame, SizeHint};
+use memchr::memmem::{self, Finder};
+use smallvec::SmallVec;
+
+/// Shorter secrets would match ordinary words.
+const MASK: &[u8] = b"REDACTED";
+/// The end of `"error"`, and of MCP's `"isError"`.
+const MARKER_END: &[u8] = b"rror\"";
+/// Enough of the previous chunk to find a marker that begins in it.
+const TAIL_BYTES: usize = 8;
+
+static FINDER: LazyLock<Finder<'static>> = LazyLock::new(|| Finder::new(MARKER_END));
+
+/// Secrets of a request that are not in its headers. It is an extension of the request.
+#[derive(Clone)]
+pub struct QuerySecrets(pub Vec<HeaderValue>);
+
+/// Masks the secrets of one request. The default has none.
+#[derive(Default)]
+pub struct Redactor(Option<Box<State>>);
+
+#[derive(Default)]
+struct State {
+    values: SmallVec<[HeaderValue; 1]>,
+    has_error: bool,
+    tail: [u8; TAIL_BYTES],
+    /// The end of the previous chunk, if it may be the start of a secret.
+    held: Bytes,
+    is_finished: bool,
+}
+
+impl Redactor {
+    /// Takes the values that are marked as sensitive.
+    pub fn new(headers: &HeaderMap, query: Option<QuerySecrets>) -> Self {
+        let sensitive = headers.values().filter(|value| value.is_sensitive()).cloned();
+        let values = sensitive.chain(query.into_iter().flat_map(|secrets| secrets.0));
+        let values: SmallVec<_> = values.filter(|value| secret(value).len() >= MASK.len()).collect();
+        Self((!values.is_empty()).then(|| Box::new(State { values, ..State::default() })))
+    }
+
+    /// Masks the headers of an error response. Its whole body then counts as an error.
+    pub fn begin<B>(&mut self, response: &mut Response<B>) {
+        let Some(state) = self.0.as_mut().filter(|_| response.status().as_u16() >= 300) else { return };
+        state.has_error = true;
+        for value in response.headers_mut().values_mut() {
+            if let Some(masked) =
+                state.mask(value.as_bytes()).and_then(|bytes| HeaderValue::try_from(bytes).ok())
+            {
+                *value = masked;
+            }
+        }
+    }
+
+    /// Returns a complete message with its secrets masked, if it is an error and has any.
+    pub fn mask_message(&self, message: &[u8]) -> Option<Vec<u8>> {
+        self.0.as_ref().filter(|state| state.has_error || has_marker(message))?.mask(message)
+    }
+
+    /// Like `Body::is_end_stream`, with the bytes that are held back.
+    pub fn is_end_stream(&self, body: &impl Body) -> bool {
+        body.is_end_stream() && self.held_bytes() == 0
+    }
+
+    /// Like `Body::size_hint`, with the bytes that are held back.
+    pub fn size_hint(&self, body: &impl Body) -> SizeHint {
+        let exact = body.size_hint().exact();
+        exact.map_or_else(SizeHint::default, |bytes| SizeHint::with_exact(bytes + self.held_bytes() as u64))
+    }
+
+    fn held_bytes(&self) -> usize {
+        self.0.as_ref().map_or(0, |state| state.held.len())
+    }
+
+    /// Returns the next frame of the body that `poll` reads.
+    pub fn poll_frame<E>(
+        &mut self,
+        mut poll: impl FnMut() -> Poll<Option<Result<Frame<Bytes>, E>>>,
+    ) -> Poll<Option<Result<Frame<Bytes>, E>>> {
+        let Some(state) = &mut self.0 else { return poll() };
+        while !state.is_finished {
+            let chunk = match ready!(poll()).map(|frame| frame.map(Frame::into_data)) {
+                Some(Ok(Ok(chunk))) => state.feed(chunk),
+                Some(Ok(Err(trailers))) if state.held.is_empty() => return Poll::Ready(Some(Ok(trailers))),
+                Some(Err(error)) => return Poll::Ready(Some(Err(error))),
+                Some(Ok(Err(_))) | None => {
+                    state.is_finished = true;
+                    std::mem::take(&mut state.held)
+                }
+            };
+            if !chunk.is_empty() {
+                return Poll::Ready(Some(Ok(Frame::data(chunk))));
+            }
+        }
+        Poll::Ready(None)
+    }
+}
+
+impl State {
+    fn feed(&mut self, chunk: Bytes) -> Bytes {
+        if !self.has_error && !self.starts_error(&chunk) {
+            return chunk;
+        }
+        self.has_error = true;
+        let mut text = if self.held.is_empty() { chunk } else { [&*self.held, &chunk].concat().into() };
+        if let Some(masked) = self.mask(&text) {
+            text = masked.into();
+        }
+        let starts =
+            self.values.iter().map(secret).filter_map(|secret| {
+                (1..secret.len()).rev().find(|length| text.ends_with(&secret[..*length]))
+            });
+        let held = starts.max().unwrap_or(0);
+        self.held = text.split_off(text.len() - held);
+        text
+    }
+
+    fn starts_error(&mut self, chunk: &[u8]) -> bool {
+        let (mut joint, length) = ([0; 3 * TAIL_BYTES], chunk.len().min(2 * TAIL_BYTES));
+        joint[..TAIL_BYTES].copy_from_slice(&self.tail);
+        joint[TAIL_BYTES..][..length].copy_from_slice(&chunk[..length]);
+        let joint = &joint[..TAIL_BYTES + length];
+        let end = if chunk.len() >= TAIL_BYTES { chunk } else { joint };
+        self.tail.copy_from_slice(&end[end.len() - TAIL_BYTES..]);
+        has_marker(chunk) || FINDER.find_iter(joint).any(|at| at < TAIL_BYTES + 4 && is_marker(joint, at))
+    }
+
+    fn mask(&self, text: &[u8]) -> Option<Vec<u8>> {
+        let mut masked: Option<Vec<u8>> = None;
+        for secret in self.values.iter().map(secret) {
+            for at in memmem::find_iter(text, secret) {
+                let place = &mut masked.get_or_insert_with(|| text.to_vec())[at..at + secret.len()];
+                place.fill(b'*');
+                place[..MASK.len()].copy_from_slice(MASK);
+            }
+        }
+        masked
+    }
+}
+
+/// A header's value without its scheme, such as `Bearer`.
+fn secret(value: &HeaderValue) -> &[u8] {
+    value.as_bytes().rsplit(|byte| *byte == b' ').next().unwrap_or_default()
+}
+
+fn has_marker(text: &[u8]) -> bool {
+    FINDER.find_iter(text).any(|at| is_marker(text, at))
+}
+
+/// Within a JSON string the quotes would be escaped, so a model's output has no marker.
+fn is_marker(text: &[u8], at: usize) -> bool {
+    let (before, after) = (&text[..at], &text[at + MARKER_END.len()..]);
+    let value = after.strip_prefix(b":").unwrap_or(after).trim_ascii_start();
+    (before.ends_with(b"\"e") || before.ends_with(b"\"isE"))
+        && !value.starts_with(b"null")
+        && !value.starts_with(b"false")
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn pass(status: u16, chunks: &[&[u8]]) -> String {
+        let mut key = HeaderValue::from_static("Bearer sk-secret-1");
+        key.set_sensitive(true);
+        let mut redactor = Redactor::new(&[(http::header::AUTHORIZATION, key)].into_iter().collect(), None);
+        redactor.begin(&mut Response::builder().status(status).body(()).unwrap());
+        let mut frames = chunks.iter().map(|chunk| Ok::<_, ()>(Frame::data(Bytes::copy_from_slice(chunk))));
+        let mut text = Vec::new();
+        while let Poll::Ready(Some(frame)) = redactor.poll_frame(|| Poll::Ready(frames.next())) {
+            text.extend(frame.unwrap().into_data().unwrap());
+        }
+        String::from_utf8(text).unwrap()
+    }
+
+    #[test]
+    fn an_error_loses_the_key_however_it_is_split() {
+        for (status, text) in [
+            (401, "bad key sk-secret-1, or sk-secret-1 sk-"),
+            (200, r#"data: {"text":"hi"} data: {"error": {"message":"sk-secret-1"}}"#),
+            (200, r#"{"isError":true,"content":"sk-secret-1"}"#),
+        ] {
+            let (bytes, want) = (text.as_bytes(), text.replace("sk-secret-1", "REDACTED***"));
+            for first in 0..bytes.len() {
+                for second in first..bytes.len() {
+                    assert_eq!(
+                        pass(status, &[&bytes[..first], &bytes[first..second], &bytes[second..]]),
+                        want
+                    );
+                }
+            }
+        }
+    }
+
+    #[test]
+    fn a_model_s_output_is_unchanged() {
+        let text = r#"{"error": null, "text": "an \"error\" about sk-secret-1"}"#;
+        assert_eq!(pass(200, &[text.as_bytes()]), text);
+    }
+}
