@@ -374,6 +374,7 @@ fn checked_day() -> u32 {
 
 fn backend(schema: Schema) -> Backend {
     Backend {
+        labels: std::collections::BTreeMap::new(),
         name: ResourceName::new("default", "a"),
         schema,
         version: None,

@@ -12,7 +12,7 @@ mod shape;
 mod structural;
 mod yaml;
 
-pub use secrecy::{Audience, REDACTED};
+pub use secrecy::{Audience, REDACTED, redact_url};
 pub use yaml::write as yaml_of;
 
 pub(crate) use check::{SchemaError, check, push_index, push_key, summarize};

@@ -53,7 +53,8 @@ impl Secrecy {
     }
 }
 
-fn redact_url(url: &str) -> String {
+/// Hides the parts of a URL that can hold a key: the login, the query, and long path segments with a digit.
+pub fn redact_url(url: &str) -> String {
     let (base, query) = url.find(['?', '#']).map_or((url, ""), |at| (&url[..at], &url[at..=at]));
     let authority = base.find("://").map(|at| base[..at].matches('/').count() + 2);
     let segments = base.split('/').enumerate().map(|(i, segment)| match segment.rsplit_once('@') {

@@ -284,6 +284,20 @@ mod tests {
     }
 
     #[test]
+    fn an_old_entry_is_encrypted_if_it_has_a_secret() {
+        let route =
+            "kind: MCPRoute\nmetadata: {name: a}\nspec: {backendRefs: [{name: b, path: '/mcp?key=sk-1'}]}";
+        for (text, has_secret) in [(route, true), (MAP, false)] {
+            let ((key, entry), vault) = (entry(text), codec());
+            let encrypted = vault.encrypt_old(&key, &Manifest::Plain(entry.encode()));
+            assert_eq!(
+                encrypted.map(|manifest| vault.decode(&key, &manifest).unwrap()),
+                has_secret.then_some(entry)
+            );
+        }
+    }
+
+    #[test]
     fn a_newer_format_is_reported() {
         let (key, entry) = entry(MAP);
         let text = String::from_utf8(entry.encode()).unwrap().replace("\"format\":1", "\"format\":2");

@@ -81,7 +81,7 @@ enum RefreshError {
 
 /// Why a URL did not yield the expected document.
 #[derive(Debug, thiserror::Error)]
-#[error("{url}: {source}")]
+#[error("{}: {source}", tollgate_crds::redact_url(.url))]
 struct FetchError {
     url: String,
     source: Cause,

@@ -9,7 +9,7 @@ use http_body_util::{BodyExt, Full, LengthLimitError, Limited};
 use hyper_util::client::legacy::Client;
 use hyper_util::rt::TokioExecutor;
 use serde_json::Value;
-use tollgate_crds::Egress;
+use tollgate_crds::{Egress, REDACTED};
 use url::Url;
 
 use super::connect::{Connector, TransportConfig};
@@ -91,7 +91,7 @@ pub(super) async fn fetch_text(
 ) -> Result<String, FetchError> {
     let server = request.uri().authority().map(ToString::to_string).unwrap_or_default();
     let failed = |message| FetchError { is_client_error: false, message };
-    let has_no_body = request.body().is_empty();
+    let (has_no_body, secrets) = (request.body().is_empty(), secrets_of(&request));
     let result = tokio::time::timeout(timeout, send_once(request, egress, MAX_RESPONSE_BYTES)).await;
     let response = result
         .map_err(|_| failed(format!("{server} did not respond within {} s", timeout.as_secs())))?
@@ -100,9 +100,31 @@ pub(super) async fn fetch_text(
     if status.is_success() {
         return Ok(body);
     }
+    let body = secrets.iter().fold(body, |body, secret| body.replace(secret, REDACTED));
     let fallback = if has_no_body { Some(body.as_str()) } else { None };
     let message = format!("{server} returned {status}{}", error_detail(&body, fallback));
     Err(FetchError { is_client_error: status.is_client_error(), message })
+}
+
+/// The values in a request that its server's error must not carry into the log.
+fn secrets_of(request: &FetchRequest) -> Vec<String> {
+    let is_secret =
+        |name: &str| ["secret", "token", "assertion"].iter().any(|word| name.to_lowercase().ends_with(word));
+    let fields: Vec<(String, String)> = match serde_json::from_slice::<Value>(request.body()) {
+        Ok(Value::Object(fields)) => {
+            fields.into_iter().filter_map(|(name, value)| Some((name, value.as_str()?.to_owned()))).collect()
+        }
+        Ok(_) | Err(_) => form_urlencoded::parse(request.body()).into_owned().collect(),
+    };
+    let in_body = fields.into_iter().filter(|(name, _)| is_secret(name)).map(|(_, value)| value);
+    let in_query =
+        request.uri().query().unwrap_or_default().split('&').filter_map(|pair| Some(pair.split_once('=')?.1));
+    let login = request
+        .headers()
+        .get(header::AUTHORIZATION)
+        .and_then(|value| value.to_str().ok()?.rsplit(' ').next());
+    let all = in_body.chain(in_query.chain(login).map(str::to_owned));
+    all.filter(|secret| secret.len() >= REDACTED.len()).collect()
 }
 
 /// Builds a POST request with a URL-encoded form.
@@ -129,7 +151,7 @@ pub(super) fn build_request(
         request = request.header(*name, *value);
     }
     let request = request.body(Bytes::from(body));
-    request.map_err(|error| format!("cannot build a request for {uri}: {error}"))
+    request.map_err(|error| format!("cannot build a request for {}: {error}", tollgate_crds::redact_url(uri)))
 }
 
 /// Sends one request on a connection of its own, and reads the whole response. It follows no redirect, and the caller sets

@@ -13,6 +13,7 @@ const OPENAI: PriceScope = PriceScope::Vendor(Vendor::OpenAi);
 
 fn backend(name: &str, schema: Schema) -> Backend {
     Backend {
+        labels: std::collections::BTreeMap::new(),
         name: ResourceName::new("default", name),
         schema,
         version: None,

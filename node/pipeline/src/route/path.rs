@@ -126,7 +126,8 @@ mod tests {
 
     #[test]
     fn a_prefix_is_whole_segments() {
-        for (uri, want) in [("/ai/v1?a", "/v1?a"), ("/ai", "/"), ("/air/v1", "/air/v1"), ("/v1/ai", "/v1/ai")] {
+        for (uri, want) in [("/ai/v1?a", "/v1?a"), ("/ai", "/"), ("/air/v1", "/air/v1"), ("/v1/ai", "/v1/ai")]
+        {
             let mut uri = Uri::from_static(uri);
             strip_prefix(&mut uri, "/ai");
             assert_eq!(uri, want);

@@ -52,10 +52,14 @@ impl TokenResponse {
 
     /// Sends a token request and parses the response.
     pub(super) async fn fetch(request: FetchRequest, egress: &Egress) -> Result<Self, String> {
-        let uri = request.uri().clone();
+        let uri = request.uri().to_string();
         let response = fetch_text(request, TIMEOUT, egress).await?;
-        serde_json::from_str(&response)
-            .map_err(|_| format!("{uri} returned a response without access_token and expires_in"))
+        serde_json::from_str(&response).map_err(|_| {
+            format!(
+                "{} returned a response without access_token and expires_in",
+                tollgate_crds::redact_url(&uri)
+            )
+        })
     }
 
     /// The value of `Authorization`.
