@@ -50,6 +50,8 @@ pub struct Loaded {
     pub name: ResourceName,
     /// The creation time in Unix seconds, or 0 if it is unknown, as for objects from files.
     pub(crate) created_at_s: u64,
+    /// The identity that the store has given a Consumer, or 0.
+    pub stored_identity: u64,
     /// They take most of the memory, so a valid Consumer or Budget drops them, and parses its source again if needed.
     details: OnceLock<Box<Details>>,
     source: ResourceSource,
@@ -200,7 +202,15 @@ impl Loaded {
     ) -> Self {
         let created_at_s =
             details.metadata.creation_timestamp.as_deref().and_then(parse_unix_seconds).unwrap_or(0);
-        Self { resource, kind, name, created_at_s, details: Box::new(details).into(), source }
+        Self {
+            resource,
+            kind,
+            name,
+            created_at_s,
+            stored_identity: 0,
+            details: Box::new(details).into(),
+            source,
+        }
     }
 
     /// The object as JSON, with variables substituted. It may contain secrets. A Consumer or Budget keeps it from now on,
@@ -268,6 +278,22 @@ impl Loaded {
     /// Whether the object comes from the Kubernetes API server, where everything that it refers to must exist.
     pub(crate) fn is_from_api_server(&self) -> bool {
         self.source.file == API_SERVER
+    }
+
+    /// What tells a Consumer apart from earlier ones with its name. 0 for other kinds, and if an earlier release created it.
+    pub fn identity(&self) -> u64 {
+        let Resource::Consumer(spec) = &self.resource else { return self.stored_identity };
+        let declared =
+            spec.identity.as_deref().and_then(|text| u64::from_str_radix(text.strip_prefix("id-")?, 16).ok());
+        declared.unwrap_or(self.stored_identity)
+    }
+
+    /// The first credential that a Consumer's own manifest defines.
+    pub fn first_credential(&self) -> Option<String> {
+        let Resource::Consumer(spec) = &self.resource else { return None };
+        let key = spec.api_keys.iter().find_map(|key| key.hash.as_deref()).map(str::to_owned);
+        key.or_else(|| spec.jwt.as_ref().map(|jwt| format!("{}\0{}", jwt.issuer, jwt.subject)))
+            .or_else(|| spec.certificate.as_ref().map(|subject| subject.name.clone()))
     }
 
     /// Whether validation failed, so that this is only a placeholder.

@@ -44,6 +44,11 @@ impl ResourceSource {
         (loaded.pop(), problems)
     }
 
+    /// Whether the manifest has this text. It is much faster than parsing.
+    pub fn contains(&self, text: &str) -> bool {
+        self.text.contains(text)
+    }
+
     /// Calls `reader` with the recorded values of the variables.
     pub(super) fn read<T>(&self, reader: fn(Self, Variables<'_>) -> T) -> T {
         let variable = |name: &str| self.variables.as_ref().and_then(|all| all.get(name).cloned());

@@ -40,6 +40,10 @@ pub struct ConsumerSpec {
     /// characters. Unrestricted by default.
     #[serde(default)]
     pub(crate) limited_to: LimitedTo,
+    /// Makes this the same client as a deleted Consumer of this name, so that it owns that one's stored objects. The audit
+    /// log has the value, in the entry of the deletion.
+    #[schemars(regex(pattern = "^id-[0-9a-f]{16}$"))]
+    pub(crate) identity: Option<Box<str>>,
 }
 
 /// Access restrictions. `*` in a name matches any sequence of characters. An unset field does not restrict.

@@ -8,6 +8,7 @@ use tollgate_cluster::wallet::clock;
 use tollgate_crds::{Audience, ResourceSource};
 
 use super::entry::{ResourceMap, name_of};
+use super::fail_closed::CONSUMER;
 use super::plan::Change;
 
 /// Max entries for one write. Further changes are only counted, so that one large import cannot fill the log.
@@ -28,7 +29,10 @@ pub(super) fn entries(resources: &ResourceMap, changes: &[Change], by: &str) -> 
     let mut changes = changes.into_iter();
     let described = changes.by_ref().filter_map(|change| {
         let before = resources.get(&change.key).map(|stored| &stored.entry.written);
-        let (action, detail) = difference(before, change.entry.as_ref().map(|entry| &entry.written))?;
+        let (action, detail) = match &change.entry {
+            Some(entry) => difference(before, &entry.written)?,
+            None => ("deleted", describe_identity(resources, change).unwrap_or_default()),
+        };
         Some(entry(action, name_of(&change.key), detail))
     });
     let mut all: Vec<AuditEntry> = described.take(MAX_ENTRIES_PER_WRITE).collect();
@@ -38,11 +42,13 @@ pub(super) fn entries(resources: &ResourceMap, changes: &[Change], by: &str) -> 
     all
 }
 
-fn difference(
-    before: Option<&ResourceSource>,
-    after: Option<&ResourceSource>,
-) -> Option<(&'static str, String)> {
-    let Some(after) = after else { return Some(("deleted", String::new())) };
+/// What a new Consumer needs in order to own the objects of a deleted one.
+fn describe_identity(resources: &ResourceMap, Change { key, .. }: &Change) -> Option<String> {
+    let stored = resources.get(key).filter(|_| key.kind == CONSUMER)?;
+    Some(format!("identity: id-{:016x}", stored.good.as_ref().or(stored.written.as_ref())?.identity()))
+}
+
+fn difference(before: Option<&ResourceSource>, after: &ResourceSource) -> Option<(&'static str, String)> {
     let is_only_moved = |before: &ResourceSource| {
         let mut moved = before.clone();
         moved.line = after.line;

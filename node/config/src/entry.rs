@@ -56,6 +56,9 @@ pub struct Entry {
 #[derive(Serialize, Deserialize)]
 struct Versioned<E> {
     format: u32,
+    /// See [`crate::identities`].
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    identity: Option<u64>,
     #[serde(flatten)]
     entry: E,
 }
@@ -66,6 +69,8 @@ pub struct StoredResource {
     /// The entry's revision in the store, or 0 if it is not stored.
     pub revision: u64,
     pub entry: Entry,
+    /// See [`crate::identities`].
+    pub(crate) identity: u64,
     /// `entry.written`, parsed. `None` if it cannot be parsed.
     pub written: Option<Arc<Loaded>>,
     /// `entry.good`, parsed.
@@ -100,11 +105,19 @@ pub(crate) enum DecodeError {
 impl Entry {
     /// Serializes the entry without encryption.
     pub fn encode(&self) -> Vec<u8> {
-        serde_json::to_vec(&Versioned { format: FORMAT, entry: self })
-            .expect("strings and numbers serialize to JSON")
+        self.encode_with(0)
     }
 
-    fn decode(bytes: &[u8]) -> Result<Self, DecodeError> {
+    fn encode_with(&self, identity: u64) -> Vec<u8> {
+        serde_json::to_vec(&Versioned {
+            format: FORMAT,
+            identity: Some(identity).filter(|id| *id != 0),
+            entry: self,
+        })
+        .expect("strings and numbers serialize to JSON")
+    }
+
+    fn decode(bytes: &[u8]) -> Result<(Self, u64), DecodeError> {
         #[derive(Deserialize)]
         struct Header {
             format: u32,
@@ -113,16 +126,32 @@ impl Entry {
         if format > FORMAT {
             return Err(DecodeError::NewerFormat { format });
         }
-        let Versioned { entry, .. } = serde_json::from_slice(bytes)?;
-        Ok(entry)
+        let Versioned { entry, identity, .. } = serde_json::from_slice(bytes)?;
+        Ok((entry, identity.unwrap_or(0)))
     }
 }
 
 impl StoredResource {
     pub fn parse(revision: u64, entry: Entry) -> Self {
+        Self::with_identity(revision, entry, 0)
+    }
+
+    pub(crate) fn with_identity(revision: u64, entry: Entry, identity: u64) -> Self {
+        let share = |mut loaded: Loaded| {
+            loaded.stored_identity = identity;
+            Arc::new(loaded)
+        };
         let (written, problems) = entry.written.load();
-        let good = entry.good.as_ref().and_then(|good| good.load().0).map(Arc::new);
-        Self { revision, written: written.map(Arc::new), good, problems, entry, providers: OnceLock::new() }
+        let good = entry.good.as_ref().and_then(|good| good.load().0).map(share);
+        Self {
+            revision,
+            written: written.map(share),
+            good,
+            problems,
+            entry,
+            identity,
+            providers: OnceLock::new(),
+        }
     }
 
     /// Wraps a newly parsed resource that has no previous version.
@@ -130,6 +159,7 @@ impl StoredResource {
         let entry = Entry { source, written_at_s, written: loaded.source().clone(), good: None };
         Self {
             revision: 0,
+            identity: 0,
             entry,
             written: Some(Arc::new(loaded)),
             good: None,
@@ -143,6 +173,7 @@ impl StoredResource {
         let good = entry.good.as_ref().and_then(|good| good.load().0).map(Arc::new);
         Self {
             revision: 0,
+            identity: 0,
             entry,
             written: Some(written),
             good,
@@ -156,6 +187,7 @@ impl StoredResource {
     pub fn with_source(&self, source: Source, written_at_s: u64) -> Self {
         Self {
             revision: self.revision,
+            identity: self.identity,
             entry: Entry { source, written_at_s, ..self.entry.clone() },
             written: self.written.clone(),
             good: self.good.clone(),
@@ -180,8 +212,8 @@ pub(crate) struct EntryCodec {
 
 impl EntryCodec {
     /// Encodes an entry for the store.
-    pub(crate) fn encode(&self, key: &ResourceKey, entry: &Entry) -> Manifest {
-        let bytes = entry.encode();
+    pub(crate) fn encode(&self, key: &ResourceKey, entry: &Entry, identity: u64) -> Manifest {
+        let bytes = entry.encode_with(identity);
 
         let bound = (&bytes[..], &*key.to_string());
         Manifest::Encrypted(Ciphertext(self.secret.encrypt_named(self.cluster, Purpose::Resources, bound)))
@@ -190,14 +222,14 @@ impl EntryCodec {
     /// The encrypted form of an entry that is stored in the clear, if its view hides anything.
     pub(crate) fn encrypt_old(&self, key: &ResourceKey, manifest: &Manifest) -> Option<Manifest> {
         let Manifest::Plain(bytes) = manifest else { return None };
-        let entry = Entry::decode(bytes).ok()?;
+        let (entry, identity) = Entry::decode(bytes).ok()?;
         let has_secret =
             |source: &ResourceSource| source.to_raw_json() != Some(source.redacted(Audience::Others));
-        entry.good.iter().chain([&entry.written]).any(has_secret).then(|| self.encode(key, &entry))
+        entry.good.iter().chain([&entry.written]).any(has_secret).then(|| self.encode(key, &entry, identity))
     }
 
-    /// Decodes a stored entry.
-    pub(crate) fn decode(&self, key: &ResourceKey, manifest: &Manifest) -> Result<Entry, DecodeError> {
+    /// Decodes a stored entry and its identity.
+    pub(crate) fn decode(&self, key: &ResourceKey, manifest: &Manifest) -> Result<(Entry, u64), DecodeError> {
         match manifest {
             Manifest::Plain(bytes) => Entry::decode(bytes),
             Manifest::Encrypted(Ciphertext(bytes)) => {
@@ -269,13 +301,13 @@ mod tests {
         let vault = codec();
         for text in [SECRET, BACKEND, &MAP.replace("VALUE", "sk-1")] {
             let (key, entry) = entry(text);
-            let manifest = vault.encode(&key, &entry);
-            assert_eq!(vault.decode(&key, &manifest).unwrap(), entry, "{text}");
+            let manifest = vault.encode(&key, &entry, 7);
+            assert_eq!(vault.decode(&key, &manifest).unwrap(), (entry.clone(), 7), "{text}");
             let (Manifest::Plain(bytes) | Manifest::Encrypted(Ciphertext(bytes))) = &manifest;
             assert!(!String::from_utf8_lossy(bytes).contains("sk-1"), "{text}");
             assert_eq!(
                 vault.decode(&key, &Manifest::Plain(entry.encode())).unwrap(),
-                entry,
+                (entry, 0),
                 "as earlier releases stored it"
             );
             let other = ResourceKey { name: "b".to_owned(), ..key };
@@ -291,7 +323,7 @@ mod tests {
             let ((key, entry), vault) = (entry(text), codec());
             let encrypted = vault.encrypt_old(&key, &Manifest::Plain(entry.encode()));
             assert_eq!(
-                encrypted.map(|manifest| vault.decode(&key, &manifest).unwrap()),
+                encrypted.map(|manifest| vault.decode(&key, &manifest).unwrap().0),
                 has_secret.then_some(entry)
             );
         }

@@ -26,6 +26,7 @@ pub mod expiry;
 mod fail_closed;
 mod file_edit;
 mod files;
+mod identities;
 mod local_objects;
 pub mod mcp_servers;
 mod parallel;

@@ -20,6 +20,7 @@ use tollgate_ratelimit::ledger::outcome::Rejected;
 use super::clusters::{ClusterNumber, Registry, SINCE_FORMAT, stored_key};
 use super::entry::{DecodeError, EntryCodec, ResourceMap, StoredResource, name_of, rejection};
 use super::fail_closed::placeholder_changes;
+use super::identities;
 use super::local_objects::ScopedResources;
 use super::parallel::map_in_parallel;
 use super::plan::Change;
@@ -131,14 +132,13 @@ impl Store {
         if let Some((_, entry)) = registry.first() {
             view.set_registry(entry.cloned(), &self.settings);
         }
-        let decoded = map_in_parallel(&changes, |(key, resource)| {
-            let Resource { revision, manifest } = &**(*resource)?;
-            Some(
-                self.codec
-                    .decode(key, manifest)
-                    .map(|entry| Arc::new(StoredResource::parse(*revision, entry))),
-            )
-        });
+        let decoded =
+            map_in_parallel(&changes, |(key, resource)| {
+                let Resource { revision, manifest } = &**(*resource)?;
+                Some(self.codec.decode(key, manifest).map(|(entry, identity)| {
+                    Arc::new(StoredResource::with_identity(*revision, entry, identity))
+                }))
+            });
         for ((key, _), decoded) in changes.iter().zip(decoded) {
             let unreadable =
                 |reason: DecodeError| view.unreadable.push(rejection(name_of(key), reason.to_string()));
@@ -329,15 +329,17 @@ impl Store {
         for Change { key, .. } in &placeholders {
             tracing::warn!(consumer = %key.name, namespace = %key.namespace, "the last Consumer was deleted, but clients still need an API key: delete this placeholder to disable authentication");
         }
-        let edit = |Change { key, expects, entry }: &Change| {
-            let key = stored_key(key, cluster);
+        let identity_key = self.has_format(identities::SINCE_FORMAT).then(|| self.member.node.object_key());
+        let edit = |change @ Change { key, expects, entry }: &Change| {
+            let (key, identity) =
+                (stored_key(key, cluster), identities::assign(before, change, identity_key.as_ref()));
             Edit {
-                manifest: entry.as_ref().map(|entry| self.codec.encode(&key, entry)),
+                manifest: entry.as_ref().map(|entry| self.codec.encode(&key, entry, identity)),
                 expects: *expects,
                 key,
             }
         };
-        changes.iter().chain(&placeholders).map(edit).collect()
+        map_in_parallel(changes, edit).into_iter().chain(placeholders.iter().map(edit)).collect()
     }
 
     fn audited(&self, edits: Vec<Edit>, audit: impl FnOnce() -> Vec<AuditEntry>) -> Proposal {

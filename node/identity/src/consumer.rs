@@ -1,6 +1,9 @@
 //! The authenticated identity of a request, as used by budgets, logs and the ledger.
 
+use std::borrow::Cow;
 use std::sync::Arc;
+
+use crate::person;
 
 /// The consumer name under which the ledger records unauthenticated requests.
 pub const ANONYMOUS: &str = "anonymous";
@@ -20,6 +23,14 @@ impl Consumer {
         match self {
             Self::Anonymous => ANONYMOUS,
             Self::Authenticated(consumer) => &consumer.full_name,
+        }
+    }
+
+    /// What stored objects and MCP sessions belong to. Unlike the name, it is not passed on to a later Consumer.
+    pub fn owner(&self) -> Cow<'_, str> {
+        match self.authenticated().filter(|known| known.identity != 0 && !person::is_own_consumer(known)) {
+            Some(known) => format!("{}#{:016x}", known.full_name, known.identity).into(),
+            None => self.name().into(),
         }
     }
 

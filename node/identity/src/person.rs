@@ -65,6 +65,7 @@ pub fn consumer(
         trusted_for_end_users: false,
         allowlist: own.map_or_else(Allowlist::default, |own| own.allowlist.clone()),
         end_user: None,
+        identity: 0,
         is_tenant: false,
     }))
 }
@@ -75,6 +76,11 @@ pub fn consumer_name(user: &str) -> String {
     let is_unambiguous =
         user.contains('@') && name.matches("-at").count() == 1 && name.matches("at-").count() == 1;
     if is_unambiguous && name.split('.').all(is_label) { name } else { with_hash(&name, user) }
+}
+
+/// Whether this is the Consumer that its user's personal keys and tokens share.
+pub fn is_own_consumer(Consumer { name, user, .. }: &Consumer) -> bool {
+    name.namespace == NAMESPACE && user.as_deref().is_some_and(|user| consumer_name(user) == name.name)
 }
 
 /// Like `consumer_name`, as `namespace/name`.

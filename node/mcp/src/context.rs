@@ -71,7 +71,7 @@ impl McpClient {
             let capabilities = normalize(meta.get(CAPABILITIES_META).map(serde_json::value::RawValue::get));
             return Ok(Self { session: None, is_stateless: true, version, capabilities });
         }
-        let subject = caller.consumer.name();
+        let subject = &*caller.consumer.owner();
         let session = if let Some(initialize) = message.filter(|message| message.method() == "initialize") {
             let capabilities =
                 normalize(initialize.params().get("capabilities").map(serde_json::value::RawValue::get));

@@ -34,8 +34,14 @@ impl McpContext {
         let (route, claims) = (&self.route.name, &self.caller.claims);
         let claim = |name: &str| claims[name].as_str().unwrap_or_default();
         let server = &self.route.servers[index].name;
-        let names =
-            [&*route.namespace, &route.name, server, self.caller.consumer.name(), claim("iss"), claim("sub")];
+        let names = [
+            &*route.namespace,
+            &route.name,
+            server,
+            &self.caller.consumer.owner(),
+            claim("iss"),
+            claim("sub"),
+        ];
         let headers = self.forwarded_headers(index).filter(|(name, _)| {
             let name = name.as_str();
             !TRACE_HEADERS.contains(&name)

@@ -54,6 +54,7 @@ pub(super) fn prepare(
         trusted_for_end_users,
         api_keys,
         jwt: _,
+        identity: _,
         certificate,
         limited_to,
     } = spec;
@@ -62,6 +63,7 @@ pub(super) fn prepare(
     let consumer = Arc::new(Consumer {
         name: loaded.name.clone(),
         full_name: String::from(&loaded.name),
+        identity: loaded.identity(),
         organization: text(organization),
         team: text(team),
         user: text(user),

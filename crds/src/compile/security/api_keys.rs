@@ -71,6 +71,7 @@ fn key_record(index: &Index<'_>, loaded: &Loaded, client: &str) -> KeyRecord {
         trusted_for_end_users: false,
         allowlist: Allowlist::default(),
         end_user: None,
+        identity: 0,
         is_tenant: index.is_tenant(loaded),
     };
     KeyRecord { consumer: Arc::new(consumer), key: full_name.into(), not_after_s: None, allowlist: None }

@@ -106,6 +106,7 @@ fn alice() -> Arc<Consumer> {
         labels: BTreeMap::from([("tier".to_owned(), "gold".to_owned())]),
         trusted_for_end_users: true,
         end_user: None,
+        identity: 0,
         is_tenant: false,
         allowlist: crate::Allowlist::default(),
     })

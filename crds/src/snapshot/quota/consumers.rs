@@ -20,6 +20,8 @@ pub struct Consumer {
     pub name: ResourceName,
     /// The name as `namespace/name`, under which the ledger records usage.
     pub full_name: String,
+    /// Tells the consumer apart from earlier ones with its name. 0 if the name alone identifies it.
+    pub identity: u64,
     /// The consumer's organization.
     pub organization: Option<String>,
     /// The consumer's team.
@@ -298,6 +300,7 @@ mod tests {
             trusted_for_end_users: false,
             allowlist: Allowlist::default(),
             end_user: None,
+            identity: 0,
             is_tenant: false,
         })
     }

@@ -36,6 +36,7 @@ impl Display for Quota {
 fn write_consumer(f: &mut fmt::Formatter<'_>, consumer: &Consumer, keys: usize) -> fmt::Result {
     let Consumer {
         is_tenant: _,
+        identity: _,
         name: _,
         full_name,
         organization,

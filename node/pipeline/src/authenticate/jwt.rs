@@ -149,6 +149,7 @@ fn subject_identity(config: &ActiveConfig, issuer: &Issuer, subject: &str) -> Ke
         trusted_for_end_users: false,
         allowlist: Allowlist::default(),
         end_user: None,
+        identity: 0,
         is_tenant,
     }))
 }

@@ -73,7 +73,7 @@ impl Watch {
             }
             Err(Refusal::ExpiredKey { .. }) if !is_listener => Verdict::Unchanged,
             Ok(None) => Verdict::Unrouted,
-            Ok(Some(renewed)) if renewed.0.consumer.name() == self.consumer.name() => {
+            Ok(Some(renewed)) if renewed.0.consumer.owner() == self.consumer.owner() => {
                 Verdict::Renewed(Box::new(renewed))
             }
             Ok(_) | Err(_) => Verdict::Revoked,

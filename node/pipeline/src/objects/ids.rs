@@ -77,7 +77,7 @@ impl ObjectCipher {
     }
 
     pub(crate) fn consumer(&self, consumer: &Consumer) -> Owner {
-        Owner(self.tag(&[b"consumer", consumer.name().as_bytes()]))
+        Owner(self.tag(&[b"consumer", consumer.owner().as_bytes()]))
     }
 
     pub(crate) fn team(&self, consumer: &Consumer) -> Option<Owner> {

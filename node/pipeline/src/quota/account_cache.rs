@@ -146,6 +146,7 @@ spec:
             trusted_for_end_users: true,
             allowlist: tollgate_crds::Allowlist::default(),
             end_user: None,
+            identity: 0,
             is_tenant: false,
         })
     }

@@ -1,0 +1,32 @@
+//! Gives each Consumer a number that tells it apart from earlier Consumers with its name.
+//!
+//! The number is stored beside the manifest and never changes. It is derived from the first credential, so that a
+//! manifest that is deleted and applied again is the same client. Consumers from earlier releases have 0.
+
+use ring::hmac;
+
+use super::entry::ResourceMap;
+use super::fail_closed::CONSUMER;
+use super::plan::Change;
+
+/// The data format from which every node keeps the number when it rewrites an entry.
+pub(super) const SINCE_FORMAT: u32 = 8;
+
+/// The identity of a resource after a change. Without `secret`, no new one is assigned.
+pub(super) fn assign(
+    before: &ResourceMap,
+    Change { key, entry, .. }: &Change,
+    secret: Option<&[u8; 32]>,
+) -> u64 {
+    if let Some(stored) = before.get(key) {
+        return stored.identity;
+    }
+    let Some((entry, secret)) = entry.as_ref().zip(secret).filter(|_| key.kind == CONSUMER) else { return 0 };
+    let Some(credential) = entry.written.load().0.and_then(|loaded| loaded.first_credential()) else {
+        return rand::random::<u64>().max(1);
+    };
+    // The audit log shows the number to people who may not see a key's hash.
+    let tag =
+        hmac::sign(&hmac::Key::new(hmac::HMAC_SHA256, secret), format!("identity {credential}").as_bytes());
+    u64::from_be_bytes(*tag.as_ref().first_chunk().expect("a tag has 32 bytes")).max(1)
+}
