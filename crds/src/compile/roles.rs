@@ -37,6 +37,8 @@ pub(super) fn sign_in(index: &Index<'_>, problems: &mut Vec<Problem>) -> Option<
         roles,
         token_lifetime,
         max_key_days,
+        confirm_within,
+        confirm_from,
     } = &**spec;
     let before = problems.len();
     if !is_secure_url(issuer) {
@@ -50,6 +52,9 @@ pub(super) fn sign_in(index: &Index<'_>, problems: &mut Vec<Problem>) -> Option<
     let lifetime = token_lifetime.as_ref().map_or(DEFAULT_TOKEN_LIFETIME, GatewayDuration::to_duration);
     if let Some(text) = token_lifetime.as_ref().filter(|_| !TOKEN_LIFETIMES.contains(&lifetime)) {
         problems.push(loaded.problem("spec.tokenLifetime", excerpt(text), "a duration from 10s to 24h"));
+    }
+    if let Some(text) = confirm_within.as_ref().filter(|text| text.to_duration() < *TOKEN_LIFETIMES.start()) {
+        problems.push(loaded.problem("spec.confirmWithin", excerpt(text), "a duration of at least 10s"));
     }
     let client_secret = client_secret_ref.as_ref().and_then(|secret| {
         key_values::local_secret(index, (loaded, "spec.clientSecretRef"), secret, problems)
@@ -67,6 +72,8 @@ pub(super) fn sign_in(index: &Index<'_>, problems: &mut Vec<Problem>) -> Option<
         scopes: scopes.as_ref().map(|scopes| scopes.iter().map(|scope| scope.to_string()).collect()),
         token_lifetime: lifetime,
         max_key_days: *max_key_days,
+        confirm_within: confirm_within.as_ref().map(GatewayDuration::to_duration),
+        confirm_from_s: confirm_from.as_deref().and_then(parse_unix_seconds).unwrap_or(0),
         user_claim: text(user.as_ref()).unwrap_or_else(|| "email".to_owned()),
         team_claim: text(team.as_ref()),
         organization_claim: text(organization.as_ref()),

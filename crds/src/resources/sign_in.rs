@@ -41,6 +41,12 @@ pub struct SignInSpec {
     /// days. Defaults to 90.
     #[schemars(range(min = 1, max = 3_650))]
     pub(crate) max_key_days: Option<u32>,
+    /// Personal keys and tokens lapse unless the provider has confirmed their owner within this time, such as `168h`.
+    /// They work again once the owner signs in. At least 10s. By default, they do not lapse.
+    pub(crate) confirm_within: Option<GatewayDuration>,
+    /// The time (RFC 3339) before which nothing lapses, so that people can first sign in once.
+    #[schemars(extend("format" = "date-time"))]
+    pub(crate) confirm_from: Option<String>,
 }
 
 /// Claim names. A dot selects a nested claim, unless a claim has the whole name.

@@ -37,6 +37,10 @@ pub struct SignIn {
     pub token_lifetime: Duration,
     /// The max lifetime of self-service keys and tokens. `None` selects the default.
     pub max_key_days: Option<u32>,
+    /// The time after a user's last sign-in at which their personal keys lapse.
+    pub confirm_within: Option<Duration>,
+    /// The Unix time in seconds before which no key lapses.
+    pub confirm_from_s: u64,
     pub(crate) user_claim: String,
     pub(crate) team_claim: Option<String>,
     pub(crate) organization_claim: Option<String>,
@@ -60,6 +64,9 @@ pub struct Person {
     pub subject: String,
     /// The user in budgets and in the ledger.
     pub user: String,
+    /// When the provider said this, in Unix milliseconds. 0 if that is unknown.
+    #[serde(default)]
+    pub confirmed_ms: u64,
     organization: Option<String>,
     /// The values of the team claim.
     teams: Vec<String>,
@@ -151,6 +158,7 @@ impl SignIn {
         Ok(Person {
             subject,
             user,
+            confirmed_ms: 0,
             organization,
             teams: bounded(teams),
             groups: bounded(groups),

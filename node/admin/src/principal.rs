@@ -14,6 +14,7 @@ use tollgate_runtime::clock;
 use super::Admin;
 use super::reply::{ApiError, Json};
 use super::route::Call;
+use super::tokens::Creator;
 
 pub(super) const SESSION_COOKIE: &str = "tollgate_session";
 /// The text that tokens from `tollgate token create` start with.
@@ -36,8 +37,12 @@ pub(super) enum Credential {
     None,
     /// `TOLLGATE_ADMIN_TOKEN`.
     SharedToken,
-    /// The AdminToken with this name.
-    Token(String),
+    /// An AdminToken.
+    Token {
+        name: String,
+        creator: Creator,
+        not_after_s: Option<u64>,
+    },
     Session {
         person: Box<Person>,
         teams: Vec<String>,
@@ -63,7 +68,7 @@ pub(super) async fn me(Call { principal, .. }: Call) -> Json<Me> {
     let name = principal.verified_name();
     let (teams, expires_ms) = match principal.credential {
         Credential::Session { teams, expires_ms, .. } => (teams, Some(expires_ms)),
-        Credential::None | Credential::SharedToken | Credential::Token(_) => (Vec::new(), None),
+        Credential::None | Credential::SharedToken | Credential::Token { .. } => (Vec::new(), None),
     };
     Json(Me { name, grant: principal.grant, teams, expires_ms })
 }
@@ -111,12 +116,16 @@ fn authenticate_bearer(
         Some(token) if token.not_after_s.is_some_and(|end_s| end_s <= clock::unix_ms() / 1_000) => {
             "the token has expired"
         }
-        Some(token) if super::tokens::exceeds_creator(config, token) => {
-            "the token's creator no longer has its role"
-        }
         Some(token) => {
-            let credential = Credential::Token(super::tokens::short_name(&token.name));
-            return Some(Ok(Principal { grant: token.grant.clone(), credential }));
+            let creator = Creator::of(config, token);
+            if !creator.still_has_role(snapshot, token) {
+                return Some(Err(ApiError::unauthorized("the token's creator no longer has its role")));
+            }
+            let (name, not_after_s) = (super::tokens::short_name(&token.name), token.not_after_s);
+            return Some(Ok(Principal {
+                grant: token.grant.clone(),
+                credential: Credential::Token { name, creator, not_after_s },
+            }));
         }
         None if text.starts_with(TOKEN_PREFIX) => "the token is unknown or was deleted",
         None if text.starts_with(TokenKind::Model.prefix()) => "this token is valid only for model requests",
@@ -141,12 +150,10 @@ fn authenticate_session(admin: &Admin, snapshot: &Snapshot, token: &str) -> Resu
     Ok(Principal { grant, credential: Credential::Session { person: Box::new(person), teams, expires_ms } })
 }
 
-/// The latest expiry of a key or token that a team admin or member creates for themselves now.
-pub(super) fn max_expiry(snapshot: &Snapshot) -> jiff::Timestamp {
-    let days =
-        snapshot.sign_in.as_ref().and_then(|sign_in| sign_in.max_key_days).unwrap_or(DEFAULT_MAX_KEY_DAYS);
-    let end_s = clock::now().as_second() + i64::from(days) * 86_400;
-    jiff::Timestamp::from_second(end_s).unwrap_or(jiff::Timestamp::MAX)
+/// Whether somebody other than an admin can create keys.
+pub(super) fn has_self_service(snapshot: &Snapshot) -> bool {
+    !snapshot.sign_in_issuers.is_empty()
+        || snapshot.admin_tokens.all().any(|token| token.grant.role <= Role::TeamAdmin)
 }
 
 impl Principal {
@@ -160,6 +167,39 @@ impl Principal {
             grant: Grant { role: Role::Member, organization: None, team: None, user: None },
             credential: Credential::None,
         }
+    }
+
+    /// The person who has signed in, or for whom the token acts.
+    pub(super) fn person(&self) -> Option<&Person> {
+        match &self.credential {
+            Credential::Session { person, .. }
+            | Credential::Token { creator: Creator::Person(person), .. } => Some(person),
+            Credential::None | Credential::SharedToken | Credential::Token { .. } => None,
+        }
+    }
+
+    /// The user who is recorded as the creator of the caller's keys and tokens.
+    pub(super) fn responsible_user(&self) -> Option<&str> {
+        match (&self.grant.user, &self.credential) {
+            (Some(user), _) | (None, Credential::Token { creator: Creator::Admin(Some(user)), .. }) => {
+                Some(user)
+            }
+            (None, _) => None,
+        }
+    }
+
+    /// The latest expiry of a key or token that a team admin or member creates for themselves now.
+    pub(super) fn max_expiry(&self, snapshot: &Snapshot) -> jiff::Timestamp {
+        let days = snapshot
+            .sign_in
+            .as_ref()
+            .and_then(|sign_in| sign_in.max_key_days)
+            .unwrap_or(DEFAULT_MAX_KEY_DAYS);
+        let mut end_s = clock::now().as_second() + i64::from(days) * 86_400;
+        if let Credential::Token { not_after_s: Some(own_end_s), .. } = self.credential {
+            end_s = end_s.min(own_end_s.cast_signed());
+        }
+        jiff::Timestamp::from_second(end_s).unwrap_or(jiff::Timestamp::MAX)
     }
 
     /// The ledger filter that selects this caller's scope. `None` if the caller sees everything.
@@ -199,7 +239,7 @@ impl Principal {
     fn verified_name(&self) -> Option<String> {
         match &self.credential {
             Credential::None | Credential::SharedToken => None,
-            Credential::Token(name) => Some(format!("token:{name}")),
+            Credential::Token { name, .. } => Some(format!("token:{name}")),
             Credential::Session { .. } => self.grant.user.as_ref().map(|user| format!("user:{user}")),
         }
     }

@@ -14,14 +14,14 @@ use tollgate_config::edit::{ApplyRequest, EditScope, Edits, apply, delete};
 use tollgate_config::entry::{ResourceMap, StoredResource, key_of, name_of};
 use tollgate_config::resource_map::of_kind;
 use tollgate_config::store::StoreWriteError;
-use tollgate_config::{ActiveConfig, created_keys};
+use tollgate_config::{ActiveConfig, created_keys, records};
 use tollgate_crds::{Audience, Kind, Problem, ResourceSource, Role, Severity, Snapshot};
 use tollgate_runtime::clock;
 
 use super::Admin;
 use super::listing::Listing;
 use super::params::{only, pairs};
-use super::principal::{Credential, Principal};
+use super::principal::{Credential, Principal, has_self_service};
 use super::reply::{ApiError, ConfigProblem, Content, JSON, Json, JsonResult, Location};
 use super::route::{Call, Parameter, RequestBody, Values};
 
@@ -258,7 +258,16 @@ pub(super) async fn change(
             }
             ChangeRequest::Delete(keys) => delete(&current.resources, keys, scope),
         };
-        let edits = edits.map_err(|problems| rejected(&problems))?;
+        let mut edits = edits.map_err(|problems| rejected(&problems))?;
+        if !matches!(request, ChangeRequest::Edit(_))
+            && has_self_service(&admin.gateway.config.latest().snapshot)
+        {
+            edits.changes.extend(records::deleted_keys(
+                &current.resources,
+                &edits.changes,
+                clock::unix_ms() / 1_000,
+            ));
+        }
         if is_dry_run || edits.changes.is_empty() {
             return Ok(change_result(current.revision, &edits, notes, options));
         }

@@ -7,10 +7,10 @@ use serde_json::json;
 use tollgate_cluster::state::resources::ResourceKey;
 use tollgate_config::ActiveConfig;
 use tollgate_config::entry::ResourceMap;
-use tollgate_crds::{AdminToken, Grant, ResourceName, ResourceSource, Role, Snapshot};
+use tollgate_crds::{AdminToken, Grant, Person, ResourceName, ResourceSource, Role, Snapshot};
 use tollgate_identity::{person, secret};
 
-use super::principal::{Credential, Principal, TOKEN_PREFIX, max_expiry};
+use super::principal::{Credential, Principal, TOKEN_PREFIX};
 use super::reply::{ApiError, Json, JsonResult};
 use super::resources::{ChangeOptions, ChangeRequest, ChangeResult, change};
 use super::route::Call;
@@ -18,8 +18,20 @@ use super::route::Call;
 const KIND: &str = "AdminToken";
 /// The annotation with the claims of the team admin or member who has created a token.
 const CREATOR: &str = "tollgate.dev/creator";
+/// The annotation with the user of the admin who has created a token.
+const CREATED_BY: &str = "tollgate.dev/created-by";
 /// The same as the max number of keys of a Consumer.
 const MAX_TOKENS_PER_USER: usize = 32;
+
+/// Who has created a token.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(super) enum Creator {
+    /// An admin, with their user if it is known. The token does not depend on them.
+    Admin(Option<String>),
+    /// A team admin or member, for whom the token acts.
+    Person(Box<Person>),
+    Unreadable,
+}
 
 /// A token to create.
 #[derive(Deserialize, JsonSchema)]
@@ -85,6 +97,8 @@ pub(super) async fn create(Call { admin, principal, operator, body, .. }: Call) 
         && principal.scope().is_some()
     {
         object["metadata"]["annotations"][CREATOR] = json!(person).to_string().into();
+    } else if let Some(user) = principal.responsible_user() {
+        object["metadata"]["annotations"][CREATED_BY] = user.into();
     }
     let edit = |resources: &ResourceMap, _: &Snapshot| {
         if resources.contains_key(&key(&ResourceName::new(person::NAMESPACE, &*name))) {
@@ -109,16 +123,29 @@ pub(super) async fn delete(Call { admin, principal, operator, path, .. }: Call) 
     change(&admin, &ChangeRequest::Delete(vec![key(&token.name)]), ChangeOptions::DEFAULT, &operator).await
 }
 
-/// Whether the SignIn's current rules no longer give the token's creator its role.
-pub(super) fn exceeds_creator(config: &ActiveConfig, token: &AdminToken) -> bool {
-    let loaded = config.view.resources.get(&key(&token.name)).and_then(|stored| stored.written.as_ref());
-    let Some(claims) = loaded.and_then(|loaded| loaded.json()["metadata"]["annotations"][CREATOR].as_str())
-    else {
-        return false;
-    };
-    let current = || config.snapshot.sign_in.as_ref()?.authorize(&serde_json::from_str(claims).ok()?).ok();
-    current()
-        .is_none_or(|current| current.grant.role < token.grant.role || current.grant.team != token.grant.team)
+impl Creator {
+    pub(super) fn of(config: &ActiveConfig, token: &AdminToken) -> Self {
+        let loaded = config.view.resources.get(&key(&token.name)).and_then(|stored| stored.written.as_ref());
+        let annotation = |name: &str| loaded?.json()["metadata"]["annotations"][name].as_str();
+        match annotation(CREATOR) {
+            Some(claims) => serde_json::from_str(claims).map_or(Self::Unreadable, Self::Person),
+            None => Self::Admin(annotation(CREATED_BY).map(str::to_owned)),
+        }
+    }
+
+    /// Whether the SignIn's current rules give the creator the token's role.
+    pub(super) fn still_has_role(&self, snapshot: &Snapshot, token: &AdminToken) -> bool {
+        let current = match self {
+            Self::Admin(_) => return true,
+            Self::Person(person) => {
+                snapshot.sign_in.as_ref().and_then(|sign_in| sign_in.authorize(person).ok())
+            }
+            Self::Unreadable => None,
+        };
+        current.is_some_and(|current| {
+            current.grant.role >= token.grant.role && current.grant.team == token.grant.team
+        })
+    }
 }
 
 /// A token's name, without the default namespace.
@@ -150,7 +177,7 @@ fn limit(spec: TokenSpec, principal: &Principal, snapshot: &Snapshot) -> Result<
             "you have {MAX_TOKENS_PER_USER} tokens; delete one first"
         )));
     }
-    let not_after = Some(bounded_expiry(spec.not_after.as_deref(), max_expiry(snapshot))?);
+    let not_after = Some(bounded_expiry(spec.not_after.as_deref(), principal.max_expiry(snapshot))?);
     Ok(TokenSpec {
         name: personal_name(principal, &spec.name),
         role: spec.role,
@@ -185,7 +212,7 @@ fn visible<'a>(snapshot: &'a Snapshot, principal: &'a Principal) -> impl Iterato
     })
 }
 
-fn key(name: &ResourceName) -> ResourceKey {
+pub(super) fn key(name: &ResourceName) -> ResourceKey {
     let ResourceName { namespace, name } = name.clone();
     ResourceKey { group: "tollgate.dev".to_owned(), kind: KIND.to_owned(), namespace, name }
 }

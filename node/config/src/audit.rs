@@ -10,6 +10,7 @@ use tollgate_crds::{Audience, ResourceSource};
 use super::entry::{ResourceMap, name_of};
 use super::fail_closed::CONSUMER;
 use super::plan::Change;
+use super::records::Record;
 
 /// Max entries for one write. Further changes are only counted, so that one large import cannot fill the log.
 const MAX_ENTRIES_PER_WRITE: usize = 1_000;
@@ -23,8 +24,7 @@ pub(super) fn entries(resources: &ResourceMap, changes: &[Change], by: &str) -> 
     let entry = |action: &str, resource, detail| {
         AuditEntry { at, by: by.to_owned(), action: action.to_owned(), resource, detail }.truncated()
     };
-    let mut changes: Vec<&Change> =
-        changes.iter().filter(|change| !UNAUDITED_KINDS.contains(&&*change.key.kind)).collect();
+    let mut changes: Vec<&Change> = changes.iter().filter(|change| is_audited(change)).collect();
     changes.sort_by_key(|change| change.key.kind != "Budget"); // Budgets first, so that they are listed.
     let mut changes = changes.into_iter();
     let described = changes.by_ref().filter_map(|change| {
@@ -40,6 +40,13 @@ pub(super) fn entries(resources: &ResourceMap, changes: &[Change], by: &str) -> 
         all.push(entry("changed", format!("up to {} more resources", changes.len()), String::new()));
     }
     all
+}
+
+/// The records that the admin API writes by itself are left out.
+fn is_audited(Change { key, entry, .. }: &Change) -> bool {
+    let is_automatic =
+        entry.is_some() && matches!(Record::of(key), Some(Record::DeletedKey | Record::Confirmed));
+    !is_automatic && !UNAUDITED_KINDS.contains(&&*key.kind)
 }
 
 /// What a new Consumer needs in order to own the objects of a deleted one.
@@ -122,8 +129,8 @@ mod tests {
         ] {
             let [before, after] =
                 ["1", "2"].map(|value| ResourceSource::plain("f", &text.replace('X', value)));
-            assert_eq!(difference(Some(&before), Some(&after)).map(|(_, detail)| detail).as_deref(), want);
-            assert!(!difference(None, Some(&after)).unwrap().1.contains("sk-"));
+            assert_eq!(difference(Some(&before), &after).map(|(_, detail)| detail).as_deref(), want);
+            assert!(!difference(None, &after).unwrap().1.contains("sk-"));
         }
     }
 }

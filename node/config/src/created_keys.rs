@@ -3,8 +3,9 @@
 //! An annotation on the Consumer lists these keys. A manifest that was exported with the annotation can remove the keys
 //! that it lists.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 
+use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
 use tollgate_crds::{Loaded, Problem, ResourceSource};
 
@@ -15,6 +16,27 @@ use super::revoked_keys;
 
 const ANNOTATION: &str = "tollgate.dev/created-keys";
 
+/// The annotation with the [`KeyOrigin`] of created keys, as JSON.
+pub const ORIGINS: &str = "tollgate.dev/key-origins";
+
+/// Where a created key comes from.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default, rename_all = "camelCase")]
+pub struct KeyOrigin {
+    /// The user who created it, unless that is the Consumer's own user.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub by: Option<String>,
+    /// Whether it is a personal key of `by`, in a Consumer whose `jwt` names them.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub is_personal: bool,
+    /// The key that it has replaced.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub replaces: Option<String>,
+    /// Whether somebody other than its owner has set its expiry.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub is_ended: bool,
+}
+
 /// A Consumer's manifest, for editing its keys.
 pub struct ConsumerManifest {
     /// The Consumer without its keys. Variables are not substituted.
@@ -23,6 +45,8 @@ pub struct ConsumerManifest {
     pub keys: Vec<Value>,
     /// The names of the keys that no manifest declares.
     pub created: BTreeSet<String>,
+    /// By the name of a created key.
+    pub origins: BTreeMap<String, KeyOrigin>,
     source: ResourceSource,
 }
 
@@ -33,7 +57,13 @@ impl ConsumerManifest {
             "apiVersion": "tollgate.dev/v1alpha1", "kind": CONSUMER,
             "metadata": {"namespace": namespace, "name": name}, "spec": {},
         });
-        Self { object, keys: Vec::new(), created: BTreeSet::new(), source: ResourceSource::plain("api", "") }
+        Self {
+            object,
+            keys: Vec::new(),
+            created: BTreeSet::new(),
+            origins: BTreeMap::new(),
+            source: ResourceSource::plain("api", ""),
+        }
     }
 
     /// Returns `None` if the Consumer is invalid.
@@ -49,24 +79,36 @@ impl ConsumerManifest {
         }
         let created = object["metadata"]["annotations"][ANNOTATION].as_str().unwrap_or_default().split(',');
         let created = created.filter(|name| !name.is_empty()).map(str::to_owned).collect();
-        Some(Self { object, keys, created, source: loaded.source().clone() })
+        let origins = object["metadata"]["annotations"][ORIGINS].as_str();
+        let origins = origins.and_then(|text| serde_json::from_str(text).ok()).unwrap_or_default();
+        Some(Self { object, keys, created, origins, source: loaded.source().clone() })
     }
 
     pub fn key(&self, name: &str) -> Option<&Value> {
         self.keys.iter().find(|key| key["name"] == name)
     }
 
+    /// Sets an annotation. An empty value removes it.
+    pub fn annotate(&mut self, name: &str, value: String) {
+        if !value.is_empty() {
+            self.object["metadata"]["annotations"][name] = value.into();
+        } else if let Some(annotations) =
+            self.object.pointer_mut("/metadata/annotations").and_then(Value::as_object_mut)
+        {
+            annotations.remove(name);
+        }
+    }
+
     pub fn into_source(mut self) -> ResourceSource {
         let created: Vec<&str> =
             self.created.iter().map(String::as_str).filter(|name| self.key(name).is_some()).collect();
         let created = created.join(",");
-        if !created.is_empty() {
-            self.object["metadata"]["annotations"][ANNOTATION] = created.into();
-        } else if let Some(annotations) =
-            self.object.pointer_mut("/metadata/annotations").and_then(Value::as_object_mut)
-        {
-            annotations.remove(ANNOTATION);
-        }
+        self.annotate(ANNOTATION, created);
+        let mut origins = std::mem::take(&mut self.origins);
+        origins.retain(|name, origin| self.key(name).is_some() && *origin != KeyOrigin::default());
+        // A `$` in a user's name must not become a variable.
+        let text = json!(origins).to_string().replace('$', r"\u0024");
+        self.annotate(ORIGINS, if origins.is_empty() { String::new() } else { text });
         self.object["spec"]["apiKeys"] = self.keys.into();
         self.source.with_text(&self.object.to_string())
     }
@@ -127,6 +169,9 @@ fn merge(applied: &Loaded, stored: &Loaded) -> Result<Option<ResourceSource>, Bo
             None => {
                 manifest.keys.push(key.clone());
                 manifest.created.insert(name.clone());
+                manifest
+                    .origins
+                    .extend(stored.origins.get(name).map(|origin| (name.clone(), origin.clone())));
             }
         }
     }

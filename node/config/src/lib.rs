@@ -32,6 +32,7 @@ pub mod mcp_servers;
 mod parallel;
 pub mod plan;
 mod publisher;
+pub mod records;
 mod reload;
 pub mod resource_map;
 pub mod revision;

@@ -7,6 +7,7 @@ use tollgate_cluster::state::resources::ResourceKey;
 use tollgate_crds::ResourceSource;
 
 use super::entry::{ResourceMap, Source};
+use super::records::Record;
 use super::resource_map::of_kind;
 
 const PREFIX: &str = "revoked-key-";
@@ -31,6 +32,15 @@ pub(crate) fn secret_name(hash: &str) -> String {
 /// Whether the resource may revoke a key.
 pub(crate) fn is_revocation(key: &ResourceKey) -> bool {
     key.kind == "Secret" && key.name.starts_with(PREFIX)
+}
+
+/// Whether the key with this hash was revoked, or deleted by somebody other than its owner.
+pub fn was_withdrawn(resources: &ResourceMap, hash: &str) -> bool {
+    let hash = hash.to_ascii_lowercase();
+    let deleted = Record::DeletedKey.key(&hash);
+    [ResourceKey { name: secret_name(&hash), ..deleted.clone() }, deleted]
+        .iter()
+        .any(|key| resources.contains_key(key))
 }
 
 /// The hashes of all revoked keys.

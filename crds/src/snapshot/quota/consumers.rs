@@ -106,6 +106,11 @@ impl ConsumerTable {
         self.by_subject.get(issuer)?.get(subject)
     }
 
+    /// The consumers that the tokens of an issuer can authenticate.
+    pub fn of_issuer(&self, issuer: &str) -> impl Iterator<Item = &Arc<Consumer>> {
+        self.by_subject.get(issuer).into_iter().flat_map(OrdMap::values)
+    }
+
     /// Looks up the consumer for a name in a client certificate. A listener of `gateway` must have verified it.
     pub fn by_certificate(&self, gateway: &ResourceName, name: &str) -> Option<&Arc<Consumer>> {
         self.by_subject(&Self::certificate_issuer(&String::from(gateway)), name)

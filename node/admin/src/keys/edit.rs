@@ -5,21 +5,25 @@ use std::collections::BTreeSet;
 use jiff::Timestamp;
 use serde_json::{Map, Value, json};
 use tollgate_cluster::state::resources::ResourceKey;
-use tollgate_config::created_keys::ConsumerManifest;
+use tollgate_config::created_keys::{ConsumerManifest, KeyOrigin};
 use tollgate_config::entry::{ResourceMap, Source, StoredResource};
+use tollgate_config::records::Record;
 use tollgate_config::revoked_keys;
 use tollgate_crds::{ResourceName, ResourceSource, Role, Snapshot};
 use tollgate_identity::person;
-use tollgate_ratelimit::selector::matches;
+use tollgate_runtime::clock;
 
+use super::replacement::Replacement;
 use super::target::{Target, is_bound_to, own_consumer};
-use super::{AddedKey, KeyChange, KeyExpiry};
-use crate::principal::{Principal, max_expiry};
+use super::{AddedKey, KeyChange, KeyExpiry, inheritance};
+use crate::principal::{Principal, has_self_service};
 use crate::reply::ApiError;
 use crate::tokens::bounded_expiry;
 
 /// The fields of a new key that callers other than admins may set. A `secretRef` would read a Secret.
 const SELF_SERVICE_FIELDS: [&str; 5] = ["name", "hash", "notAfter", "limitedTo", "like"];
+/// The annotation on a Consumer that a team admin has created. Its value stands for the team.
+const MANAGED_BY_TEAM: &str = "tollgate.dev/managed-by-team";
 /// Bounds the replicated state that one team admin can create.
 const MAX_CONSUMERS_PER_TEAM: usize = 1_000;
 
@@ -67,18 +71,19 @@ pub(super) fn apply(
     let added = match &request.add {
         Some(key) => {
             editor.check_team(&mut manifest)?;
-            Some(editor.add(&mut manifest, key.clone(), used_names)?)
+            Some(editor.add(&mut manifest, (key.clone(), request), used_names)?)
         }
         None => None,
     };
     if let Some(expiry) = &request.end {
         editor.expire(&mut manifest, expiry)?;
     }
+    let deletion = request.remove.as_ref().and_then(|name| editor.deletion_record(&manifest, name));
     if let Some(name) = &request.remove {
         let at = editor.position(&manifest, name)?;
         manifest.keys.remove(at);
     }
-    Ok((revocation.into_iter().chain([manifest.into_source()]).collect(), added))
+    Ok((revocation.into_iter().chain(deletion).chain([manifest.into_source()]).collect(), added))
 }
 
 impl Editor<'_> {
@@ -86,11 +91,45 @@ impl Editor<'_> {
         self.principal.grant.role == Role::Admin
     }
 
-    /// Whether a team admin is changing a Consumer whose keys may have restrictions that an admin has set.
-    fn is_managed_by_admin(&self) -> bool {
-        let prefix = self.principal.grant.team.as_deref().map(|team| format!("{}.", person::label(team)));
-        let is_self_service = prefix.is_some_and(|prefix| self.target.name.name.starts_with(&prefix));
-        !self.is_admin() && self.target.user.is_none() && !is_self_service
+    /// Whether this is the Consumer that the caller's own model requests are booked to.
+    fn is_own(&self) -> bool {
+        own_consumer(self.principal, self.snapshot).is_some_and(|own| own == self.target.name)
+    }
+
+    /// Whether somebody else is changing a Consumer whose keys may have restrictions that an admin has set.
+    fn is_managed_by_admin(&self, manifest: &ConsumerManifest) -> bool {
+        let Some(existing) = self.target.existing.as_ref().filter(|_| !self.is_admin() && !self.is_own())
+        else {
+            return false;
+        };
+        let Some(team) = self.principal.grant.team.as_deref().map(person::label) else { return true };
+        // Earlier releases did not record who had created a Consumer.
+        let is_old_service = existing.identity == 0
+            && existing.name.name.starts_with(&format!("{team}."))
+            && manifest.keys.len() == manifest.created.len();
+        let is_of_team =
+            is_old_service || manifest.object["metadata"]["annotations"][MANAGED_BY_TEAM] == team;
+        existing.user.is_some() || !is_of_team
+    }
+
+    /// Whether the caller has created the key, or it is one of their personal keys.
+    fn owns(&self, manifest: &ConsumerManifest, name: &str) -> bool {
+        let creator = manifest.origins.get(name).and_then(|origin| origin.by.as_deref());
+        let user = self.target.existing.as_ref().and_then(|existing| existing.user.as_deref());
+        self.principal.is_user(user.or(creator))
+    }
+
+    /// Keeps the holder of a created key from adding it again, if somebody else has deleted or ended it.
+    fn deletion_record(&self, manifest: &ConsumerManifest, name: &str) -> Option<ResourceSource> {
+        let is_ended = manifest.origins.get(name).is_some_and(|origin| origin.is_ended);
+        if !manifest.created.contains(name)
+            || !has_self_service(self.snapshot)
+            || (self.owns(manifest, name) && !is_ended)
+        {
+            return None;
+        }
+        let key = format!("{}/{name}", self.target.name);
+        Some(Record::DeletedKey.manifest(&self.snapshot.quota.consumers.hash_of(&key)?, &json!({"key": key})))
     }
 
     fn stored(&self, ResourceName { namespace, name }: &ResourceName) -> Option<&StoredResource> {
@@ -140,6 +179,9 @@ impl Editor<'_> {
                 manifest.object["spec"][field] = json!(value);
             }
         }
+        if !self.is_admin() && user.is_none() {
+            manifest.annotate(MANAGED_BY_TEAM, team.as_deref().map(person::label).unwrap_or_default());
+        }
         Ok(manifest)
     }
 
@@ -164,28 +206,17 @@ impl Editor<'_> {
     fn add(
         &self,
         manifest: &mut ConsumerManifest,
-        mut key: Map<String, Value>,
+        (mut key, request): (Map<String, Value>, &KeyChange),
         used_names: &BTreeSet<String>,
     ) -> Result<AddedKey, ApiError> {
         if !self.is_admin() {
-            check_self_service(&key)?;
+            check_self_service(&key, self.resources)?;
         }
         let like = key.remove("like");
         let like = like.as_ref().and_then(Value::as_str);
         let mut key = Value::from(key);
         if let Some(limits) = like.and_then(|name| manifest.key(name)?.get("limitedTo")) {
             key["limitedTo"] = limits.clone();
-        }
-        if self.is_managed_by_admin() {
-            let old = like.and_then(|name| manifest.key(name)).ok_or_else(|| {
-                ApiError::forbidden(format!(
-                    "an admin manages {}, so you can only replace or delete its keys",
-                    self.target.name
-                ))
-            })?;
-            if let Some(end) = old["notAfter"].as_str() {
-                key["notAfter"] = end.into();
-            }
         }
         if key["name"].is_null() {
             let stem = like.unwrap_or_default().trim_end_matches(|c: char| c.is_ascii_digit() || c == '-');
@@ -204,48 +235,49 @@ impl Editor<'_> {
                 self.target.name
             )));
         }
-        if !self.is_admin() && self.target.user.is_some() {
-            key["notAfter"] = bounded_expiry(key["notAfter"].as_str(), max_expiry(self.snapshot))?.into();
-        }
+        let mut origin = self.origin();
         if !self.is_admin() {
-            self.inherit_limits(&mut key)?;
+            let mut old_end = None;
+            if self.is_managed_by_admin(manifest) {
+                let replacement =
+                    Replacement { consumer: &self.target.name, manifest, snapshot: self.snapshot };
+                old_end = replacement.check(like, request)?;
+                origin.replaces = like.map(str::to_owned);
+            }
+            self.restrict(&mut key, old_end)?;
         }
         let not_after = key["notAfter"].as_str().map(str::to_owned);
         manifest.keys.push(key);
         manifest.created.insert(name.clone());
+        manifest.origins.insert(name.clone(), origin);
         Ok(AddedKey { consumer: self.target.name.to_string(), name, not_after, key: None })
     }
 
-    /// Limits a key of another Consumer to what the caller's own Consumer may use.
-    fn inherit_limits(&self, key: &mut Value) -> Result<(), ApiError> {
+    fn origin(&self) -> KeyOrigin {
+        let user = self.target.existing.as_ref().map_or(&self.target.user, |existing| &existing.user);
+        let by =
+            self.principal.responsible_user().filter(|by| Some(*by) != user.as_deref()).map(str::to_owned);
+        KeyOrigin { is_personal: by.is_some() && self.is_own(), by, ..KeyOrigin::default() }
+    }
+
+    /// Limits a key to what its creator has, and to the expiry of the key that it replaces.
+    fn restrict(&self, key: &mut Value, old_end: Option<Timestamp>) -> Result<(), ApiError> {
+        if self.target.user.is_some() {
+            let mut max = self.principal.max_expiry(self.snapshot).min(old_end.unwrap_or(Timestamp::MAX));
+            // A key lapses with the user of its Consumer, which is not this person.
+            let confirm_within = self.snapshot.sign_in.as_ref().and_then(|sign_in| sign_in.confirm_within);
+            if let Some(period) = confirm_within.filter(|_| self.origin().is_personal) {
+                max = max.min(clock::now() + period);
+            }
+            key["notAfter"] = bounded_expiry(key["notAfter"].as_str(), max)?.into();
+        } else if let Some(end) = old_end {
+            key["notAfter"] = end.to_string().into();
+        }
         let own = own_consumer(self.principal, self.snapshot).filter(|own| *own != self.target.name);
         let own = own
             .and_then(|own| self.stored(&own))
             .and_then(|stored| stored.good.as_ref().or(stored.written.as_ref()));
-        for (field, allowed) in
-            own.and_then(|own| own.to_json()["spec"]["limitedTo"].as_object().cloned()).into_iter().flatten()
-        {
-            let texts = |list: &Value| {
-                list.as_array()
-                    .into_iter()
-                    .flatten()
-                    .filter_map(Value::as_str)
-                    .map(str::to_owned)
-                    .collect::<Vec<_>>()
-            };
-            let (requested, patterns) = (&mut key["limitedTo"][&field], texts(&allowed));
-            if requested.is_null() || *requested == json!([]) {
-                *requested = allowed.clone();
-            }
-            let is_allowed =
-                |name: &String| patterns.is_empty() || patterns.iter().any(|pattern| matches(pattern, name));
-            if requested.as_u64() > allowed.as_u64() || !texts(requested).iter().all(is_allowed) {
-                return Err(ApiError::forbidden(format!(
-                    "limitedTo.{field} must be within your own: {allowed}"
-                )));
-            }
-        }
-        Ok(())
+        own.map_or(Ok(()), |own| inheritance::apply(own, key, &self.target.name.namespace))
     }
 
     fn expire(
@@ -263,12 +295,25 @@ impl Editor<'_> {
         let current = &mut manifest.keys[at]["notAfter"];
         if self.is_admin() || current.as_str().is_none_or(|current| requested < time(current)) {
             *current = json!(not_after);
+            if manifest.created.contains(name)
+                && !self.owns(manifest, name)
+                && has_self_service(self.snapshot)
+            {
+                manifest.origins.entry(name.clone()).or_default().is_ended = true;
+            }
         }
         Ok(())
     }
 }
 
-fn check_self_service(key: &Map<String, Value>) -> Result<(), ApiError> {
+fn check_self_service(key: &Map<String, Value>, resources: &ResourceMap) -> Result<(), ApiError> {
+    if key
+        .get("hash")
+        .and_then(Value::as_str)
+        .is_some_and(|hash| revoked_keys::was_withdrawn(resources, hash))
+    {
+        return Err(ApiError::forbidden("add.hash: this key was revoked; create a new one"));
+    }
     if let Some(field) = key.keys().find(|field| !SELF_SERVICE_FIELDS.contains(&field.as_str())) {
         return Err(ApiError::forbidden(format!("add.{field}: only admins can set this field")));
     }

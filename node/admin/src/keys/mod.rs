@@ -1,7 +1,9 @@
 //! Lists and edits the API keys of Consumers. An edit changes the source of the Consumer resource.
 
 mod edit;
+mod inheritance;
 mod list;
+mod replacement;
 mod target;
 
 use std::collections::BTreeSet;

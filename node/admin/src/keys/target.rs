@@ -5,6 +5,8 @@
 //! | admin | any Consumer | any Consumer |
 //! | team admin | their own, and the team's Consumers without a user | their own, and the team's Consumers |
 //! | member | their own | their own |
+//!
+//! If an admin has created the Consumer, others can only replace its keys: see [`super::replacement`].
 
 use std::sync::Arc;
 
@@ -12,7 +14,7 @@ use tollgate_crds::{Consumer, Grant, ResourceName, Role, Snapshot};
 use tollgate_identity::person;
 
 use super::KeyChange;
-use crate::principal::{Credential, Principal};
+use crate::principal::Principal;
 use crate::reply::ApiError;
 
 /// The Consumer of a key change.
@@ -129,14 +131,14 @@ pub(super) fn own_consumer(principal: &Principal, snapshot: &Snapshot) -> Option
     })
 }
 
-/// The Consumer whose `jwt` names the caller.
+/// The Consumer whose `jwt` names the caller. A token that an admin has created has no subject, so its user decides.
 fn bound_consumer<'s>(principal: &Principal, snapshot: &'s Snapshot) -> Option<&'s Arc<Consumer>> {
-    let Credential::Session { person, .. } = &principal.credential else { return None };
-    snapshot
-        .quota
-        .consumers
-        .by_subject(&snapshot.sign_in.as_ref()?.issuer, &person.subject)
-        .filter(|bound| !bound.is_tenant)
+    let (consumers, issuer) = (&snapshot.quota.consumers, &snapshot.sign_in.as_ref()?.issuer);
+    let bound = match principal.person() {
+        Some(person) => consumers.by_subject(issuer, &person.subject),
+        None => consumers.of_issuer(issuer).find(|one| principal.is_user(one.user.as_deref())),
+    };
+    bound.filter(|bound| !bound.is_tenant)
 }
 
 pub(super) fn is_bound_to(principal: &Principal, snapshot: &Snapshot, consumer: &Consumer) -> bool {

@@ -1,0 +1,103 @@
+//! Facts that the admin API keeps in the store: which keys were deleted, and which people have left.
+//!
+//! Each is a Secret without data, because nodes of every version can store one. Only the admin API can write them: a
+//! Secret with such a name from a file or from Kubernetes has no effect.
+
+use serde_json::{Value, json};
+use tollgate_cluster::state::resources::{Expected, ResourceKey};
+use tollgate_crds::{Loaded, ResourceSource};
+
+use super::created_keys::ConsumerManifest;
+use super::entry::{Entry, ResourceMap, Source, StoredResource};
+use super::fail_closed::CONSUMER;
+use super::plan::Change;
+
+const ANNOTATION: &str = "tollgate.dev/record";
+
+/// A kind of fact. There is at most one of each kind per subject.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Record {
+    /// Only an admin may add a key with this hash again.
+    DeletedKey,
+    /// A user was offboarded.
+    Offboarded,
+    /// When the identity provider last confirmed a user.
+    Confirmed,
+}
+
+impl Record {
+    const fn prefix(self) -> &'static str {
+        match self {
+            Self::DeletedKey => "deleted-key-",
+            Self::Offboarded => "offboarded-user-",
+            Self::Confirmed => "confirmed-user-",
+        }
+    }
+
+    pub(crate) fn of(key: &ResourceKey) -> Option<Self> {
+        let all = [Self::DeletedKey, Self::Offboarded, Self::Confirmed];
+        all.into_iter().find(|kind| {
+            key.kind == "Secret" && key.namespace == "default" && key.name.starts_with(kind.prefix())
+        })
+    }
+
+    pub fn key(self, subject: &str) -> ResourceKey {
+        let digest = ring::digest::digest(&ring::digest::SHA256, subject.as_bytes());
+        let name = format!("{}{}", self.prefix(), hex::encode(&digest.as_ref()[..16]));
+        ResourceKey { namespace: "default".to_owned(), name, ..ResourceKey::first_of("", "Secret") }
+    }
+
+    /// The manifest that records `content` for a subject.
+    pub fn manifest(self, subject: &str, content: &Value) -> ResourceSource {
+        let ResourceKey { namespace, name, .. } = self.key(subject);
+        let metadata =
+            json!({"namespace": namespace, "name": name, "annotations": {ANNOTATION: content.to_string()}});
+        ResourceSource::plain(
+            "api",
+            &json!({"apiVersion": "v1", "kind": "Secret", "metadata": metadata}).to_string(),
+        )
+    }
+
+    /// The change that writes a record, whatever the store has.
+    pub fn change(self, subject: &str, content: &Value, at_s: u64) -> Change {
+        let entry = Entry {
+            source: Source::Api,
+            written_at_s: at_s,
+            written: self.manifest(subject, content),
+            good: None,
+        };
+        Change { key: self.key(subject), expects: Expected::Any, entry: Some(entry) }
+    }
+}
+
+/// The content of a record.
+pub(crate) fn content(stored: &StoredResource) -> Option<Value> {
+    let loaded = stored.written.as_ref().filter(|_| stored.entry.source == Source::Api)?;
+    serde_json::from_str(loaded.json()["metadata"]["annotations"][ANNOTATION].as_str()?).ok()
+}
+
+/// Records the keys from `tollgate key create` that `changes` remove.
+pub fn deleted_keys(resources: &ResourceMap, changes: &[Change], at_s: u64) -> Vec<Change> {
+    let read = |loaded: Option<&Loaded>| loaded.and_then(ConsumerManifest::read);
+    let mut records = Vec::new();
+    for Change { key, entry, .. } in changes.iter().filter(|change| change.key.kind == CONSUMER) {
+        let Some(before) = read(resources.get(key).and_then(|stored| stored.written.as_deref())) else {
+            continue;
+        };
+        let after = read(entry.as_ref().and_then(|entry| entry.written.load().0).as_ref());
+        let is_kept = |hash: &str| after.iter().flat_map(|after| &after.keys).any(|key| key["hash"] == hash);
+        for name in &before.created {
+            if let Some(hash) =
+                before.key(name).and_then(|key| key["hash"].as_str()).filter(|hash| !is_kept(hash))
+            {
+                let full_name = format!("{}/{}/{name}", key.namespace, key.name);
+                records.push(Record::DeletedKey.change(
+                    &hash.to_ascii_lowercase(),
+                    &json!({"key": full_name}),
+                    at_s,
+                ));
+            }
+        }
+    }
+    records
+}
