@@ -30,7 +30,7 @@ pub(crate) use kubernetes::{KubernetesArgs, KubernetesCommand};
 pub(crate) use ledger::{
     AuditArgs, Explain, HistoryArgs, LedgerArgs, PseudonymizeArgs, TimeRange, VolumeCommand,
 };
-pub(crate) use login::{CreateTokenArgs, LoginArgs, TokenArgs, TokenCommand};
+pub(crate) use login::{CreateTokenArgs, LoginArgs, OffboardArgs, TokenArgs, TokenCommand};
 pub(crate) use nodes::{NodeCommand, RegionCommand};
 pub(crate) use prices::{FallbackArgs, ImportArgs, PricesCommand};
 use values::{nonzero_seconds, secret};
@@ -108,6 +108,8 @@ pub(crate) enum Command {
     /// Manage ledger volumes, the Parquet files that hold older usage.
     #[command(subcommand)]
     Volume(VolumeCommand),
+    /// End a person's sessions, tokens and keys on all nodes.
+    Offboard(OffboardArgs),
     /// Replace a person's names in the ledger and in incidents, and keep the totals.
     Pseudonymize(PseudonymizeArgs),
     /// Explain why requests were refused, truncated or failed over, or dry-run one with --model.

@@ -21,6 +21,7 @@ mod limits;
 mod listing;
 mod missing_regions;
 mod nodes;
+mod offboard;
 mod openapi;
 mod params;
 pub mod port;

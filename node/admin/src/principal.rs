@@ -74,6 +74,12 @@ pub(super) async fn me(Call { principal, .. }: Call) -> Json<Me> {
 }
 
 pub(super) fn authenticate<B>(admin: &Admin, request: &Request<B>) -> Result<Principal, ApiError> {
+    let principal = identify(admin, request)?;
+    principal.check_active(&admin.gateway.config.latest())?;
+    Ok(principal)
+}
+
+fn identify<B>(admin: &Admin, request: &Request<B>) -> Result<Principal, ApiError> {
     let (config, shared) = (admin.gateway.config.latest(), admin.token.as_deref());
     let finder = CredentialFinder { headers: request.headers(), query: "" };
     let bearer = finder.header(&header::AUTHORIZATION, "Bearer ");
@@ -176,6 +182,24 @@ impl Principal {
             | Credential::Token { creator: Creator::Person(person), .. } => Some(person),
             Credential::None | Credential::SharedToken | Credential::Token { .. } => None,
         }
+    }
+
+    /// Fails if the caller was offboarded or has lapsed. Whatever creates a credential calls it again before it writes.
+    pub(super) fn check_active(
+        &self,
+        ActiveConfig { people, snapshot, .. }: &ActiveConfig,
+    ) -> Result<(), ApiError> {
+        let check = || {
+            let Some(user) = &self.grant.user else { return Ok(()) };
+            self.person().map_or_else(|| people.check_user(user), |person| people.check_session(person))?;
+            match (&self.credential, &snapshot.sign_in) {
+                (Credential::Token { .. }, Some(sign_in)) => {
+                    people.check_confirmed(sign_in, user, clock::unix_ms(), || self.person().is_some())
+                }
+                _ => Ok(()),
+            }
+        };
+        check().map_err(|reason| ApiError::unauthorized(reason.to_string()))
     }
 
     /// The user who is recorded as the creator of the caller's keys and tokens.

@@ -9,8 +9,8 @@ use super::route::Access::{Admins, AllRoles, Managers, Public, Readers, Writers}
 use super::route::{Kind, Route};
 use super::{
     adjustments, audit, backup, budgets, explain, forecast, incidents, keys, kubernetes, listing, nodes,
-    openapi, principal, pseudonymize, refusals, regions, resources, retention, secrets, sign_in, spending,
-    status, tokens, volumes,
+    offboard, openapi, principal, pseudonymize, refusals, regions, resources, retention, secrets, sign_in,
+    spending, status, tokens, volumes,
 };
 
 pub(super) static ROUTES: LazyLock<Vec<Route>> = LazyLock::new(|| {
@@ -51,6 +51,8 @@ fn authentication() -> Vec<Route> {
         Route::new(Method::POST, "/v1/tokens", Writers, tokens::create, "Create a token that has a role.")
             .body([Content::of::<tokens::TokenSpec>(JSON)]),
         Route::new(Method::DELETE, "/v1/tokens/{name}", Writers, tokens::delete, "Delete a token."),
+        Route::new(Method::POST, offboard::PATH, Admins, offboard::offboard, "End a person's sessions, tokens and keys, and list the service keys that they created.")
+            .body([Content::of::<offboard::OffboardRequest>(JSON)]),
     ]
 }
 

@@ -101,6 +101,7 @@ pub(super) async fn create(Call { admin, principal, operator, body, .. }: Call) 
         object["metadata"]["annotations"][CREATED_BY] = user.into();
     }
     let edit = |resources: &ResourceMap, _: &Snapshot| {
+        principal.check_active(&admin.gateway.config.latest())?;
         if resources.contains_key(&key(&ResourceName::new(person::NAMESPACE, &*name))) {
             return Err(ApiError::conflict(format!("there is already a token named {name}")));
         }

@@ -30,6 +30,7 @@ mod identities;
 mod local_objects;
 pub mod mcp_servers;
 mod parallel;
+pub mod people;
 pub mod plan;
 mod publisher;
 pub mod records;
@@ -68,6 +69,7 @@ pub struct ActiveConfig {
     pub(crate) recent_budgets: budgets::RecentChanges,
     /// The resources that it was compiled from.
     pub view: Arc<store::StoreView>,
+    pub people: people::People,
     /// When the newest manifest other than a Consumer, Budget or Secret was written, in Unix seconds. Without one, when
     /// this revision was built.
     pub written_at_s: u64,

@@ -190,6 +190,7 @@ impl Publisher {
             revision: number,
             recent_budgets: previous.recent_budgets.with(changed),
             view: Arc::clone(view),
+            people: previous.people.update(&previous.view.resources, &view.resources),
             written_at_s: written.unwrap_or_else(|| clock::unix_ms() / 1_000),
             problems,
         });

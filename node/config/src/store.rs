@@ -307,7 +307,8 @@ impl Store {
         self.has_format(SINCE_FORMAT)
     }
 
-    fn has_format(&self, format: u32) -> bool {
+    /// Whether all nodes support this data format.
+    pub fn has_format(&self, format: u32) -> bool {
         let supports = |state: &State| state.cluster().is_some_and(|cluster| cluster.format >= format);
         self.member.node.replica().with_state(supports)
     }

@@ -35,8 +35,13 @@ impl ErrorFormat {
         refusal.record(context);
         let id = context.mcp.as_ref().and_then(|message| message.id.as_deref());
         let is_call = context.mcp.as_ref().is_some_and(|message| message.method == "tools/call");
-        let is_invalid =
-            matches!(refusal, Refusal::BadToken { .. } | Refusal::UnknownKey | Refusal::ExpiredKey { .. });
+        let is_invalid = matches!(
+            refusal,
+            Refusal::BadToken { .. }
+                | Refusal::UnknownKey
+                | Refusal::ExpiredKey { .. }
+                | Refusal::Inactive(_)
+        );
         let of_server = if let Refusal::McpChallenge { challenge, .. } = &refusal {
             HeaderValue::from_str(challenge).ok()
         } else {

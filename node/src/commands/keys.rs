@@ -16,7 +16,7 @@ use crate::settings::{AdminArgs, CreateKeyArgs, KeyCommand};
 
 const PATH: &str = "/v1/keys";
 /// The exit code if a key is revoked on some nodes, but its deletion is not committed. 2 is a usage error.
-const PARTLY_REVOKED: u8 = 3;
+pub(super) const PARTLY_REVOKED: u8 = 3;
 
 pub(crate) fn run(command: &KeyCommand) -> ExitCode {
     match command {

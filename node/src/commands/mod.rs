@@ -14,6 +14,7 @@ pub(crate) mod keys;
 pub(crate) mod kubernetes;
 pub(crate) mod ledger;
 pub(crate) mod login;
+pub(crate) mod offboard;
 pub(crate) mod prices;
 pub(crate) mod pseudonymize;
 pub(crate) mod refusals;

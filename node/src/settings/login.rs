@@ -65,3 +65,18 @@ pub(crate) struct CreateTokenArgs {
     #[command(flatten)]
     pub(crate) target: AdminArgs,
 }
+
+/// Arguments of `tollgate offboard`.
+#[derive(Debug, Args)]
+pub(crate) struct OffboardArgs {
+    /// The user as in the ledger, usually an e-mail address.
+    pub(crate) user: String,
+    /// Also revoke the service keys and tokens that the user has created.
+    #[arg(long)]
+    pub(crate) revoke_service_keys: bool,
+    /// Let the user sign in again.
+    #[arg(long, conflicts_with = "revoke_service_keys")]
+    pub(crate) undo: bool,
+    #[command(flatten)]
+    pub(crate) query_args: QueryArgs,
+}

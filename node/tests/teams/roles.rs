@@ -66,6 +66,7 @@ const RULES: &[(&str, Rule)] = &[
     ("DELETE /v1/resources",                           ADMINS),
     ("DELETE /v1/resources/{kind}/{name}",             ADMINS),
     ("DELETE /v1/resources/{kind}/{namespace}/{name}", ADMINS),
+    ("POST /v1/users/offboard",                        ADMINS),
     ("POST /v1/budgets/reset",                         ADMINS),
     ("POST /v1/ledger/pseudonymize",                   ADMINS),
     ("POST /v1/volumes/close",                         ADMINS),

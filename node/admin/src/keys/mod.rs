@@ -100,6 +100,7 @@ pub(super) async fn edit(Call { admin, principal, operator, body, .. }: Call) ->
     let (generated, used_names, added) =
         (request.generate_key(), request.used_names(&admin, &principal)?, Mutex::new(None));
     let edit = |resources: &ResourceMap, snapshot: &Snapshot| {
+        principal.check_active(&admin.gateway.config.latest())?;
         let (sources, key) = edit::apply(&request, &principal, &used_names, Current { resources, snapshot })?;
         *added.lock().unwrap_or_else(PoisonError::into_inner) = key;
         Ok(sources)
@@ -141,7 +142,7 @@ pub(super) async fn delete(
 }
 
 /// The key's name within its Consumer.
-fn short_name(KeyRecord { consumer, key, .. }: &KeyRecord) -> &str {
+pub(super) fn short_name(KeyRecord { consumer, key, .. }: &KeyRecord) -> &str {
     key.strip_prefix(&*consumer.full_name).unwrap_or(key).trim_start_matches('/')
 }
 

@@ -88,7 +88,8 @@ async fn respond_to_provider(Call { admin, uri, headers, .. }: Call) -> Result<P
     };
     let verifier = CredentialFinder { headers: &headers, query: "" }
         .find(&KeySource::Cookie(VERIFIER_COOKIE.to_owned()));
-    let (person, _) = finish(&sign_in, state, code?, verifier.unwrap_or_default().into_owned()).await?;
+    let (person, _) =
+        finish(&admin, &sign_in, state, code?, verifier.unwrap_or_default().into_owned()).await?;
     let session = TokenCipher::new(&admin.gateway.member, &sign_in).encrypt(
         TokenKind::Session,
         &person,

@@ -85,12 +85,19 @@ pub async fn token(Call { admin, body, .. }: Call) -> JsonResult<Tokens> {
         let (end_ms, Refresh { provider_token, subject, team }) =
             refresh.map_err(|_| ApiError::unauthorized("the session has ended; sign in again"))?;
         let identity = Provider::discover(&sign_in).await?.refresh(provider_token, &subject).await?;
-        let (person, _) = admit(&sign_in, &identity.claims, team.clone())?;
+        let (person, _) = admit(&admin, &sign_in, &identity.claims, team.clone()).await?;
+        let is_current = admin
+            .gateway
+            .config
+            .latest()
+            .people
+            .check_issued(&person.user, end_ms.saturating_sub(MAX_SESSION_MS));
+        is_current.map_err(|reason| ApiError::unauthorized(reason.to_string()))?;
         (person, identity.refresh_token, team, end_ms)
     } else {
         let state = read_state(&admin, &sign_in, &state)?;
         let team = state.team.clone();
-        let (person, provider_token) = finish(&sign_in, state, code, verifier).await?;
+        let (person, provider_token) = finish(&admin, &sign_in, state, code, verifier).await?;
         (person, provider_token, team, clock::unix_ms() + MAX_SESSION_MS)
     };
     let refresh = provider_token

@@ -5,7 +5,7 @@
 //! CLI      POST /auth/start ─▶ provider ─▶ GET /auth/callback ─▶ the CLI's port ─▶ POST /auth/token
 //! ```
 //!
-//! Nodes store nothing, so each step can reach another node. The `state` parameter is encrypted, and only the client
+//! Nodes store no sessions, so each step can reach another node. The `state` parameter is encrypted, and only the client
 //! that began a sign-in has its PKCE verifier.
 
 pub(super) mod browser;
@@ -13,6 +13,7 @@ pub mod cli;
 mod provider;
 
 use std::sync::Arc;
+use std::time::Duration;
 
 use openidconnect::{PkceCodeChallenge, PkceCodeVerifier};
 use serde::{Deserialize, Serialize};
@@ -29,6 +30,7 @@ use super::reply::ApiError;
 pub(super) const CALLBACK_PATH: &str = "/auth/callback";
 /// The time that a person has at the provider.
 const SIGN_IN_TIMEOUT_MS: u64 = 10 * 60 * 1_000;
+const CONFIRMATION_TIMEOUT: Duration = Duration::from_secs(3);
 
 /// A sign-in that is in progress.
 #[derive(Serialize, Deserialize)]
@@ -86,6 +88,7 @@ fn read_state(admin: &Admin, sign_in: &SignIn, state: &str) -> Result<State, Api
 
 /// Redeems the provider's code. Returns the person and the provider's refresh token.
 async fn finish(
+    admin: &Admin,
     sign_in: &SignIn,
     state: State,
     code: String,
@@ -99,22 +102,42 @@ async fn finish(
             ApiError::bad_request("this sign-in began elsewhere, or a newer one has replaced it; start again")
         })?;
     let identity = Provider::discover(sign_in).await?.redeem(code, verifier, state.nonce).await?;
-    let (person, grant) = admit(sign_in, &identity.claims, state.team)?;
+    let (person, grant) = admit(admin, sign_in, &identity.claims, state.team).await?;
     let note = missing_claims(sign_in, &identity.claims);
     tracing::info!(user = %person.user, role = %grant.role, team = grant.team, "signed in{note}");
     Ok((person, identity.refresh_token))
 }
 
 /// Applies the rules to the claims that the provider has just confirmed. A refusal says what arrived.
-fn admit(sign_in: &SignIn, claims: &Value, team: Option<String>) -> Result<(Person, Grant), ApiError> {
+async fn admit(
+    admin: &Admin,
+    sign_in: &SignIn,
+    claims: &Value,
+    team: Option<String>,
+) -> Result<(Person, Grant), ApiError> {
     let refuse = |reason: String| {
         let message =
             format!("{reason}{}. {}", missing_claims(sign_in, claims), sign_in.describe_claims(claims));
         tracing::warn!("sign-in refused: {}", message.replace(char::is_control, " "));
         ApiError::forbidden(message)
     };
-    let person = sign_in.person(claims, team).map_err(refuse)?;
+    let mut person = sign_in.person(claims, team).map_err(refuse)?;
+    person.confirmed_ms = clock::unix_ms();
     let grant = sign_in.authorize(&person).map_err(refuse)?.grant;
+    let config = admin.gateway.config.latest();
+    config
+        .people
+        .check_user(&person.user)
+        .map_err(|reason| ApiError::forbidden(format!("{}: {reason}", person.user)))?;
+    if let Some(change) = config.people.confirmation(sign_in, &person.user, person.confirmed_ms) {
+        // People must be able to sign in while the cluster has no leader.
+        match admin.store.write(&[change], &person.user, CONFIRMATION_TIMEOUT).await {
+            Ok(revision) => drop(super::revocation::confirm(admin, revision).await),
+            Err(error) => {
+                tracing::warn!(user = %person.user, "cannot record the sign-in, so the user's keys may lapse: {error}");
+            }
+        }
+    }
     Ok((person, grant))
 }
 

@@ -77,6 +77,17 @@ pub(super) async fn verify_jwt<'t>(
     result.map(|()| token).map_err(token_refusal)
 }
 
+/// Refuses the verified token of an offboarded person, also if a Consumer without their user names its subject.
+pub(super) fn check_person(config: &ActiveConfig, token: &Token<'_>) -> Result<(), Refusal> {
+    if !config.people.has_no_leavers()
+        && let Ok(Some(sign_in)) = config.snapshot.sign_in_for(token.issuer())
+        && let Ok(person) = sign_in.person(token.claims(), None)
+    {
+        config.people.check_user(&person.user)?;
+    }
+    Ok(())
+}
+
 /// The Consumer for the `iss` and `sub` of a token that `issuer` has verified.
 pub(super) fn consumer_of_token<'c>(
     config: &'c ActiveConfig,
@@ -101,6 +112,7 @@ fn identity(
     token: &Token<'_>,
     of_key: Option<KeyRecord>,
 ) -> Result<KeyRecord, Refusal> {
+    check_person(config, token)?;
     let subject = token.subject().map_err(token_refusal)?;
     let consumer = consumer_of_token(config, issuer, token.issuer(), subject);
     let consumer = consumer.filter(|consumer| TenantTable::may_replace_identity(consumer, scope));

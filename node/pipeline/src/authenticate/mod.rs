@@ -22,7 +22,7 @@ use tollgate_identity::session::{InvalidToken, TokenCipher, TokenKind};
 use tollgate_identity::token::{Token, TokenError};
 use tollgate_runtime::clock;
 
-use self::jwt::{authenticate_jwt, consumer_of_token, verify_jwt};
+use self::jwt::{authenticate_jwt, check_person, consumer_of_token, verify_jwt};
 use super::gateway::Gateway;
 use super::refusal::Refusal;
 use crate::call::caller::Caller;
@@ -150,9 +150,26 @@ pub(crate) async fn verify(
         auth.sources.extend(source);
     }
     if let Some(identity) = &auth.identity {
-        network::check_address(identity, call)?;
+        check_identity(config, identity, call)?;
     }
     Ok(auth)
+}
+
+/// The rules for an authenticated client that do not depend on how it has authenticated.
+pub(crate) fn check_identity(
+    config: &ActiveConfig,
+    identity: &KeyRecord,
+    call: &Call,
+) -> Result<(), Refusal> {
+    if let Some(user) = &identity.consumer.user {
+        config.people.check_user(user)?;
+        if let Some(sign_in) = config.snapshot.sign_in.as_ref().filter(|_| !identity.key.is_empty()) {
+            config.people.check_confirmed(sign_in, user, clock::unix_ms(), || {
+                person::is_own_consumer(&identity.consumer)
+            })?;
+        }
+    }
+    network::check_address(identity, call)
 }
 
 /// Authenticates with one of the policy's API keys. If a Consumer has the same key, the client is that Consumer.
@@ -207,6 +224,7 @@ async fn authenticate_consumer(
     for issuer in quota.issuers.find(token.issuer()) {
         match Box::pin(verify_jwt(&gateway.key_sets, issuer, text)).await {
             Ok(token) => {
+                check_person(config, &token)?;
                 let subject = token.subject().map_err(token_refusal)?;
                 if let Some(consumer) = consumer_of_token(config, issuer, token.issuer(), subject) {
                     let source = KeySource::Header { name, prefix: prefix.into() };
@@ -225,9 +243,12 @@ fn authenticate_person(gateway: &Gateway, config: &ActiveConfig, token: &str) ->
     let refusal = |reason| Refusal::BadToken { reason };
     let sign_in = config.snapshot.sign_in.as_ref().ok_or(refusal("sign-in is not configured"))?;
     match TokenCipher::new(&gateway.member, sign_in).decrypt(TokenKind::Model, token) {
-        Ok((_, person)) => person::consumer(&config.snapshot, sign_in, &person)
-            .map_err(|error| refusal(error.reason()))
-            .map(keyless_identity),
+        Ok((_, person)) => {
+            config.people.check_session(&person)?;
+            person::consumer(&config.snapshot, sign_in, &person)
+                .map_err(|error| refusal(error.reason()))
+                .map(keyless_identity)
+        }
         Err(InvalidToken::Expired) => {
             Err(refusal("the token has expired; `tollgate token` prints a new one"))
         }

@@ -9,7 +9,7 @@ use tollgate_runtime::clock;
 use tollgate_telemetry::context::RequestContext;
 
 use super::identify::{self, Identified};
-use crate::authenticate::network;
+use crate::authenticate::check_identity;
 use crate::call::caller::Caller;
 use crate::call::plan::Matched;
 use crate::call::{Call, Ingress};
@@ -62,7 +62,7 @@ pub(super) async fn caller(
         scope,
         model: String::new(),
     })?;
-    network::check_address(&identity, call)?;
+    check_identity(config, &identity, call)?;
     Ok(Identified { caller: Caller::new(Some(identity)), matched: rule })
 }
 

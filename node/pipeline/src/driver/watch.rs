@@ -5,6 +5,7 @@ use std::time::{Duration, Instant};
 
 use tokio::time::sleep;
 use tollgate_config::ActiveConfig;
+use tollgate_config::people::Inactive;
 use tollgate_identity::consumer::Consumer;
 use tollgate_identity::token::TokenError;
 
@@ -71,7 +72,9 @@ impl Watch {
             Err(Refusal::BadToken { reason }) if !is_listener && reason == TokenError::Expired.reason() => {
                 Verdict::Unchanged
             }
-            Err(Refusal::ExpiredKey { .. }) if !is_listener => Verdict::Unchanged,
+            Err(Refusal::ExpiredKey { .. } | Refusal::Inactive(Inactive::Lapsed)) if !is_listener => {
+                Verdict::Unchanged
+            }
             Ok(None) => Verdict::Unrouted,
             Ok(Some(renewed)) if renewed.0.consumer.owner() == self.consumer.owner() => {
                 Verdict::Renewed(Box::new(renewed))

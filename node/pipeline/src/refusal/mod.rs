@@ -15,6 +15,7 @@ use tollgate_api::endpoint::Dialect;
 use tollgate_api::error::{ApiError, ErrorKind, Malformed, Untranslatable};
 use tollgate_api::limit_refusal::LimitRefusal;
 use tollgate_api::mcp::JsonRpcError;
+use tollgate_config::people::Inactive;
 use tollgate_crds::Forbidden;
 use tollgate_runtime::clock;
 use tollgate_telemetry::context::{EndReason, FailedAttempt, RequestContext};
@@ -81,6 +82,8 @@ pub enum Refusal {
     UnknownKey,
     #[error("the API key {key} has expired")]
     ExpiredKey { key: String },
+    #[error(transparent)]
+    Inactive(#[from] Inactive),
     /// The client is authenticated, but not allowed to use this model, route or Gateway.
     #[error("{}", forbidden_message(.caller, *.scope, .model))]
     Forbidden { caller: String, scope: Forbidden, model: String },
@@ -252,6 +255,8 @@ impl Refusal {
             Self::NoKey => "no_key",
             Self::UnknownKey => "unknown_key",
             Self::ExpiredKey { .. } => "expired_key",
+            Self::Inactive(Inactive::Lapsed) => "lapsed_key",
+            Self::Inactive(Inactive::Offboarded | Inactive::Ended) => "offboarded",
             Self::Forbidden { .. } => "barred",
             Self::Denied { .. } => "denied",
             Self::ExternalAuthDenied { .. } => "ext_auth_denied",
@@ -328,6 +333,7 @@ impl Refusal {
             | Self::NoKey
             | Self::UnknownKey
             | Self::ExpiredKey { .. }
+            | Self::Inactive(_)
             | Self::NoToken
             | Self::BadCertificate { .. }
             | Self::BadToken { .. } => (Code::UNAUTHORIZED, Kind::Authentication, Never),

@@ -120,6 +120,7 @@ pub(super) const fn is_unauthenticated(refusal: &Refusal) -> bool {
         Refusal::NoKey
             | Refusal::UnknownKey
             | Refusal::ExpiredKey { .. }
+            | Refusal::Inactive(_)
             | Refusal::NoToken
             | Refusal::BadToken { .. }
             | Refusal::ExternalAuthDenied { status: StatusCode::UNAUTHORIZED, .. }

@@ -1,0 +1,212 @@
+//! Ends a person's access.
+//!
+//! One record makes every node refuse all of the user's credentials. Their keys and tokens are then deleted too, so that
+//! none works again if the user is admitted again.
+
+use std::collections::BTreeSet;
+use std::sync::{Mutex, PoisonError};
+
+use schemars::JsonSchema;
+use serde::{Deserialize, Serialize};
+use serde_json::json;
+use tollgate_cluster::state::resources::ResourceKey;
+use tollgate_config::created_keys::{ConsumerManifest, ORIGINS};
+use tollgate_config::entry::{ResourceMap, Source};
+use tollgate_config::records::Record;
+use tollgate_config::resource_map::of_kind;
+use tollgate_config::revoked_keys;
+use tollgate_crds::{ResourceSource, Snapshot};
+use tollgate_identity::person;
+use tollgate_runtime::clock;
+
+use super::reply::{ApiError, Json, JsonResult};
+use super::resources::{ChangeOptions, ChangeRequest, change};
+use super::revocation::report::RevocationReport;
+use super::route::Call;
+use super::tokens::{self, Creator};
+use super::{Admin, keys, revocation};
+
+pub(super) const PATH: &str = "/v1/users/offboard";
+const MAX_USER_BYTES: usize = 256;
+/// The data format from which every node reads the record.
+const SINCE_FORMAT: u32 = 8;
+
+#[derive(Deserialize, JsonSchema)]
+#[serde(deny_unknown_fields)]
+pub(super) struct OffboardRequest {
+    /// The user as in the ledger, usually an e-mail address. Case is ignored.
+    user: String,
+    /// Also revoke the service keys and tokens that the user has created.
+    #[serde(default)]
+    revoke_service_keys: bool,
+    /// Let the user sign in again. Their old sessions, keys and tokens stay invalid.
+    #[serde(default)]
+    undo: bool,
+}
+
+#[derive(Serialize, JsonSchema)]
+pub(super) struct OffboardResult {
+    user: String,
+    /// False after `undo`.
+    offboarded: bool,
+    #[serde(flatten)]
+    credentials: Credentials,
+    warnings: Vec<String>,
+    revocation: RevocationReport,
+}
+
+#[derive(Default, Serialize, JsonSchema)]
+struct Credentials {
+    /// The keys that this request has revoked.
+    revoked_keys: BTreeSet<String>,
+    /// The tokens that this request has deleted.
+    deleted_tokens: BTreeSet<String>,
+    /// The keys that the user has created for others. They still work.
+    service_keys: BTreeSet<String>,
+    /// The tokens that the user has created for others. They still work.
+    service_tokens: BTreeSet<String>,
+}
+
+pub(super) async fn offboard(Call { admin, operator, body, .. }: Call) -> JsonResult<OffboardResult> {
+    let mut request: OffboardRequest = body.json().await?;
+    request.user = request.user.trim().to_lowercase();
+    let (user, undo) = (&request.user, request.undo);
+    if !(1..=MAX_USER_BYTES).contains(&user.len()) || user.contains(|c: char| c == '*' || c.is_control()) {
+        return Err(ApiError::bad_request(format!(
+            "user: expected one name of up to {MAX_USER_BYTES} bytes, without `*`"
+        )));
+    }
+    let record = |_: &ResourceMap, _: &Snapshot| {
+        let people = &admin.gateway.config.latest().people;
+        let is_offboarded = people.check_user(user).is_err();
+        let manifest = if undo {
+            people.readmission(user).filter(|_| is_offboarded)
+        } else {
+            Some(people.offboarding(user, clock::unix_ms()))
+        };
+        manifest
+            .map(|manifest| vec![manifest])
+            .ok_or_else(|| ApiError::not_found(format!("{user} is not offboarded")))
+    };
+    let write =
+        async || change(&admin, &ChangeRequest::Edit(&record), ChangeOptions::DEFAULT, &operator).await;
+    if undo {
+        // Fails for a user who is not offboarded, whose keys must stay.
+        record(&ResourceMap::new(), &admin.gateway.config.latest().snapshot)?;
+    } else {
+        write().await?;
+    }
+    let (mut credentials, mut warnings) = (request.revoke_keys(&admin, &operator).await?, Vec::new());
+    request.delete_tokens(&admin, &operator, &mut credentials, &mut warnings).await?;
+    if undo {
+        write().await?;
+    }
+    if !admin.store.has_format(SINCE_FORMAT) {
+        warnings.push(
+            "nodes of an earlier release accept the user's sessions and JWTs until they are upgraded"
+                .to_owned(),
+        );
+    }
+    let revocation = revocation::confirm(&admin, admin.store.view().revision).await;
+    Ok(Json(OffboardResult { user: user.clone(), offboarded: !undo, credentials, warnings, revocation }))
+}
+
+impl OffboardRequest {
+    fn is_user(&self, name: Option<&str>) -> bool {
+        name.is_some_and(|name| name.to_lowercase() == self.user)
+    }
+
+    async fn revoke_keys(&self, admin: &Admin, by: &str) -> Result<Credentials, ApiError> {
+        let found = Mutex::new(Credentials::default());
+        let edit = |resources: &ResourceMap, snapshot: &Snapshot| {
+            let mut found = found.lock().unwrap_or_else(PoisonError::into_inner);
+            *found = Credentials::default();
+            let mut manifests = self.key_changes(resources, snapshot, &mut found);
+            // A change must not be empty. The record is the same as the stored one.
+            manifests.push(admin.gateway.config.latest().people.offboarding(&self.user, clock::unix_ms()));
+            Ok(manifests)
+        };
+        change(admin, &ChangeRequest::Edit(&edit), ChangeOptions::DEFAULT, by).await?;
+        Ok(found.into_inner().unwrap_or_else(PoisonError::into_inner))
+    }
+
+    /// The resources that delete the created keys and revoke the declared ones.
+    fn key_changes(
+        &self,
+        resources: &ResourceMap,
+        snapshot: &Snapshot,
+        found: &mut Credentials,
+    ) -> Vec<ResourceSource> {
+        let (consumers, mut manifests) = (&snapshot.quota.consumers, Vec::new());
+        for (ResourceKey { namespace, name, .. }, stored) in of_kind(resources, "Consumer") {
+            let Some(consumer) = consumers.by_name(&format!("{namespace}/{name}")) else { continue };
+            let is_own = self.is_user(consumer.user.as_deref());
+            if !is_own && !stored.entry.written.contains(ORIGINS) {
+                continue;
+            }
+            let editable =
+                stored.written.as_deref().filter(|_| stored.is_valid() && stored.entry.source == Source::Api);
+            let (mut manifest, mut is_changed) = (editable.and_then(ConsumerManifest::read), false);
+            for record in consumers.keys_of(consumer) {
+                let (name, key) = (keys::short_name(record), record.key.to_string());
+                let origin = manifest.as_ref().and_then(|manifest| manifest.origins.get(name));
+                let is_personal = match origin.filter(|origin| self.is_user(origin.by.as_deref())) {
+                    _ if is_own => true,
+                    Some(origin) => origin.is_personal,
+                    None => continue,
+                };
+                // The keys that an admin has created for other people are theirs.
+                if !is_personal && person::is_own_consumer(consumer) {
+                    continue;
+                }
+                if !is_personal && !self.revoke_service_keys {
+                    found.service_keys.insert(key);
+                    continue;
+                }
+                let Some(hash) = consumers.hash_of(&key) else { continue };
+                if let Some(manifest) = manifest.as_mut().filter(|manifest| manifest.created.contains(name)) {
+                    manifest.keys.retain(|key| key["name"] != name);
+                    manifests.push(Record::DeletedKey.manifest(&hash, &json!({"key": key})));
+                    is_changed = true;
+                } else {
+                    manifests.push(revoked_keys::secret(&hash, &key));
+                }
+                found.revoked_keys.insert(key);
+            }
+            manifests.extend(manifest.filter(|_| is_changed).map(ConsumerManifest::into_source));
+        }
+        manifests
+    }
+
+    async fn delete_tokens(
+        &self,
+        admin: &Admin,
+        by: &str,
+        found: &mut Credentials,
+        warnings: &mut Vec<String>,
+    ) -> Result<(), ApiError> {
+        let (config, mut deleted) = (admin.gateway.config.latest(), Vec::new());
+        for token in config.snapshot.admin_tokens.all() {
+            let (name, key) = (tokens::short_name(&token.name), tokens::key(&token.name));
+            let is_own = self.is_user(token.grant.user.as_deref());
+            if !is_own
+                && !matches!(Creator::of(&config, token), Creator::Admin(user) if self.is_user(user.as_deref()))
+            {
+                continue;
+            }
+            if !is_own && !self.revoke_service_keys {
+                found.service_tokens.insert(name);
+            } else if config.view.resources.get(&key).is_some_and(|stored| stored.entry.source == Source::Api)
+            {
+                found.deleted_tokens.insert(name);
+                deleted.push(key);
+            } else {
+                warnings.push(format!("remove the AdminToken {name} from its file or from Kubernetes; it works unless its user is offboarded"));
+            }
+        }
+        if !deleted.is_empty() {
+            change(admin, &ChangeRequest::Delete(deleted), ChangeOptions::DEFAULT, by).await?;
+        }
+        Ok(())
+    }
+}
