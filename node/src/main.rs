@@ -35,6 +35,7 @@ fn main() -> ExitCode {
         Command::Prices(command) => commands::prices::run(&command),
         Command::Ledger(args) => commands::ledger::run(&args),
         Command::Volume(command) => commands::ledger::volumes(&command),
+        Command::Doctor(args) => commands::doctor::run(&args),
         Command::Offboard(args) => commands::offboard::run(&args),
         Command::Pseudonymize(args) => commands::pseudonymize::run(&args),
         Command::Explain(args) => commands::explain::run(&args),

@@ -108,6 +108,8 @@ pub(crate) enum Command {
     /// Manage ledger volumes, the Parquet files that hold older usage.
     #[command(subcommand)]
     Volume(VolumeCommand),
+    /// Check the cluster against a checklist for production. Exits with 1 if there are findings.
+    Doctor(DoctorArgs),
     /// End a person's sessions, tokens and keys on all nodes.
     Offboard(OffboardArgs),
     /// Replace a person's names in the ledger and in incidents, and keep the totals.
@@ -442,4 +444,14 @@ pub(crate) struct RefusalsArgs {
     /// Show only this consumer, given as NAME or NAMESPACE/NAME.
     #[arg(long, value_name = "NAME")]
     pub(crate) consumer: Option<String>,
+}
+
+/// Arguments of `tollgate doctor`.
+#[derive(Debug, Args)]
+pub(crate) struct DoctorArgs {
+    /// Checks whose findings you accept, such as `client-tls,zones`.
+    #[arg(long, value_name = "CHECK", value_delimiter = ',')]
+    pub(crate) ignore: Vec<String>,
+    #[command(flatten)]
+    pub(crate) query_args: QueryArgs,
 }

@@ -14,6 +14,7 @@ use std::time::{Duration, Instant};
 use tokio::net::TcpListener;
 use tokio::signal::unix::{SignalKind, signal};
 use tokio::sync::watch;
+use tollgate_admin::doctor::Exposure;
 use tollgate_admin::port::AdminPort;
 use tollgate_admin::starting::StartupServer;
 use tollgate_admin::{self as admin, Admin};
@@ -176,12 +177,7 @@ impl Node {
             member: Arc::clone(&member),
             differences: differences.clone(),
         };
-        let sources = if kubernetes::start(settings.kubernetes_options(), kubernetes, &metrics)? {
-            // No default routes are generated: nothing is served until it is configured.
-            ConfigSources { files: settings.files(), generated: String::new() }
-        } else {
-            config_sources(settings, &background.spawner())?
-        };
+        let sources = start_sources(settings, kubernetes, &metrics, &background.spawner())?;
         let setup = config::Setup {
             sources,
             store: Arc::clone(&store),
@@ -189,10 +185,8 @@ impl Node {
             gauges: gauges.clone(),
             upstreams,
         };
-        let history = Arc::new(
-            History::start(settings.history_setup()?, &member, config.clone())
-                .map_err(|error| error.to_string())?,
-        );
+        let history = History::start(settings.history_setup()?, &member, config.clone());
+        let history = Arc::new(history.map_err(|error| error.to_string())?);
         let telemetry =
             Telemetry::new(metrics, access_log(settings, &gauges)?, Arc::clone(&history.incidents))?;
         let (limits, mcp) = (limits(settings)?, McpState::new(&member, settings.files()));
@@ -206,7 +200,10 @@ impl Node {
             started,
         };
         let gateway = Arc::new(McpGateway { pipeline: Arc::new(Gateway::new(parts)), mcp });
-        spawn_background_tasks(&gateway, &workers, breakers, differences.clone());
+        let exposure = exposure(settings, &admin_port);
+        spawn_background_tasks(&gateway, &workers, breakers);
+        let handler = peer_handler(&gateway, differences.clone(), exposure.clone());
+        gateway.member.node.inquiry().set_handler(handler);
         let ((drain, draining), (serving, is_serving)) = (watch::channel(false), watch::channel(false));
         let admin_state = Admin {
             gateway: Arc::clone(&gateway.pipeline),
@@ -217,6 +214,7 @@ impl Node {
             store,
             token: settings.admin_token.clone().filter(|token| !token.is_empty()),
             port: admin_port,
+            exposure,
             join_secret,
             differences,
             limits: admin::ConcurrencyLimits::default(),
@@ -260,7 +258,6 @@ fn spawn_background_tasks(
     gateway: &Arc<McpGateway>,
     workers: &Workers,
     breakers: tollgate_upstream::Breakers,
-    differences: DifferenceRequests,
 ) {
     let Gateway { config, member, .. } = &*gateway.pipeline;
     member.runtime().spawn(config::budgets::reconcile(config.clone(), Arc::clone(member)));
@@ -270,7 +267,6 @@ fn spawn_background_tasks(
     member.runtime().spawn(shared_health::run(Arc::clone(&gateway.pipeline), breakers));
     // Reading the results of a batch takes CPU, which must not delay consensus.
     workers.next().spawn(jobs::poller::run(Arc::clone(&gateway.pipeline)));
-    member.node.inquiry().set_handler(peer_handler(gateway, differences));
 }
 
 /// Makes the node leave the cluster if its pod will not be restarted.
@@ -342,8 +338,22 @@ fn require_usable_config(settings: &Run, config: &Config) -> Result<(), String> 
     Ok(())
 }
 
+fn exposure(settings: &Run, admin_port: &AdminPort) -> Exposure {
+    let has_admin_token = settings.admin_token.as_ref().is_some_and(|token| !token.is_empty());
+    Exposure {
+        listen: settings.listen(),
+        admin: settings.admin,
+        has_admin_token,
+        admin_port: admin_port.clone(),
+    }
+}
+
 /// Handles the requests of other nodes.
-fn peer_handler(gateway: &Arc<McpGateway>, differences: DifferenceRequests) -> InquiryHandler {
+fn peer_handler(
+    gateway: &Arc<McpGateway>,
+    differences: DifferenceRequests,
+    exposure: Exposure,
+) -> InquiryHandler {
     let (history, config, gateway) =
         (Arc::clone(&gateway.history), gateway.config.clone(), Arc::clone(gateway));
     Arc::new(move |request: &[u8]| match PeerRequest::decode(request) {
@@ -358,6 +368,7 @@ fn peer_handler(gateway: &Arc<McpGateway>, differences: DifferenceRequests) -> I
             admin::refusals::for_older_peer(&history.incidents, consumer.as_deref())
         }
         Ok(PeerRequest::Revocation(request)) => admin::revocation::peers::respond(&config, request),
+        Ok(PeerRequest::Doctor) => exposure.respond(&gateway),
         Ok(PeerRequest::Items(query)) => items::respond(&gateway, &query),
         Ok(PeerRequest::KubernetesDifference) => {
             serde_json::to_vec(&differences.request().map_err(|error| error.to_string())).unwrap_or_default()
@@ -365,6 +376,20 @@ fn peer_handler(gateway: &Arc<McpGateway>, differences: DifferenceRequests) -> I
         // The sender cannot parse an empty reply, and reports that this node runs another version.
         Err(_unknown) => Vec::new(),
     })
+}
+
+/// Starts the Kubernetes watcher, if there is one, and returns the other sources of resources.
+fn start_sources(
+    settings: &Run,
+    kubernetes: kubernetes::Setup,
+    metrics: &Metrics,
+    background: &Spawner,
+) -> Result<ConfigSources, Box<dyn Error>> {
+    if kubernetes::start(settings.kubernetes_options(), kubernetes, metrics)? {
+        // No default routes are generated: nothing is served until it is configured.
+        return Ok(ConfigSources { files: settings.files(), generated: String::new() });
+    }
+    Ok(config_sources(settings, background)?)
 }
 
 fn config_sources(settings: &Run, background: &Spawner) -> Result<ConfigSources, String> {

@@ -175,6 +175,12 @@ impl HttpTable {
         None
     }
 
+    /// Returns the rule of each match, with each listener that it is attached to.
+    pub fn attachments(&self) -> Vec<(ListenerId, &Rule)> {
+        let entries = self.hosts.patterns().into_values().flatten();
+        entries.flat_map(|entry| entry.listener_ids.iter().map(|id| (*id, &*entry.rule.rule))).collect()
+    }
+
     /// Formats each match in order of precedence, for [`super::describe`].
     pub(super) fn lines(&self) -> Vec<String> {
         let line = |host: &str, Entry { listener_ids, matches, rule }: &Entry| {

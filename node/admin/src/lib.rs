@@ -12,6 +12,7 @@ pub mod backup;
 mod budget_metrics;
 mod budgets;
 mod dashboard;
+pub mod doctor;
 mod explain;
 mod forecast;
 mod incidents;
@@ -89,6 +90,7 @@ pub struct Admin {
     /// If set, required even on loopback, because the host may have other users or a reverse proxy.
     pub token: Option<String>,
     pub port: port::AdminPort,
+    pub exposure: doctor::Exposure,
     /// The Kubernetes Secret from which new nodes read the join token.
     pub join_secret: Option<JoinSecret>,
     pub differences: tollgate_kubernetes::DifferenceRequests,

@@ -289,7 +289,7 @@ pub(super) async fn snapshot(Call { admin, .. }: Call) -> JsonResult<SnapshotWri
 }
 
 /// Whether the node is a voter. During joint consensus, it must be in both the old and the new configuration.
-fn is_voter(member: &Member, node: u64) -> bool {
+pub(super) fn is_voter(member: &Member, node: u64) -> bool {
     let metrics = member.node.metrics();
     let mut sets = metrics.membership_config.membership().get_joint_config().iter();
     sets.all(|voters| voters.contains(&node))

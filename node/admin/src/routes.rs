@@ -8,9 +8,9 @@ use super::reply::{Content, JSON};
 use super::route::Access::{Admins, AllRoles, Managers, Public, Readers, Writers};
 use super::route::{Kind, Route};
 use super::{
-    adjustments, audit, backup, budgets, explain, forecast, incidents, keys, kubernetes, listing, nodes,
-    offboard, openapi, principal, pseudonymize, refusals, regions, resources, retention, secrets, sign_in,
-    spending, status, tokens, volumes,
+    adjustments, audit, backup, budgets, doctor, explain, forecast, incidents, keys, kubernetes, listing,
+    nodes, offboard, openapi, principal, pseudonymize, refusals, regions, resources, retention, secrets,
+    sign_in, spending, status, tokens, volumes,
 };
 
 pub(super) static ROUTES: LazyLock<Vec<Route>> = LazyLock::new(|| {
@@ -28,6 +28,7 @@ fn node() -> Vec<Route> {
             .kind(Kind::Probe),
         Route::new(Method::GET, "/metrics", Readers, status::metrics, "Get the Prometheus metrics."),
         Route::new(Method::GET, "/v1/status", Readers, status::status, "Get the version, configuration problems, backend health and cluster state."),
+        Route::new(Method::GET, "/v1/doctor", Readers, doctor::report, "Check the cluster against a checklist for production."),
     ]
 }
 

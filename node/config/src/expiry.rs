@@ -56,8 +56,13 @@ fn expiring_soon_at(snapshot: &Snapshot, now_s: i64) -> Vec<Expiry> {
     expiring.collect::<BTreeSet<_>>().into_iter().collect()
 }
 
+/// Whether something that ends at this Unix time needs a warning.
+pub fn is_soon(end_s: i64) -> bool {
+    end_s - Timestamp::now().as_second() < WARNING_PERIOD_S
+}
+
 /// Returns a certificate's `notAfter` (RFC 5280, section 4.1) in Unix seconds.
-fn not_after(der: &[u8]) -> Option<i64> {
+pub fn not_after(der: &[u8]) -> Option<i64> {
     let mut end = None;
     // The parser fails because the fields after `validity` are not read. That error is expected.
     let _trailing_data_error = yasna::parse_der(der, |reader| {

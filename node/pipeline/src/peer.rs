@@ -31,6 +31,9 @@ pub enum PeerRequest {
     /// The receiving node replies `true` if the notice concerned it.
     #[serde(rename = "mcp_notice")]
     McpNotice(McpNotice),
+    /// Asks for the findings of `tollgate doctor` that depend on the node's flags.
+    #[serde(rename = "doctor")]
+    Doctor,
     /// Fetches output items that a client refers to.
     #[serde(rename = "items")]
     Items(ItemQuery),
@@ -69,9 +72,8 @@ impl PeerRequest {
             | Self::Items(_)
             | Self::Refusals(_)
             | Self::Revocation(_)
-            | Self::KubernetesDifference => {
-                serde_json::to_vec(self).expect("these variants are plain JSON").into()
-            }
+            | Self::KubernetesDifference
+            | Self::Doctor => serde_json::to_vec(self).expect("these variants are plain JSON").into(),
         }
     }
 }

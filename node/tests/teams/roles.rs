@@ -52,6 +52,7 @@ const RULES: &[(&str, Rule)] = &[
     ("POST /v1/budgets/give",       Rule::ScopedWrite(&["admin", "team-admin"], [("", r#"{"budget": "people", "for": "mia@example.com", "amount": 1, "reason": "r"}"#), ("", r#"{"budget": "people", "for": "user=zebra-user", "amount": 1, "reason": "r"}"#)])),
     ("GET /metrics",                READERS),
     ("GET /v1/status",              READERS),
+    ("GET /v1/doctor",              READERS),
     ("GET /v1/audit",               READERS),
     ("GET /v1/volumes",             READERS),
     ("GET /v1/nodes",               READERS),

@@ -23,14 +23,14 @@ const CALL_TIMEOUT: (Duration, u32) = (Duration::from_secs(3), 5);
 const STARTUP_PEERS: usize = 8;
 
 /// A registered node.
-pub(super) struct Peer {
+pub(crate) struct Peer {
     pub(super) id: u64,
-    pub(super) member: nodes::Member,
+    pub(crate) member: nodes::Member,
 }
 
 /// Why a node has not confirmed that it rejects a key.
 #[derive(Debug, thiserror::Error)]
-pub(super) enum ConfirmError {
+pub(crate) enum ConfirmError {
     #[error(transparent)]
     List(#[from] RevocationError),
     #[error("the change is not active after {} s", PUBLISH_TIMEOUT.as_secs())]
@@ -141,8 +141,16 @@ pub(super) async fn ask<T: DeserializeOwned>(
     peer: &Peer,
     request: RevocationRequest,
 ) -> Result<T, ConfirmError> {
+    query(member, peer, &PeerRequest::Revocation(request)).await
+}
+
+pub(crate) async fn query<T: DeserializeOwned>(
+    member: &Member,
+    peer: &Peer,
+    request: &PeerRequest,
+) -> Result<T, ConfirmError> {
     let (inquiry, target) = (member.node.inquiry().clone(), (peer.id, peer.member.address.clone()));
-    let query = PeerRequest::Revocation(request).encode();
+    let query = request.encode();
     let within = CALL_TIMEOUT.0 + CALL_TIMEOUT.1 * member.node.round_trip();
     decode(&on_cluster_runtime(member, async move { inquiry.query(target, query, within).await }).await?)
 }
@@ -155,7 +163,7 @@ fn decode<T: DeserializeOwned>(response: &[u8]) -> Result<T, ConfirmError> {
 }
 
 /// All registered nodes except this one.
-pub(super) fn others(member: &Member) -> Vec<Peer> {
+pub(crate) fn others(member: &Member) -> Vec<Peer> {
     member.node.replica().with_state(|state| {
         let others = state.nodes().all().filter(|(id, _)| *id != member.node.id());
         others.map(|(id, known)| Peer { id, member: known.member.clone() }).collect()

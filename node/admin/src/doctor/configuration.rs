@@ -1,0 +1,166 @@
+//! The checks of the resources.
+
+use std::sync::Arc;
+
+use http::{HeaderMap, Method};
+use tollgate_cluster::wallet::clock;
+use tollgate_config::{ActiveConfig, expiry};
+use tollgate_crds::{
+    BudgetRequest, Candidate, Consumer, KeyRecord, Listener, ListenerId, ObjectIds, RequestScope,
+    ReservationMode, Rule, Snapshot,
+};
+
+use super::{Check, Finding};
+
+/// A model that a client can request, and a backend that serves it. A rule for any model has an empty name.
+type Target<'s> = (&'s Rule, &'s Candidate, &'s str);
+
+pub(super) fn findings(ActiveConfig { snapshot, problems, .. }: &ActiveConfig) -> Vec<Finding> {
+    let rules = snapshot.routes.rules();
+    let plain_sign_in =
+        snapshot.sign_in.iter().map(|sign_in| sign_in.url.clone()).filter(|url| !url.starts_with("https:"));
+    let findings = [
+        Finding::listing(
+            Check::OpenRoutes,
+            "clients need no credential for the routes",
+            open_routes(snapshot),
+            "Create a key with `tollgate key create`, or attach a SecurityPolicy that authenticates.",
+        ),
+        Finding::listing(
+            Check::AdminTls,
+            "people sign in without TLS at",
+            plain_sign_in,
+            "Give the SignIn an https:// URL.",
+        ),
+        Finding::listing(
+            Check::Certificates,
+            "a certificate or a CA for clients expires within 14 days, or has expired, on the listeners",
+            snapshot
+                .listeners
+                .iter()
+                .filter(|listener| expires_soon(listener))
+                .map(|one| format!("{}/{}", one.gateway, one.name)),
+            "Renew it in its Secret or ConfigMap. No restart is needed.",
+        ),
+        Finding::listing(
+            Check::Configuration,
+            "these resources are rejected, or have fields without effect",
+            problems.iter().map(|problem| problem.resource.clone()),
+            "`tollgate status` says what to correct.",
+        ),
+        Finding::listing(
+            Check::Budgets,
+            "no budget limits the consumers",
+            unlimited_consumers(snapshot),
+            "Define a Budget with `per: [consumer]`, which also covers future consumers.",
+        ),
+        Finding::listing(
+            Check::Prices,
+            "the ledger records no cost for the models",
+            unpriced_models(snapshot),
+            "Give them a price in a PriceList, which may be 0.",
+        ),
+        Finding::listing(
+            Check::ProviderIds,
+            "whoever knows the provider's ID of another consumer's file can use it on the routes",
+            rules
+                .iter()
+                .filter(|rule| rule.objects.ids != ObjectIds::GatewayOnly)
+                .map(|rule| rule.route.to_string()),
+            "Annotate them with `tollgate.dev/object-ids: gateway-only`, once no client has such IDs left.",
+        ),
+    ];
+    findings.into_iter().flatten().collect()
+}
+
+fn open_routes(snapshot: &Snapshot) -> impl Iterator<Item = String> {
+    let for_models = snapshot.routes.rules().iter().flat_map(|rule| {
+        let listeners = snapshot.listeners.iter().enumerate();
+        listeners.filter(|(_, listener)| listener.gateway == rule.gateway).map(|(id, _)| (id, &**rule))
+    });
+    let is_open = |(id, rule): &(ListenerId, &Rule)| {
+        let has_policy = rule.access.as_ref().is_some_and(|access| {
+            access.api_keys.is_some()
+                || access.external.is_some()
+                || access.jwt.as_ref().is_some_and(|jwt| !jwt.optional)
+        });
+        let validation = snapshot.listeners[*id].client_validation.as_ref();
+        let needs_certificate =
+            validation.is_some_and(|validation| validation.is_mandatory && !validation.accepts_invalid);
+        !has_policy
+            && !needs_certificate
+            && !snapshot.requires_auth(RequestScope { listener: Some(*id), route: Some(&rule.route) })
+    };
+    for_models.chain(snapshot.http.attachments()).filter(is_open).map(|(_, rule)| rule.route.to_string())
+}
+
+fn expires_soon(listener: &Listener) -> bool {
+    let authorities = listener.client_validation.iter().flat_map(|validation| &validation.authorities);
+    let all = listener.certificates.iter().filter_map(|key| key.cert.first()).chain(authorities);
+    all.filter_map(|der| expiry::not_after(der)).any(expiry::is_soon)
+}
+
+fn targets(snapshot: &Snapshot) -> impl Iterator<Item = Target<'_>> {
+    snapshot.routes.rules().iter().flat_map(|rule| {
+        let models = rule.models.iter().map(String::as_str).chain(rule.any_model.then_some(""));
+        models.flat_map(move |model| rule.candidates.iter().map(move |candidate| (&**rule, candidate, model)))
+    })
+}
+
+fn unpriced_models(snapshot: &Snapshot) -> impl Iterator<Item = String> {
+    let day = clock::stamp().day();
+    let known = targets(snapshot)
+        .filter(|(_, candidate, model)| !model.is_empty() || candidate.fixed_model().is_some());
+    known.filter_map(move |(_, candidate, requested)| {
+        let (backend, model) = (&candidate.backend, candidate.model(requested));
+        snapshot
+            .quota
+            .prices
+            .find(backend, &model, day)
+            .is_none()
+            .then(|| format!("{model} at {}", backend.name))
+    })
+}
+
+/// The consumers with a credential for which no request meets a budget.
+fn unlimited_consumers(snapshot: &Snapshot) -> impl Iterator<Item = String> {
+    let (mut targets, consumers) = (targets(snapshot).collect::<Vec<_>>(), &snapshot.quota.consumers);
+    let has_targets = !targets.is_empty();
+    let mut is_limited = move |consumer: &Arc<Consumer>, key: Option<&KeyRecord>| {
+        let found = targets.iter().position(|target| meets_budget(snapshot, consumer, key, *target));
+        // The next consumer most likely meets a budget at the same target.
+        found.inspect(|at| targets.swap(0, *at)).is_some()
+    };
+    let unlimited = consumers.all().filter(move |consumer| {
+        let mut keys = consumers.keys_of(consumer).peekable();
+        if keys.peek().is_none() {
+            return has_targets && !is_limited(consumer, None) && consumers.has_subject(consumer);
+        }
+        has_targets && !keys.all(|key| is_limited(consumer, Some(key)))
+    });
+    unlimited.map(|consumer| consumer.full_name.clone())
+}
+
+fn meets_budget(
+    snapshot: &Snapshot,
+    consumer: &Arc<Consumer>,
+    key: Option<&KeyRecord>,
+    (rule, candidate, model): Target<'_>,
+) -> bool {
+    let request = BudgetRequest {
+        consumer: Some(consumer),
+        api_key: key.map(|record| &*record.key),
+        model,
+        rule,
+        candidate,
+        headers: &HeaderMap::new(),
+        method: &Method::POST,
+        path: "/v1/chat/completions",
+        source: Some([127, 0, 0, 1].into()),
+    };
+    let mut has_budget = false;
+    snapshot.quota.budgets.for_request(&request, &mut String::new(), |budget, _| {
+        has_budget |= budget.reservation_mode != ReservationMode::Concurrency;
+    });
+    has_budget
+}

@@ -1,0 +1,119 @@
+//! Checks the cluster against a checklist for production.
+
+mod configuration;
+mod nodes;
+
+use std::collections::BTreeSet;
+
+use futures_util::future::join_all;
+use schemars::JsonSchema;
+use serde::{Deserialize, Serialize};
+use tollgate_pipeline::peer::PeerRequest;
+
+pub use self::nodes::Exposure;
+use super::reply::Json;
+use super::revocation::peers;
+use super::route::Call;
+
+/// How many names a finding lists.
+const MAX_NAMES: usize = 20;
+
+/// An item of the checklist.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize, JsonSchema)]
+#[serde(rename_all = "kebab-case")]
+enum Check {
+    OpenRoutes,
+    ClientTls,
+    AdminAuth,
+    AdminTls,
+    Certificates,
+    Nodes,
+    Voters,
+    Zones,
+    Configuration,
+    Budgets,
+    Prices,
+    ProviderIds,
+}
+
+#[derive(Serialize, JsonSchema)]
+pub(super) struct Report {
+    checks: Vec<Check>,
+    /// The checks without a finding.
+    passed: Vec<Check>,
+    findings: Vec<Finding>,
+}
+
+#[derive(Debug, Serialize, Deserialize, JsonSchema)]
+struct Finding {
+    check: Check,
+    /// What is wrong.
+    problem: String,
+    /// What to do about it.
+    action: String,
+}
+
+pub(super) async fn report(Call { admin, .. }: Call) -> Json<Report> {
+    let (member, config) = (&admin.gateway.member, admin.gateway.config.latest());
+    let others = peers::others(member);
+    let responses =
+        join_all(others.iter().map(|peer| peers::query::<Vec<Finding>>(member, peer, &PeerRequest::Doctor)))
+            .await;
+    let mut findings = admin.exposure.findings(&admin.gateway);
+    for (peer, response) in others.iter().zip(responses) {
+        findings.extend(response.unwrap_or_else(|error| {
+            let problem = format!("the node {} could not be checked: {error}", peer.member.name);
+            vec![Finding::new(
+                Check::Nodes,
+                problem,
+                "Start or upgrade it. If it is gone for good, run `tollgate node forget`.",
+            )]
+        }));
+    }
+    findings.extend(nodes::quorum(member));
+    findings.extend(configuration::findings(&config));
+    findings.sort_by_key(|finding| finding.check);
+    // Too few voters cannot be spread over zones.
+    let has_failed = |check| {
+        findings.iter().any(|one| one.check == check || (one.check, check) == (Check::Voters, Check::Zones))
+    };
+    let passed = Check::ALL.into_iter().filter(|check| !has_failed(*check));
+    Json(Report { checks: Check::ALL.to_vec(), passed: passed.collect(), findings })
+}
+
+impl Check {
+    const ALL: [Self; 12] = [
+        Self::OpenRoutes,
+        Self::ClientTls,
+        Self::AdminAuth,
+        Self::AdminTls,
+        Self::Certificates,
+        Self::Nodes,
+        Self::Voters,
+        Self::Zones,
+        Self::Configuration,
+        Self::Budgets,
+        Self::Prices,
+        Self::ProviderIds,
+    ];
+}
+
+impl Finding {
+    fn new(check: Check, problem: String, action: &str) -> Self {
+        Self { check, problem, action: action.to_owned() }
+    }
+
+    /// A finding about the first of `names`, or `None` if there are none.
+    fn listing(
+        check: Check,
+        problem: &str,
+        names: impl IntoIterator<Item = String>,
+        action: &str,
+    ) -> Option<Self> {
+        let mut distinct = BTreeSet::new();
+        let has_more = names.into_iter().any(|name| distinct.insert(name) && distinct.len() > MAX_NAMES);
+        let names: Vec<String> =
+            distinct.into_iter().take(MAX_NAMES).chain(has_more.then(|| "and more".to_owned())).collect();
+        (!names.is_empty()).then(|| Self::new(check, format!("{problem}: {}", names.join(", ")), action))
+    }
+}

@@ -1,0 +1,136 @@
+//! The checks of a node's flags, and of where the voters are.
+
+use std::collections::BTreeMap;
+use std::net::SocketAddr;
+
+use serde_json::json;
+use tollgate_config::expiry;
+use tollgate_crds::Protocol;
+use tollgate_member::Member;
+use tollgate_pipeline::gateway::Gateway;
+
+use super::{Check, Finding};
+use crate::port::AdminPort;
+use crate::tls::CertificateFiles;
+
+/// How a node's ports can be reached.
+#[derive(Clone)]
+pub struct Exposure {
+    pub listen: SocketAddr,
+    pub admin: SocketAddr,
+    pub has_admin_token: bool,
+    pub admin_port: AdminPort,
+}
+
+impl Exposure {
+    /// Responds to another node.
+    pub fn respond(&self, gateway: &Gateway) -> Vec<u8> {
+        json!({"Ok": self.findings(gateway)}).to_string().into_bytes()
+    }
+
+    pub(super) fn findings(&self, gateway: &Gateway) -> Vec<Finding> {
+        let (config, node) = (gateway.config.latest(), &gateway.member.node.member().name);
+        let is_exposed = |address: SocketAddr| !address.ip().to_canonical().is_loopback();
+        let plain = config
+            .snapshot
+            .listeners
+            .iter()
+            .filter(|listener| listener.protocol == Protocol::Http && is_exposed(self.listen));
+        let mut findings = Vec::from_iter(Finding::listing(
+            Check::ClientTls,
+            &format!(
+                "the node {node} accepts keys and prompts without TLS at {}, on the listeners",
+                self.listen.ip()
+            ),
+            plain.map(|listener| format!("{}/{}", listener.gateway, listener.name)),
+            "Use HTTPS listeners. If a proxy on a private network terminates TLS, ignore this check.",
+        ));
+        if !self.has_admin_token && config.snapshot.sign_in_issuers.is_empty() {
+            let problem = format!("every local user of the node {node} is an admin");
+            findings.push(Finding::new(
+                Check::AdminAuth,
+                problem,
+                "Set TOLLGATE_ADMIN_TOKEN, or define a SignIn.",
+            ));
+        }
+        match self.admin_port.certificate().map(CertificateFiles::current) {
+            None if is_exposed(self.admin) => {
+                let problem = format!(
+                    "the node {node} accepts admin tokens and sessions without TLS at {}",
+                    self.admin
+                );
+                findings.push(Finding::new(
+                    Check::AdminTls,
+                    problem,
+                    "Set --admin-tls-cert and --admin-tls-key.",
+                ));
+            }
+            Some(key)
+                if key.cert.first().and_then(|der| expiry::not_after(der)).is_some_and(expiry::is_soon) =>
+            {
+                let problem = format!(
+                    "the admin certificate of the node {node} expires within 14 days, or has expired"
+                );
+                findings.push(Finding::new(
+                    Check::Certificates,
+                    problem,
+                    "Replace the files. The node reloads them.",
+                ));
+            }
+            Some(_) | None => {}
+        }
+        findings
+    }
+}
+
+/// Checks that the cluster survives the loss of a node, and of a zone.
+pub(super) fn quorum(member: &Member) -> Option<Finding> {
+    let zones = member.node.replica().with_state(|state| {
+        let voters = state.nodes().all().filter(|(id, _)| crate::nodes::is_voter(member, *id));
+        voters.map(|(_, known)| (known.member.region.clone(), known.member.zone.clone())).collect::<Vec<_>>()
+    });
+    check_voters(&zones)
+}
+
+/// `zones` has the region and zone of each voter.
+fn check_voters(zones: &[(String, String)]) -> Option<Finding> {
+    let total = zones.len();
+    if total < 3 {
+        let problem =
+            format!("the cluster has {total} of at least 3 voters, so it stops when one node fails");
+        return Some(Finding::new(Check::Voters, problem, "Run three or five nodes without --learner."));
+    }
+    let mut counts = BTreeMap::new();
+    for zone in zones {
+        *counts.entry(zone).or_insert(0) += 1;
+    }
+    let ((region, zone), count) = counts.into_iter().find(|(_, count)| count * 2 >= total)?;
+    let problem = format!(
+        "{count} of {total} voters are in the zone `{zone}` of the region `{region}`, so the cluster stops when it fails"
+    );
+    Some(Finding::new(
+        Check::Zones,
+        problem,
+        "Spread the nodes over three zones, and start each with its --zone.",
+    ))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_majority_must_survive_any_zone() {
+        let rows = [
+            ("ab", Some(Check::Voters)),
+            ("aab", Some(Check::Zones)),
+            ("aabc", Some(Check::Zones)),
+            ("abc", None),
+            ("aabbc", None),
+        ];
+        for (zones, want) in rows {
+            let voters: Vec<_> = zones.chars().map(|zone| ("eu".to_owned(), zone.to_string())).collect();
+            assert_eq!(check_voters(&voters).map(|finding| finding.check), want, "{zones}");
+        }
+    }
+}
