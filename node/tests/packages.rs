@@ -28,6 +28,16 @@ fn build_package(kind: &str, to: &Path) -> PathBuf {
     let script = Path::new(env!("CARGO_MANIFEST_DIR")).join("../deploy/package");
     let artifact = run(Command::new(script).arg(kind).arg("--program").arg(&program).arg("--to").arg(to));
     std::fs::remove_file(program).unwrap();
+    let checked = run(Command::new("sha256sum").args(["--check", "SHA256SUMS"]).current_dir(to));
+    let names: Vec<&str> = checked.lines().filter_map(|line| line.strip_suffix(": OK")).collect();
+    assert!(names.iter().any(|name| artifact.trim_end().ends_with(name)), "{checked}");
+    let sbom =
+        std::fs::read(to.join(names.iter().find(|name| name.ends_with(".cdx.json")).unwrap())).unwrap();
+    let sbom: serde_json::Value = serde_json::from_slice(&sbom).unwrap();
+    let component =
+        |name: &str| sbom["components"].as_array().unwrap().iter().find(|one| one["name"] == name);
+    assert_eq!(component("hyper").unwrap()["licenses"][0]["expression"], "MIT");
+    assert!(component("rustls").is_some() && component("tollgate-harness").is_none());
     PathBuf::from(artifact.trim_end())
 }
 
