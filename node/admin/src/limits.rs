@@ -52,7 +52,7 @@ impl Workers {
         let own = match principal.credential {
             // All operators share these.
             Credential::None | Credential::SharedToken => None,
-            Credential::Token(_) | Credential::Session { .. } => {
+            Credential::Token { .. } | Credential::Session { .. } => {
                 self.share(principal.audit_name("")).acquire_owned().await.ok()
             }
         };

@@ -12,6 +12,7 @@ FULL = {
     "networkPolicy": {"clients": [{"podSelector": {}}], "admin": [{"namespaceSelector": {}}], "peerRanges": ["10.2.0.0/16"]},
     "join": {"bootstrap": False, "peers": ["eu.example.com:1976"], "advertise": "$(POD_NAME).us.example.com:1976"},
     "clusterName": "us",
+    "admin": {"tlsSecret": "admin-tls"},
     "platformNamespaces": ["default", "platform"],
     "image": {"pullSecrets": [{"name": "registry"}]},
     "service": {"type": "NodePort", "annotations": {"a": "b"}, "ports": [{"name": "http", "port": 80, "nodePort": 30080}, {"name": "team", "port": 8080, "targetPort": 8080}]},
