@@ -62,6 +62,7 @@ fn script(page: &str, folder: &Path) -> String {
             }
             "sh" => script.push_str(&commands(text)),
             "sh elsewhere" => assert_options_exist(text),
+            "nginx" => {} // `security::certificates` runs it.
             other => panic!("unknown block type: {other}"),
         }
     }
