@@ -1,6 +1,10 @@
 //! What a company's security review asks for: network controls, data residency, and secrets that stay secret.
 
+mod addresses;
 mod billing;
+mod certificates;
+mod doctor;
+mod identity;
 mod residency;
 mod secrets;
 

@@ -4,7 +4,9 @@
 
 mod browser;
 mod budgets;
+mod escalation;
 mod keys;
+mod leavers;
 mod providers;
 mod roles;
 mod sessions;
