@@ -45,6 +45,28 @@ spec:
                     limitedTo:
                       description: "Restrictions for this key, in addition to those of the Consumer."
                       properties:
+                        addresses:
+                          description: "The allowed client addresses, or ranges such as `10.0.0.0/8`. If empty, all are allowed. At most 256."
+                          items:
+                            type: string
+                          maxItems: 256
+                          type: array
+                        backendLabels:
+                          additionalProperties:
+                            maxLength: 256
+                            minLength: 1
+                            type: string
+                          description: "Labels that a backend must all have, each with a value that matches. At most 32."
+                          maxProperties: 32
+                          type: object
+                        backends:
+                          description: "The allowed backends, in the same format as `routes`. If empty, all are allowed. At most 256."
+                          items:
+                            maxLength: 256
+                            minLength: 1
+                            type: string
+                          maxItems: 256
+                          type: array
                         gateways:
                           description: "The allowed Gateways, in the same format as `routes`. If empty, all are allowed. At most 64."
                           items:
@@ -114,6 +136,27 @@ spec:
                 x-kubernetes-list-map-keys:
                 - name
                 x-kubernetes-list-type: map
+              certificate:
+                description: Identifies the consumer by a client certificate.
+                properties:
+                  gateway:
+                    description: "The Gateway whose CAs vouch for the name, as `namespace/name` or as a name in the Consumer's namespace."
+                    maxLength: 317
+                    minLength: 1
+                    type: string
+                  name:
+                    description: "A URI or DNS name among the certificate's subject alternative names. If it has none, its common name."
+                    maxLength: 1024
+                    minLength: 1
+                    type: string
+                required:
+                - gateway
+                - name
+                type: object
+              identity:
+                description: "Makes this the same client as a deleted Consumer of this name, so that it owns that one's stored objects. The audit log has the value, in the entry of the deletion."
+                pattern: "^id-[0-9a-f]{16}$"
+                type: string
               jwt:
                 description: Identifies the consumer by the issuer and subject of a JWT.
                 properties:
@@ -121,6 +164,7 @@ spec:
                     description: "The token's `iss` claim. Must equal the issuer of a JWT provider in a SecurityPolicy."
                     maxLength: 253
                     minLength: 1
+                    pattern: "^[^\\x00]"
                     type: string
                   subject:
                     description: "The token's `sub` claim."
@@ -140,8 +184,30 @@ spec:
                 maxProperties: 32
                 type: object
               limitedTo:
-                description: "Restricts the consumer's models, routes, Gateways and concurrency. `*` in a name matches any sequence of characters. Unrestricted by default."
+                description: "Restricts what the consumer may use, from where, and how much at once. `*` in a name matches any sequence of characters. Unrestricted by default."
                 properties:
+                  addresses:
+                    description: "The allowed client addresses, or ranges such as `10.0.0.0/8`. If empty, all are allowed. At most 256."
+                    items:
+                      type: string
+                    maxItems: 256
+                    type: array
+                  backendLabels:
+                    additionalProperties:
+                      maxLength: 256
+                      minLength: 1
+                      type: string
+                    description: "Labels that a backend must all have, each with a value that matches. At most 32."
+                    maxProperties: 32
+                    type: object
+                  backends:
+                    description: "The allowed backends, in the same format as `routes`. If empty, all are allowed. At most 256."
+                    items:
+                      maxLength: 256
+                      minLength: 1
+                      type: string
+                    maxItems: 256
+                    type: array
                   gateways:
                     description: "The allowed Gateways, in the same format as `routes`. If empty, all are allowed. At most 64."
                     items:
@@ -1298,6 +1364,14 @@ spec:
                 - name
                 - key
                 type: object
+              confirmFrom:
+                description: "The time (RFC 3339) before which nothing lapses, so that people can first sign in once."
+                format: date-time
+                type: string
+              confirmWithin:
+                description: "Personal keys and tokens lapse unless the provider has confirmed their owner within this time, such as `7d`. They work again once the owner signs in. At least `tokenLifetime`. By default, they do not lapse."
+                pattern: "^[0-9]{1,5}[dhms]$"
+                type: string
               issuer:
                 description: "The provider's issuer URL, exactly as in its tokens. Must use https, unless the host is a loopback address."
                 maxLength: 253
@@ -1309,6 +1383,9 @@ spec:
                 maximum: 3650
                 minimum: 1
                 type: integer
+              offlineAccess:
+                description: "Whether the CLI requests the scope `offline_access` if the provider offers it. Defaults to true."
+                type: boolean
               roles:
                 description: Assigns roles. A person who matches no rule cannot sign in. From 1 to 256.
                 items:
@@ -1356,7 +1433,7 @@ spec:
                 pattern: "^([0-9]{1,5}(h|m|s|ms)){1,4}$"
                 type: string
               url:
-                description: "The URL at which browsers reach the admin port, without a path. The redirect URI is this URL followed by `/auth/callback`."
+                description: "The URL at which browsers reach the admin port, with any path prefix. The redirect URI is this URL followed by `/auth/callback`."
                 maxLength: 253
                 minLength: 1
                 type: string
