@@ -74,7 +74,7 @@ fn claims_give_a_role_and_a_team() {
 fn an_invalid_sign_in_admits_nobody_and_keeps_authentication_on() {
     let rows = [
         ("https://login",           "http://login",                    "spec.issuer"),
-        ("example.com/\n",          "example.com/admin\n",             "spec.url"),
+        ("example.com/\n",          "example.com/?a=b\n",              "spec.url"),
         ("  roles:",                "  tokenLifetime: 48h\n  roles:",  "spec.tokenLifetime"),
         ("  roles:",                "  clientSecretRef: {name: a, key: b}\n  roles:", "spec.clientSecretRef"),
         ("group: \"lead-*\"",       "group: leads",                    "spec.roles[2].team"),

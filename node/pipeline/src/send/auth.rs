@@ -167,7 +167,7 @@ impl Credential {
             Self::ClientOrNone | Self::Signature(_) => return body,
         };
         match std::str::from_utf8(&body) {
-            Ok(text) if !secret.is_empty() && text.contains(secret) => text.replace(secret, REDACTED).into(),
+            Ok(text) if !secret.is_empty() => redact(text, secret).into(),
             Ok(_) | Err(_) => body,
         }
     }
@@ -179,6 +179,11 @@ impl Credential {
     pub(crate) fn into_key(self) -> Option<KeyGuard> {
         if let Self::Key(key) = self { Some(key) } else { None }
     }
+}
+
+/// The transport has masked all but short secrets. Its masks have their secret's length, which is hidden here.
+fn redact(text: &str, secret: &str) -> String {
+    text.replace(secret, REDACTED).replace(&format!("{REDACTED:*<0$}", secret.len()), REDACTED)
 }
 
 /// Skips a key that an API other than a model's has rejected, for the calls to that API. It may work for the others.
@@ -232,7 +237,7 @@ impl Attempt<'_> {
         }
         let mut error = error.clone().for_dialect(self.endpoint.dialect());
         if let Some(secret) = key.map(KeyGuard::expose).filter(|secret| !secret.is_empty()) {
-            error.message = error.message.replace(secret, REDACTED);
+            error.message = redact(&error.message, secret);
         }
         Refusal::EarlyStreamError(error)
     }
