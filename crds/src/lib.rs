@@ -39,7 +39,7 @@ pub use resources::{
     PodContent, PriceListSpec, QuotaPolicySpec, ReferenceGrantSpec, RejectedPolicy, Resource, SecretContent,
     SecurityPolicySpec, ServiceSpec, SignInSpec, crd_yaml, kinds,
 };
-pub use schema::{Audience, REDACTED, redact_url, yaml_of};
+pub use schema::{Audience, REDACTED, may_be_key, redact_url, yaml_of};
 pub use snapshot::{
     Access, AccessRequest, AccessRules, Actor, AddressDetection, AdminToken, AdminTokenTable, Allowlist,
     ApiKey, ApiKeyAccess, Authorization, Aws, AwsFederation, AwsKeys, AwsSource, AzureApp,

@@ -9,7 +9,7 @@ use serde_json::Value;
 
 use super::{Loaded, ResourceSource, inline_backend, intended, lines, object, scalar};
 use crate::problem::Problem;
-use crate::schema::{Audience, REDACTED, Secrecy, Shape, ShapeKind, push_index, push_key};
+use crate::schema::{Audience, REDACTED, Secrecy, Shape, ShapeKind, push_index, push_key, redact_url};
 
 /// The fields that no schema has, and that hold no secret.
 const HEAD_FIELDS: [&str; 4] = ["apiVersion", "kind", "metadata", "status"];
@@ -146,6 +146,11 @@ fn hide_inline_backend(value: &mut Value) {
                 let private =
                     spec.iter_mut().filter(|(name, field)| !inline_backend::is_displayable(name, field));
                 private.for_each(|(_, field)| hide(field));
+                if let Some(url) =
+                    spec.get_mut("url").filter(|url| !url.as_str().is_some_and(scalar::is_one_variable))
+                {
+                    Secrecy::Url.redact(url, Audience::Others);
+                }
             }
             (_, field) => hide(field),
         }
@@ -193,9 +198,12 @@ impl Loaded {
     pub fn with_secrets_of(&self, stored: Option<&Self>) -> Result<Option<ResourceSource>, Box<Problem>> {
         let shape = object::shape_of(self.kind).filter(|_| self.source.text.contains(REDACTED));
         let Some((shape, mut value)) = shape.zip(self.source.to_raw_json()) else { return Ok(None) };
-        let (stored, before) = (stored.map(Self::to_json).unwrap_or_default(), value.clone());
+        let before = value.clone();
+        let is_url_restored = self.kind != inline_backend::KIND || restore_inline_url(&mut value, stored);
+        let stored = stored.map(Self::to_json).unwrap_or_default();
         let restorer = Restorer { has_variables: self.source.variables.is_some() };
-        restorer.restore(String::new(), (&mut value, &stored), (shape, None)).map_err(|field| {
+        let result = restorer.restore(String::new(), (&mut value, &stored), (shape, None));
+        (if is_url_restored { result } else { Err("spec.url".to_owned()) }).map_err(|field| {
             Box::new(self.problem(
                 &field,
                 "",
@@ -204,6 +212,19 @@ impl Loaded {
         })?;
         Ok((value != before).then(|| self.source.with_text(&value.to_string())))
     }
+}
+
+/// Returns false if the `url` of the short form has a placeholder that `stored` cannot fill.
+fn restore_inline_url(value: &mut Value, stored: Option<&Loaded>) -> bool {
+    let Some(Value::String(url)) = value.pointer_mut("/spec/url") else { return true };
+    let written = stored.and_then(|stored| stored.source.to_raw_json()).unwrap_or_default();
+    if let Some(written) = written["spec"]["url"]
+        .as_str()
+        .filter(|written| !written.contains('$') && redact_url(written) == *url)
+    {
+        written.clone_into(url);
+    }
+    !url.contains(REDACTED)
 }
 
 #[derive(Clone, Copy)]

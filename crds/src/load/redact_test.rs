@@ -101,3 +101,19 @@ fn a_secret_follows_its_name_when_a_list_is_reordered() {
     assert_eq!(headers, json!([{"name": "b", "value": "two"}, {"name": "a", "value": "Bearer $1"}]));
     assert!(backend("{name: c, value: REDACTED}").with_secrets_of(Some(&stored)).is_err());
 }
+
+#[test]
+fn a_key_in_the_url_of_the_short_form_is_hidden_and_restored() {
+    let backend = |key: &str| {
+        let text =
+            format!("kind: AIServiceBackend\nmetadata: {{name: a}}\nspec: {{url: 'http://a/{key}/v1'}}");
+        crate::parse("a.yaml", &text, &|_| None).0.remove(0)
+    };
+    let (stored, shown) = (backend("0123456789abcdef0123"), backend(REDACTED));
+    assert_eq!(stored.source().redacted(Audience::Admins)["spec"]["url"], "http://a/REDACTED/v1");
+    assert_eq!(
+        shown.with_secrets_of(Some(&stored)).unwrap().unwrap().to_raw_json(),
+        stored.source().to_raw_json()
+    );
+    assert!(shown.with_secrets_of(None).is_err());
+}

@@ -12,7 +12,7 @@ mod shape;
 mod structural;
 mod yaml;
 
-pub use secrecy::{Audience, REDACTED, redact_url};
+pub use secrecy::{Audience, REDACTED, may_be_key, redact_url};
 pub use yaml::write as yaml_of;
 
 pub(crate) use check::{SchemaError, check, push_index, push_key, summarize};

@@ -59,15 +59,15 @@ pub fn redact_url(url: &str) -> String {
     let authority = base.find("://").map(|at| base[..at].matches('/').count() + 2);
     let segments = base.split('/').enumerate().map(|(i, segment)| match segment.rsplit_once('@') {
         Some((_, host)) => format!("{REDACTED}@{host}"),
-        None if Some(i) != authority
-            && segment.len() >= MIN_KEY_BYTES
-            && segment.contains(|c: char| c.is_ascii_digit()) =>
-        {
-            REDACTED.to_owned()
-        }
+        None if Some(i) != authority && may_be_key(segment) => REDACTED.to_owned(),
         None => segment.to_owned(),
     });
     segments.collect::<Vec<_>>().join("/") + query + if query.is_empty() { "" } else { REDACTED }
+}
+
+/// Whether a segment of a configured path counts as a secret.
+pub fn may_be_key(segment: &str) -> bool {
+    segment.len() >= MIN_KEY_BYTES && segment.contains(|c: char| c.is_ascii_digit())
 }
 
 /// Removes the marks from a schema.

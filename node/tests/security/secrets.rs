@@ -20,8 +20,7 @@ const RESOURCES: &str = include_str!("secrets.yaml");
 fn quote(request: &Request<Bytes>) -> Script {
     let values =
         request.headers().values().map(|value| String::from_utf8_lossy(value.as_bytes()).into_owned());
-    let message =
-        format!("{} {}", request.uri().query().unwrap_or_default(), values.collect::<Vec<_>>().join(" "));
+    let message = format!("{} {}", request.uri(), values.collect::<Vec<_>>().join(" "));
     let is_form =
         request.headers().get("content-type").is_some_and(|kind| kind.as_bytes().ends_with(b"urlencoded"));
     let message =

@@ -23,7 +23,31 @@ static FINDER: LazyLock<Finder<'static>> = LazyLock::new(|| Finder::new(MARKER_E
 
 /// Secrets of a request that are not in its headers. It is an extension of the request.
 #[derive(Clone)]
-pub struct QuerySecrets(pub Vec<HeaderValue>);
+pub struct UrlSecrets(Vec<HeaderValue>);
+
+impl UrlSecrets {
+    /// The possible keys in the part of a URL that the operator has configured. A parameter may be quoted as it was
+    /// sent, or decoded.
+    pub fn find(path: &str, query: &str) -> Option<Self> {
+        let segments = path.split('/').filter(|segment| tollgate_crds::may_be_key(segment));
+        let sent = query.split('&').filter_map(|pair| Some(pair.split_once('=')?.1));
+        let decoded = form_urlencoded::parse(query.as_bytes()).map(|(_, value)| value.into_owned());
+        let all: Vec<_> = segments
+            .chain(sent)
+            .map(str::to_owned)
+            .chain(decoded)
+            .filter_map(|value| value.try_into().ok())
+            .collect();
+        (!all.is_empty()).then_some(Self(all))
+    }
+
+    /// Marks the keys in a backend's path prefix.
+    pub fn mark<B>(backend: &tollgate_crds::Backend, request: &mut http::Request<B>) {
+        if let Some(secrets) = backend.prefix.as_deref().and_then(|prefix| Self::find(prefix, "")) {
+            request.extensions_mut().insert(secrets);
+        }
+    }
+}
 
 /// Masks the secrets of one request. The default has none.
 #[derive(Default)]
@@ -41,7 +65,7 @@ struct State {
 
 impl Redactor {
     /// Takes the values that are marked as sensitive.
-    pub fn new(headers: &HeaderMap, query: Option<QuerySecrets>) -> Self {
+    pub fn new(headers: &HeaderMap, query: Option<UrlSecrets>) -> Self {
         let sensitive = headers.values().filter(|value| value.is_sensitive()).cloned();
         let values = sensitive.chain(query.into_iter().flat_map(|secrets| secrets.0));
         let values: SmallVec<_> = values.filter(|value| secret(value).len() >= MASK.len()).collect();

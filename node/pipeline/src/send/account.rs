@@ -16,6 +16,7 @@ use tollgate_upstream::Upstream;
 use tollgate_upstream::body::UpstreamBody;
 use tollgate_upstream::credentials;
 use tollgate_upstream::keys::KeyAffinity;
+use tollgate_upstream::redact::UrlSecrets;
 
 use super::auth::{Credential, CredentialError, CredentialRequest};
 use super::transport::{self, SendError};
@@ -226,6 +227,7 @@ impl AccountClient {
         };
         let credential = unsigned.apply(&self.gateway, upstream, &mut headers).await;
         *request.headers_mut() = headers;
+        UrlSecrets::mark(&self.candidate().backend, request);
         credential.map_err(|error| match error {
             CredentialError::TimedOut => self.unreachable("no valid access token is available"),
             CredentialError::Refused(refusal) => *refusal,

@@ -27,6 +27,7 @@ use tollgate_telemetry::context;
 use tollgate_upstream::body::UpstreamBody;
 use tollgate_upstream::breaker::Breaker;
 use tollgate_upstream::keys::KeyGuard;
+use tollgate_upstream::redact::UrlSecrets;
 use tollgate_upstream::response::UpstreamResponse;
 use tollgate_upstream::selection::{EndpointSelection, SelectionError, UpstreamRequest};
 use tollgate_upstream::{Endpoint, Upstream};
@@ -169,6 +170,7 @@ impl<'a> Attempt<'a> {
         *request.method_mut() = Method::POST;
         *request.uri_mut() = uri;
         *request.headers_mut() = outgoing.headers;
+        UrlSecrets::mark(&self.candidate().backend, &mut request);
 
         let timeout = self.headers_timeout().or_else(|| self.read_timeout());
         let blame = if self.endpoint.only_counts() { Blame::ConnectFailure } else { Blame::AnyFailure };

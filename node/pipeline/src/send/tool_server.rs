@@ -11,7 +11,7 @@ use tollgate_crds::{McpRoute, ResourceName};
 use tollgate_runtime::clock;
 use tollgate_upstream::aws::UnsignedRequest;
 use tollgate_upstream::body::UpstreamBody;
-use tollgate_upstream::redact::QuerySecrets;
+use tollgate_upstream::redact::UrlSecrets;
 
 use super::transport::{self, Blame, SendError, Sending};
 use crate::call::response::PermitBody;
@@ -88,8 +88,8 @@ impl ToolServer {
             let mut outgoing = Request::new(UpstreamBody::from(body));
             (*outgoing.method_mut(), *outgoing.uri_mut()) = (request.method.clone(), uri.clone());
             *outgoing.headers_mut() = headers;
-            if let Some(query) = uri.query() {
-                outgoing.extensions_mut().insert(query_secrets(query));
+            if let Some(secrets) = UrlSecrets::find(uri.path(), uri.query().unwrap_or_default()) {
+                outgoing.extensions_mut().insert(secrets);
             }
             match transport::send(
                 gateway,
@@ -129,11 +129,4 @@ impl ToolServer {
     fn name(&self) -> ResourceName {
         ResourceName::new(self.0.as_str(), self.1.as_str())
     }
-}
-
-/// Any parameter of a server's URL may be its key. It may be quoted as it was sent, or decoded.
-fn query_secrets(query: &str) -> QuerySecrets {
-    let sent = query.split('&').filter_map(|pair| Some(pair.split_once('=')?.1.to_owned()));
-    let decoded = form_urlencoded::parse(query.as_bytes()).map(|(_, value)| value.into_owned());
-    QuerySecrets(sent.chain(decoded).filter_map(|value| value.try_into().ok()).collect())
 }
