@@ -33,6 +33,7 @@ pub(super) fn sign_in(index: &Index<'_>, problems: &mut Vec<Problem>) -> Option<
         client_secret_ref,
         url,
         scopes,
+        offline_access,
         claims,
         roles,
         token_lifetime,
@@ -53,8 +54,14 @@ pub(super) fn sign_in(index: &Index<'_>, problems: &mut Vec<Problem>) -> Option<
     if let Some(text) = token_lifetime.as_ref().filter(|_| !TOKEN_LIFETIMES.contains(&lifetime)) {
         problems.push(loaded.problem("spec.tokenLifetime", excerpt(text), "a duration from 10s to 24h"));
     }
-    if let Some(text) = confirm_within.as_ref().filter(|text| text.to_duration() < *TOKEN_LIFETIMES.start()) {
-        problems.push(loaded.problem("spec.confirmWithin", excerpt(text), "a duration of at least 10s"));
+    let confirmation = confirm_within.as_deref().and_then(period);
+    // `tollgate token` asks the provider only once per lifetime.
+    if let Some(text) = confirm_within.as_ref().filter(|_| confirmation < Some(lifetime)) {
+        problems.push(loaded.problem(
+            "spec.confirmWithin",
+            excerpt(text),
+            "at least spec.tokenLifetime, which defaults to 1h",
+        ));
     }
     let client_secret = client_secret_ref.as_ref().and_then(|secret| {
         key_values::local_secret(index, (loaded, "spec.clientSecretRef"), secret, problems)
@@ -72,7 +79,8 @@ pub(super) fn sign_in(index: &Index<'_>, problems: &mut Vec<Problem>) -> Option<
         scopes: scopes.as_ref().map(|scopes| scopes.iter().map(|scope| scope.to_string()).collect()),
         token_lifetime: lifetime,
         max_key_days: *max_key_days,
-        confirm_within: confirm_within.as_ref().map(GatewayDuration::to_duration),
+        confirm_within: confirmation,
+        offline_access: offline_access.unwrap_or(true),
         confirm_from_s: confirm_from.as_deref().and_then(parse_unix_seconds).unwrap_or(0),
         user_claim: text(user.as_ref()).unwrap_or_else(|| "email".to_owned()),
         team_claim: text(team.as_ref()),
@@ -178,4 +186,12 @@ fn is_base_url(url: &str) -> bool {
     super::oidc::is_http_url(url)
         && !url.contains(['@', '#', ';'])
         && url.parse::<Uri>().is_ok_and(|uri| uri.query().is_none())
+}
+
+/// Parses a number with one unit.
+fn period(text: &str) -> Option<Duration> {
+    let units = [('d', 86_400), ('h', 3_600), ('m', 60), ('s', 1)];
+    units.into_iter().find_map(|(unit, seconds)| {
+        Some(Duration::from_secs(text.strip_suffix(unit)?.parse::<u64>().ok()? * seconds))
+    })
 }

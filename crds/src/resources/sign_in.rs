@@ -29,6 +29,8 @@ pub struct SignInSpec {
     /// offers it. At most 16.
     #[schemars(length(max = 16))]
     pub(crate) scopes: Option<Vec<NameText>>,
+    /// Whether the CLI requests the scope `offline_access` if the provider offers it. Defaults to true.
+    pub(crate) offline_access: Option<bool>,
     /// The claims that describe a person.
     #[serde(default)]
     pub(crate) claims: ClaimNames,
@@ -41,9 +43,10 @@ pub struct SignInSpec {
     /// days. Defaults to 90.
     #[schemars(range(min = 1, max = 3_650))]
     pub(crate) max_key_days: Option<u32>,
-    /// Personal keys and tokens lapse unless the provider has confirmed their owner within this time, such as `168h`.
-    /// They work again once the owner signs in. At least 10s. By default, they do not lapse.
-    pub(crate) confirm_within: Option<GatewayDuration>,
+    /// Personal keys and tokens lapse unless the provider has confirmed their owner within this time, such as `7d`.
+    /// They work again once the owner signs in. At least `tokenLifetime`. By default, they do not lapse.
+    #[schemars(regex(pattern = "^[0-9]{1,5}[dhms]$"))]
+    pub(crate) confirm_within: Option<String>,
     /// The time (RFC 3339) before which nothing lapses, so that people can first sign in once.
     #[schemars(extend("format" = "date-time"))]
     pub(crate) confirm_from: Option<String>,

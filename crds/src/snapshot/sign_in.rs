@@ -33,6 +33,8 @@ pub struct SignIn {
     pub url: String,
     /// The scopes in addition to `openid`. `None` selects the default.
     pub scopes: Option<Vec<String>>,
+    /// Whether the CLI may request the scope `offline_access`.
+    pub offline_access: bool,
     /// How long a session is valid before the provider is asked again.
     pub token_lifetime: Duration,
     /// The max lifetime of self-service keys and tokens. `None` selects the default.

@@ -77,6 +77,7 @@ fn an_invalid_sign_in_admits_nobody_and_keeps_authentication_on() {
         ("example.com/\n",          "example.com/?a=b\n",              "spec.url"),
         ("  roles:",                "  tokenLifetime: 48h\n  roles:",  "spec.tokenLifetime"),
         ("  roles:",                "  clientSecretRef: {name: a, key: b}\n  roles:", "spec.clientSecretRef"),
+        ("  roles:",                "  confirmWithin: 59m\n  roles:",  "spec.confirmWithin"),
         ("group: \"lead-*\"",       "group: leads",                    "spec.roles[2].team"),
         ("team: hr.department, ",   "",                                "spec.roles[3].team"),
         ("role: admin",             "role: root",                      "spec.roles[0].role"),

@@ -55,11 +55,16 @@ async fn offboarding_ends_every_credential_and_lists_service_keys() {
     assert_eq!(working().await, [false; 6]);
     let (_, model) = world.sign_in("lena", &["lead-search"]).await;
     assert_eq!(world.chat(&model, "small").await, 200);
+    let audit = world.run(ADMIN, "audit user lena", 0).await;
+    assert!(audit.contains("offboarded") && audit.contains("readmitted"), "{audit}");
 }
 
 #[tokio::test]
 async fn personal_keys_lapse_until_their_owner_signs_in() {
-    let world = World::with(|manifest| manifest.replace("  roles:", "  confirmWithin: 10s\n  roles:")).await;
+    let world = World::with(|manifest| {
+        manifest.replace("  roles:", "  confirmWithin: 20s\n  tokenLifetime: 20s\n  roles:")
+    })
+    .await;
     let unconfirmed = secret(&world.run(ADMIN, "key create new@example.com", 0).await);
     assert_eq!(world.chat(&unconfirmed, "small").await, 401);
     let (session, _) = world.sign_in("lena", &["lead-search"]).await;
@@ -76,6 +81,7 @@ async fn personal_keys_lapse_until_their_owner_signs_in() {
         ]
     };
     assert_eq!(statuses().await, [401, 200, 200]);
+    assert_eq!(world.run(ADMIN, "key list", 0).await.matches("lapsed").count(), 2);
     world.sign_in("lena", &["lead-search"]).await;
     assert!(statuses().await == [200; 3] && world.is_signed_in(&token).await);
     assert!(!world.get(ADMIN, "/v1/audit").await.to_string().contains("confirmed-user"));
@@ -83,7 +89,7 @@ async fn personal_keys_lapse_until_their_owner_signs_in() {
 
 #[tokio::test]
 async fn nothing_lapses_before_the_start_date() {
-    let settings = "  confirmWithin: 10s\n  confirmFrom: '2099-01-01T00:00:00Z'\n  roles:";
+    let settings = "  confirmWithin: 7d\n  confirmFrom: '2099-01-01T00:00:00Z'\n  roles:";
     let world = World::with(|manifest| manifest.replace("  roles:", settings)).await;
     let key = secret(&world.run(ADMIN, "key create new@example.com", 0).await);
     assert_eq!(world.chat(&key, "small").await, 200);

@@ -49,3 +49,17 @@ async fn a_refused_sign_in_names_the_claims_that_arrived() {
         assert!(response.text().contains(expected), "{}", response.text());
     }
 }
+
+#[tokio::test]
+async fn offline_access_can_be_turned_off() {
+    for (setting, is_requested) in [("", true), ("  offlineAccess: false\n", false)] {
+        let world = World::with(|manifest| manifest.replace("  roles:", &format!("{setting}  roles:"))).await;
+        *world.openid.vendor_fields.lock().unwrap() =
+            json!({"scopes_supported": ["openid", "offline_access"]});
+        let started =
+            world.send("", "POST /auth/start", &json!({"challenge": "a".repeat(43)})).await.expect(200);
+        assert_eq!(started.text().contains("offline"), is_requested, "{}", started.text());
+        let refused = world.try_sign_in(&json!({"error": "not_allowed"}), None).await;
+        assert!(refused.text().contains("offlineAccess: false"), "{}", refused.text());
+    }
+}

@@ -138,7 +138,8 @@ impl<'a> Provider<'a> {
         let defaults = ["email", "profile"].into_iter().chain(supports("groups").then_some("groups"));
         let mut scopes = self.sign_in.scopes.clone().unwrap_or_else(|| defaults.map(str::to_owned).collect());
         scopes.retain(|scope| !["openid", OFFLINE_SCOPE].contains(&scope.as_str()));
-        scopes.extend((request.is_offline && supports(OFFLINE_SCOPE)).then(|| OFFLINE_SCOPE.to_owned()));
+        let is_offline = request.is_offline && self.sign_in.offline_access;
+        scopes.extend((is_offline && supports(OFFLINE_SCOPE)).then(|| OFFLINE_SCOPE.to_owned()));
         let (state, nonce) = (CsrfToken::new(request.state.to_owned()), Nonce::new(request.nonce.to_owned()));
         let mut url = self
             .client
@@ -147,7 +148,7 @@ impl<'a> Provider<'a> {
             .add_extra_param("code_challenge", request.challenge)
             .add_extra_param("code_challenge_method", "S256");
         // Entra ID needs only the scope. Where users may not consent, it refuses a forced consent with AADSTS90094.
-        if request.is_offline && !self.is_entra {
+        if is_offline && !self.is_entra {
             // Google has `access_type` instead of the scope (its guide "OpenID Connect", "Refresh tokens").
             url = url.add_prompt(CoreAuthPrompt::Consent).add_extra_param("access_type", "offline");
         }
@@ -268,6 +269,11 @@ fn token_error(error: CoreRequestTokenError<io::Error>) -> ApiError {
         {
             ended(response)
         }
+        // Keycloak's error for a user without the role `offline_access`.
+        RequestTokenError::ServerResponse(response) if response.error().as_ref() == "not_allowed" => failure(
+            "the provider refuses offline access; allow it, or set `offlineAccess: false` in the SignIn",
+            &error,
+        ),
         RequestTokenError::Parse(..) => failure("the provider's token response cannot be read", &error),
         RequestTokenError::ServerResponse(_)
         | RequestTokenError::Request(_)
