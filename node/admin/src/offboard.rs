@@ -3,7 +3,6 @@
 //! One record makes every node refuse all of the user's credentials. Their keys and tokens are then deleted too, so that
 //! none works again if the user is admitted again.
 
-use std::collections::BTreeSet;
 use std::sync::{Mutex, PoisonError};
 
 use schemars::JsonSchema;
@@ -58,13 +57,13 @@ pub(super) struct OffboardResult {
 #[derive(Default, Serialize, JsonSchema)]
 struct Credentials {
     /// The keys that this request has revoked.
-    revoked_keys: BTreeSet<String>,
+    revoked_keys: Vec<String>,
     /// The tokens that this request has deleted.
-    deleted_tokens: BTreeSet<String>,
+    deleted_tokens: Vec<String>,
     /// The keys that the user has created for others. They still work.
-    service_keys: BTreeSet<String>,
+    service_keys: Vec<String>,
     /// The tokens that the user has created for others. They still work.
-    service_tokens: BTreeSet<String>,
+    service_tokens: Vec<String>,
 }
 
 pub(super) async fn offboard(Call { admin, operator, body, .. }: Call) -> JsonResult<OffboardResult> {
@@ -88,8 +87,18 @@ pub(super) async fn offboard(Call { admin, operator, body, .. }: Call) -> JsonRe
             .map(|manifest| vec![manifest])
             .ok_or_else(|| ApiError::not_found(format!("{user} is not offboarded")))
     };
-    let write =
-        async || change(&admin, &ChangeRequest::Edit(&record), ChangeOptions::DEFAULT, &operator).await;
+    let write = async || {
+        change(&admin, &ChangeRequest::Edit(&record), ChangeOptions::DEFAULT, &operator).await.map_err(|error| {
+            if !error.has_status(http::StatusCode::SERVICE_UNAVAILABLE) {
+                return error;
+            }
+            ApiError::unavailable(format!(
+                "{}. Offboarding needs the cluster leader, so repeat it. Until then, `tollgate key delete` revokes keys \
+                 on the reachable nodes, and sessions end within the SignIn's tokenLifetime",
+                error.message
+            ))
+        })
+    };
     if undo {
         // Fails for a user who is not offboarded, whose keys must stay.
         record(&ResourceMap::new(), &admin.gateway.config.latest().snapshot)?;
@@ -160,7 +169,7 @@ impl OffboardRequest {
                     continue;
                 }
                 if !is_personal && !self.revoke_service_keys {
-                    found.service_keys.insert(key);
+                    found.service_keys.push(key);
                     continue;
                 }
                 let Some(hash) = consumers.hash_of(&key) else { continue };
@@ -171,7 +180,7 @@ impl OffboardRequest {
                 } else {
                     manifests.push(revoked_keys::secret(&hash, &key));
                 }
-                found.revoked_keys.insert(key);
+                found.revoked_keys.push(key);
             }
             manifests.extend(manifest.filter(|_| is_changed).map(ConsumerManifest::into_source));
         }
@@ -195,15 +204,17 @@ impl OffboardRequest {
                 continue;
             }
             if !is_own && !self.revoke_service_keys {
-                found.service_tokens.insert(name);
+                found.service_tokens.push(name);
             } else if config.view.resources.get(&key).is_some_and(|stored| stored.entry.source == Source::Api)
             {
-                found.deleted_tokens.insert(name);
+                found.deleted_tokens.push(name);
                 deleted.push(key);
             } else {
                 warnings.push(format!("remove the AdminToken {name} from its file or from Kubernetes; it works unless its user is offboarded"));
             }
         }
+        found.deleted_tokens.sort();
+        found.service_tokens.sort();
         if !deleted.is_empty() {
             change(admin, &ChangeRequest::Delete(deleted), ChangeOptions::DEFAULT, by).await?;
         }

@@ -28,6 +28,12 @@ pub(super) fn entries(resources: &ResourceMap, changes: &[Change], by: &str) -> 
     changes.sort_by_key(|change| change.key.kind != "Budget"); // Budgets first, so that they are listed.
     let mut changes = changes.into_iter();
     let described = changes.by_ref().filter_map(|change| {
+        let offboarding =
+            change.entry.as_ref().filter(|_| Record::of(&change.key) == Some(Record::Offboarded));
+        if let Some((action, user)) = offboarding.and_then(|record| super::people::describe(&record.written))
+        {
+            return Some(entry(action, user, String::new()));
+        }
         let before = resources.get(&change.key).map(|stored| &stored.entry.written);
         let (action, detail) = match &change.entry {
             Some(entry) => difference(before, &entry.written)?,

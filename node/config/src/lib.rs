@@ -49,6 +49,7 @@ use arc_swap::ArcSwap;
 use hashbrown::HashMap;
 use tokio::sync::Notify;
 use tollgate_crds::{Candidate, Problem, ResourceName, Snapshot};
+use tollgate_crds::{Consumer, KeyRecord};
 use tollgate_upstream::Upstream;
 
 use crate::revocation::{RevocationError, RevocationList};
@@ -78,6 +79,19 @@ pub struct ActiveConfig {
 }
 
 impl ActiveConfig {
+    /// Checks that the user of an authenticated client was not offboarded and, for a key, has not lapsed.
+    pub fn check_user(
+        &self,
+        KeyRecord { consumer, key, .. }: &KeyRecord,
+        is_personal: fn(&Consumer) -> bool,
+    ) -> Result<(), people::Inactive> {
+        let Some(user) = &consumer.user else { return Ok(()) };
+        self.people.check_user(user)?;
+        let Some(sign_in) = self.snapshot.sign_in.as_ref().filter(|_| !key.is_empty()) else { return Ok(()) };
+        self.people
+            .check_confirmed(sign_in, user, tollgate_runtime::clock::unix_ms(), || is_personal(consumer))
+    }
+
     /// Returns the upstream of a candidate's backend.
     pub fn upstream(&self, candidate: &Candidate) -> Option<&Upstream> {
         self.upstreams.get(&candidate.backend.name).map(Arc::as_ref)

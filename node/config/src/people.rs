@@ -129,6 +129,12 @@ impl People {
     }
 }
 
+/// The action and the user of an offboarding record, for the audit log.
+pub(crate) fn describe(manifest: &ResourceSource) -> Option<(&'static str, String)> {
+    let event: Event = serde_json::from_value(records::content_of(&manifest.load().0?)?).ok()?;
+    Some((if event.undone { "readmitted" } else { "offboarded" }, format!("user {}", event.user)))
+}
+
 fn find<'e>(events: &'e imbl::HashMap<String, Event>, user: &str) -> Option<&'e Event> {
     if events.is_empty() {
         return None;

@@ -72,7 +72,10 @@ impl Record {
 
 /// The content of a record.
 pub(crate) fn content(stored: &StoredResource) -> Option<Value> {
-    let loaded = stored.written.as_ref().filter(|_| stored.entry.source == Source::Api)?;
+    content_of(stored.written.as_ref().filter(|_| stored.entry.source == Source::Api)?)
+}
+
+pub(crate) fn content_of(loaded: &Loaded) -> Option<Value> {
     serde_json::from_str(loaded.json()["metadata"]["annotations"][ANNOTATION].as_str()?).ok()
 }
 

@@ -105,7 +105,7 @@ fn format_keys(response: &Value) -> String {
     let rows = items(&response["keys"]).map(|key| {
         let end = &key["not_after_ms"];
         let until = if end.is_null() { "for ever".to_owned() } else { format_time(end) };
-        let until = if key["revoked"] == true { "revoked" } else { until.as_str() };
+        let until = ["revoked", "lapsed"].into_iter().find(|state| key[state] == true).unwrap_or(&until);
         json!([key["consumer"], key["key"], until, key["last_used"], key["team"]])
     });
     align(&["CONSUMER", "KEY", "VALID UNTIL", "LAST USED", "TEAM"], rows)

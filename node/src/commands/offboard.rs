@@ -6,8 +6,9 @@ use http::Method;
 use serde_json::{Value, json};
 
 use super::admin_client::{RequestBody, call_admin_with_body};
-use super::inspect::{format_value, items, parse_response, print_warnings};
+use super::inspect::{format_fields, format_value, items, parse_response, print_warnings};
 use super::keys::PARTLY_REVOKED;
+use super::terminal::report;
 use super::{fail, print};
 use crate::settings::OffboardArgs;
 
@@ -25,7 +26,12 @@ fn offboard(
     let printed = print(&if query_args.json { text } else { describe(&result) });
     let unconfirmed = &result["revocation"]["unconfirmed"];
     print_warnings(&result["warnings"]);
-    print_warnings(unconfirmed);
+    for node in items(unconfirmed).flat_map(|region| items(&region["nodes"])) {
+        let [name, reason] = format_fields(node, ["name", "reason"]);
+        report(&format!(
+            "tollgate: warning: the node {name} may accept the user until it reconnects: {reason}"
+        ));
+    }
     Ok(if items(unconfirmed).next().is_some() { PARTLY_REVOKED.into() } else { printed })
 }
 
@@ -48,7 +54,7 @@ fn describe(result: &Value) -> String {
             "Tokens that they created still work. Replace them, or add --revoke-service-keys:",
         ),
     ] {
-        if items(&result[field]).next().is_some() {
+        if items(&result[field]).next().is_some() && (is_offboarded || !field.starts_with("service_")) {
             lines.push(format!("\n{heading}"));
             lines.extend(items(&result[field]).map(|item| format!("  {}", format_value(item))));
         }

@@ -6,7 +6,8 @@ const revoke = ({ consumer, key }) => ask("revoke", `${consumer}/${key}`, async 
 
 const keys = async () => {
   const found = await fetchPage("keys", "/v1/keys");
-  const validity = one => one.revoked ? ["revoked", "bad"] : one.not_after_ms === null ? ["does not expire", "faint"]
+  const validity = one => one.revoked ? ["revoked", "bad"] : one.lapsed ? ["lapsed", "bad"]
+    : one.not_after_ms === null ? ["does not expire", "faint"]
     : one.not_after_ms <= Date.now() ? ["expired", "bad"] : "expires " + day(one.not_after_ms);
   const day = time => new Date(time).toLocaleDateString("sv", { timeZone: chosen("time_zone") });
   fill("keys", ["key", "team", "user", "validity", "last use", ""], found.keys.map(one => [

@@ -4,7 +4,9 @@ use std::collections::HashMap;
 
 use schemars::JsonSchema;
 use serde::Serialize;
+use tollgate_config::people::Inactive;
 use tollgate_crds::KeyRecord;
+use tollgate_identity::person;
 use tollgate_ledger::query::{Field, Filter, LedgerQueryError, Query};
 use tollgate_ratelimit::ledger::rows::{Column, Granularity, TimePeriod};
 
@@ -36,6 +38,8 @@ struct KeyStatus {
     last_used: Option<String>,
     /// Whether the key is revoked, but its Consumer still lists it. This node rejects it.
     revoked: bool,
+    /// Whether the key is refused until its owner signs in: see `confirmWithin` of the SignIn.
+    lapsed: bool,
 }
 
 /// Lists the keys in the caller's scope.
@@ -64,6 +68,7 @@ pub(crate) async fn list(Call { admin, principal, uri, .. }: Call) -> JsonResult
         not_after_ms: record.not_after_s.map(|at| at * 1_000),
         last_used: last.get(&*record.key).cloned(),
         revoked: *revoked,
+        lapsed: config.check_user(record, person::is_own_consumer) == Err(Inactive::Lapsed),
     });
     Ok(Json(KeyList { total: keys.len(), keys: statuses.collect() }))
 }

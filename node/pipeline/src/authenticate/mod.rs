@@ -161,14 +161,7 @@ pub(crate) fn check_identity(
     identity: &KeyRecord,
     call: &Call,
 ) -> Result<(), Refusal> {
-    if let Some(user) = &identity.consumer.user {
-        config.people.check_user(user)?;
-        if let Some(sign_in) = config.snapshot.sign_in.as_ref().filter(|_| !identity.key.is_empty()) {
-            config.people.check_confirmed(sign_in, user, clock::unix_ms(), || {
-                person::is_own_consumer(&identity.consumer)
-            })?;
-        }
-    }
+    config.check_user(identity, person::is_own_consumer)?;
     network::check_address(identity, call)
 }
 
