@@ -1,5 +1,6 @@
 //! The checks of the resources.
 
+use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use http::{HeaderMap, Method};
@@ -16,7 +17,6 @@ use super::{Check, Finding};
 type Target<'s> = (&'s Rule, &'s Candidate, &'s str);
 
 pub(super) fn findings(ActiveConfig { snapshot, problems, .. }: &ActiveConfig) -> Vec<Finding> {
-    let rules = snapshot.routes.rules();
     let plain_sign_in =
         snapshot.sign_in.iter().map(|sign_in| sign_in.url.clone()).filter(|url| !url.starts_with("https:"));
     let findings = [
@@ -63,8 +63,7 @@ pub(super) fn findings(ActiveConfig { snapshot, problems, .. }: &ActiveConfig) -
         Finding::listing(
             Check::ProviderIds,
             "whoever knows the provider's ID of another consumer's file can use it on the routes",
-            rules
-                .iter()
+            model_rules(snapshot)
                 .filter(|rule| rule.objects.ids != ObjectIds::GatewayOnly)
                 .map(|rule| rule.route.to_string()),
             "Annotate them with `tollgate.dev/object-ids: gateway-only`, once no client has such IDs left.",
@@ -74,7 +73,7 @@ pub(super) fn findings(ActiveConfig { snapshot, problems, .. }: &ActiveConfig) -
 }
 
 fn open_routes(snapshot: &Snapshot) -> impl Iterator<Item = String> {
-    let for_models = snapshot.routes.rules().iter().flat_map(|rule| {
+    let for_models = model_rules(snapshot).flat_map(|rule| {
         let listeners = snapshot.listeners.iter().enumerate();
         listeners.filter(|(_, listener)| listener.gateway == rule.gateway).map(|(id, _)| (id, &**rule))
     });
@@ -100,8 +99,15 @@ fn expires_soon(listener: &Listener) -> bool {
     all.filter_map(|der| expiry::not_after(der)).any(expiry::is_soon)
 }
 
+/// Leaves out the rules of HTTPRoutes and MCPRoutes.
+fn model_rules(snapshot: &Snapshot) -> impl Iterator<Item = &Arc<Rule>> {
+    let others: BTreeSet<usize> =
+        snapshot.http.attachments().into_iter().map(|(_, rule)| rule.index).collect();
+    snapshot.routes.rules().iter().filter(move |rule| !others.contains(&rule.index))
+}
+
 fn targets(snapshot: &Snapshot) -> impl Iterator<Item = Target<'_>> {
-    snapshot.routes.rules().iter().flat_map(|rule| {
+    model_rules(snapshot).flat_map(|rule| {
         let models = rule.models.iter().map(String::as_str).chain(rule.any_model.then_some(""));
         models.flat_map(move |model| rule.candidates.iter().map(move |candidate| (&**rule, candidate, model)))
     })

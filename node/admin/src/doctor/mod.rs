@@ -60,6 +60,12 @@ pub(super) async fn report(Call { admin, .. }: Call) -> Json<Report> {
         join_all(others.iter().map(|peer| peers::query::<Vec<Finding>>(member, peer, &PeerRequest::Doctor)))
             .await;
     let mut findings = admin.exposure.findings(&admin.gateway);
+    let silent: Vec<u64> = others
+        .iter()
+        .zip(&responses)
+        .filter(|(_, response)| response.is_err())
+        .map(|(peer, _)| peer.id)
+        .collect();
     for (peer, response) in others.iter().zip(responses) {
         findings.extend(response.unwrap_or_else(|error| {
             let problem = format!("the node {} could not be checked: {error}", peer.member.name);
@@ -70,7 +76,7 @@ pub(super) async fn report(Call { admin, .. }: Call) -> Json<Report> {
             )]
         }));
     }
-    findings.extend(nodes::quorum(member));
+    findings.extend(nodes::quorum(member, &silent));
     findings.extend(configuration::findings(&config));
     findings.sort_by_key(|finding| finding.check);
     // Too few voters cannot be spread over zones.

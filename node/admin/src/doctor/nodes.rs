@@ -83,12 +83,17 @@ impl Exposure {
     }
 }
 
-/// Checks that the cluster survives the loss of a node, and of a zone.
-pub(super) fn quorum(member: &Member) -> Option<Finding> {
+/// Checks that the cluster survives the loss of a node, and of a zone. The nodes in `silent` did not respond.
+pub(super) fn quorum(member: &Member, silent: &[u64]) -> Option<Finding> {
     let zones = member.node.replica().with_state(|state| {
         let voters = state.nodes().all().filter(|(id, _)| crate::nodes::is_voter(member, *id));
         voters.map(|(_, known)| (known.member.region.clone(), known.member.zone.clone())).collect::<Vec<_>>()
     });
+    let missing = silent.iter().filter(|id| crate::nodes::is_voter(member, **id)).count();
+    if missing > 0 && missing * 2 >= zones.len() {
+        let problem = format!("{missing} of {} voters did not respond, which leaves no quorum", zones.len());
+        return Some(Finding::new(Check::Voters, problem, "Start them, or restore the connection to them."));
+    }
     check_voters(&zones)
 }
 
@@ -105,9 +110,11 @@ fn check_voters(zones: &[(String, String)]) -> Option<Finding> {
         *counts.entry(zone).or_insert(0) += 1;
     }
     let ((region, zone), count) = counts.into_iter().find(|(_, count)| count * 2 >= total)?;
-    let problem = format!(
-        "{count} of {total} voters are in the zone `{zone}` of the region `{region}`, so the cluster stops when it fails"
-    );
+    let names: Vec<&str> =
+        [region, zone].into_iter().map(String::as_str).filter(|name| !name.is_empty()).collect();
+    let place = if names.is_empty() { "unnamed".to_owned() } else { names.join("/") };
+    let problem =
+        format!("{count} of {total} voters are in one zone ({place}), so the cluster stops when it fails");
     Some(Finding::new(
         Check::Zones,
         problem,

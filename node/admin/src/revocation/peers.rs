@@ -24,7 +24,7 @@ const STARTUP_PEERS: usize = 8;
 
 /// A registered node.
 pub(crate) struct Peer {
-    pub(super) id: u64,
+    pub(crate) id: u64,
     pub(crate) member: nodes::Member,
 }
 

@@ -55,9 +55,9 @@ impl VerifiedCertificate<'_> {
             (Some(consumer), Refusal::NoKey | Refusal::UnknownKey) => {
                 Ok(keyless_identity(Arc::clone(consumer)))
             }
-            (None, Refusal::NoKey) => Err(Refusal::BadCertificate {
+            (None, Refusal::NoKey | Refusal::UnknownKey) => Err(Refusal::BadCertificate {
                 reason: format!(
-                    "no Consumer has any of the names {names:?} for the Gateway {gateway}, and there is no API key"
+                    "no Consumer has any of the names {names:?} for the Gateway {gateway}, and there is no valid API key"
                 ),
             }),
             (_, refusal) => Err(refusal),
