@@ -13,6 +13,7 @@
 //! 4. Secrets, ConfigMaps, Services, EndpointSlices and Pods are stored only while a stored resource refers to them.
 //! 5. A mirror starts empty and lives for one appointment as watcher.
 //! 6. The mirror of a standby cluster changes only that cluster's local objects.
+//! 7. No route is added while a kind that restricts clients is still being listed, because it would be open meanwhile.
 
 use std::cell::LazyCell;
 use std::collections::{BTreeMap, BTreeSet};
@@ -29,6 +30,19 @@ use tollgate_crds::{Problem, ReferenceSet, ResourceName};
 use super::object::Object;
 use super::ownership::Ownership;
 use super::watched_kind::{MISSES_UNTIL_ABSENT, SyncState, WatchedKind};
+
+const ROUTE_KINDS: [&str; 3] = ["AIGatewayRoute", "HTTPRoute", "MCPRoute"];
+/// The kinds whose objects can restrict who calls a route, or how much.
+const GUARD_KINDS: [&str; 8] = [
+    "Consumer",
+    "SignIn",
+    "SecurityPolicy",
+    "ClientTrafficPolicy",
+    "EnvoyExtensionPolicy",
+    "Budget",
+    "QuotaPolicy",
+    "BackendTrafficPolicy",
+];
 
 /// A watch or discovery event for one kind.
 #[derive(Debug)]
@@ -362,7 +376,14 @@ impl Mirror {
         };
         let managed = self.kinds.iter().filter(|(kind, _)| self.manages(kind));
         let all = managed.flat_map(|(_, watched)| watched.objects.values());
-        let ours = all.filter(|object| is_included(object) && ours.contains(object));
+        let lacks_guards = GUARD_KINDS
+            .iter()
+            .any(|kind| self.kinds.get(kind).is_some_and(|watched| watched.state == SyncState::Stalled));
+        let must_wait = |key: &ResourceKey| {
+            lacks_guards && ROUTE_KINDS.contains(&&*key.kind) && !resources.contains_key(key)
+        };
+        let ours =
+            all.filter(|object| is_included(object) && ours.contains(object) && !must_wait(&object.key));
         ours.map(|object| (object.key.clone(), Arc::clone(object))).collect()
     }
 }

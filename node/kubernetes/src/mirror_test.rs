@@ -251,6 +251,20 @@ fn a_secret_is_kept_while_possible_referrers_are_unlisted() {
 }
 
 #[test]
+fn a_new_route_waits_for_a_slow_list_of_consumers_or_budgets() {
+    for slow in ["Consumer", "Budget", "SecurityPolicy"] {
+        let mirror = Mirror::new(CONTROLLER, KINDS.into_iter().chain([slow]));
+        let mut fixture = Fixture { mirror, resources: ResourceMap::new(), revision: 1 };
+        for step in first(6).into_iter().chain([Is(slow, || Event::Stalled)]) {
+            fixture.step(step);
+        }
+        assert!(!fixture.settle().contains("+r"), "{slow}");
+        fixture.step(List(slow, Vec::new()));
+        assert!(fixture.settle().contains("+r"), "{slow}");
+    }
+}
+
+#[test]
 #[rustfmt::skip]
 fn missing_kinds_are_not_an_error() {
     check(vec![

@@ -148,7 +148,10 @@ impl Session<'_> {
     async fn sync_store(&mut self) {
         if self.started_at.elapsed() > INITIAL_LIST_TIMEOUT {
             for kind in self.mirror.unknown_kinds() {
-                tracing::warn!(kind, "cannot list the kind in Kubernetes; keeping its stored objects");
+                tracing::warn!(
+                    kind,
+                    "Kubernetes has not listed the kind yet; keeping its stored objects until it has"
+                );
                 self.handle_event((kind, Event::Stalled));
             }
         }
