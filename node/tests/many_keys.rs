@@ -90,3 +90,16 @@ async fn a_change_that_cannot_be_atomic_needs_in_parts() {
         assert_has_its_budget(&node, key).await;
     }
 }
+
+#[tokio::test]
+async fn a_removal_that_a_mistake_holds_back_is_reported() {
+    let consumer = |name: &str| {
+        format!("---\nkind: Consumer\nmetadata: {{name: {name}}}\nspec: {{apiKeys: [{{key: sk-{name}}}]}}\n")
+    };
+    let gateway = tollgate_harness::Gateway::start(&(consumer("broken") + &consumer("leaked"))).await;
+    std::fs::write(gateway.file(), consumer("broken").replace("broken}\n", "broken\n")).unwrap();
+    tollgate_harness::until("the warning", async || {
+        gateway.admin_json("/v1/status").await.to_string().contains("Consumer default/leaked").then_some(())
+    })
+    .await;
+}

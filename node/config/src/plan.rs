@@ -11,7 +11,7 @@ use tollgate_crds::{Loaded, Problem, SourceLocation};
 
 use super::defaults::{is_provider_copy, referenced_providers};
 use super::entry::{Entry, MAX_ENTRY_BYTES, ResourceMap, Source, StoredResource, key_of, name_of, rejection};
-use super::fail_closed::{AUTH_KINDS, keyless_consumer};
+use super::fail_closed::{AUTH_KINDS, CONSUMER, keyless_consumer};
 use super::files::FileError;
 use super::parallel::map_in_parallel;
 use super::resource_map::{Item, differences, infrastructure};
@@ -23,6 +23,9 @@ const UNREADABLE_PLACEHOLDER: &str = "unread";
 /// Unchanged documents whose line has changed are stored again, for the locations in messages. One new line may move very
 /// many, so each reload stores at most this number.
 const MAX_MOVED: usize = 1_000;
+
+/// How many resources a message names.
+const MAX_NAMED: usize = 5;
 
 /// A file's name, and its contents or read error.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -120,7 +123,7 @@ fn compare<'a>(
     files: &PlanInput<'_>,
 ) -> Plan {
     let current = revise(resources, files.context);
-    let mut plan = Plan::default();
+    let (mut plan, mut kept) = (Plan::default(), BTreeMap::<_, Vec<_>>::new());
     let (mut after, is_clean) = (resources.clone(), desired.problems.is_empty());
     for (key, stored) in deletable.filter(|(_, stored)| stored.entry.source == Source::Files) {
         // Keep a provider copy if routes still reference it and this node lacks the API key, or if this node could not
@@ -131,11 +134,15 @@ fn compare<'a>(
         }
         if desired.retains(key, stored, files.texts) {
             plan.retained += usize::from(!current.invalid.contains(&name_of(key)));
+            if key.kind == CONSUMER {
+                kept.entry(&*stored.entry.written.file).or_default().push(name_of(key));
+            }
             continue;
         }
         after.remove(key);
         plan.changes.push(Change { key: key.clone(), expects: precondition(Some(stored)), entry: None });
     }
+    desired.report_kept(kept, files.texts);
     for (key, loaded) in &desired.resources {
         let stored = resources.get(key);
         if stored.is_some_and(|stored| stored.entry.written == *loaded.source()) {
@@ -334,6 +341,24 @@ impl DesiredState {
         referenced
     }
 
+    /// Warns if a file lacks more Consumers than its mistakes can explain: somebody believes that they have removed a key.
+    fn report_kept(&mut self, kept: BTreeMap<&str, Vec<String>>, texts: &[FileText]) {
+        for (file, names) in kept {
+            let is_in_file = |problem: &&Problem| problem.location.as_ref().is_some_and(|at| at.file == file);
+            let is_readable = texts.iter().any(|text| text.name == file && text.text.is_ok());
+            if is_readable && names.len() > self.problems.iter().filter(is_in_file).count() {
+                let expected = format!(
+                    "a file without mistakes before anything is removed from it: {} missing Consumers still work ({}). \
+                     `tollgate key delete` revokes a key now",
+                    names.len(),
+                    names[..names.len().min(MAX_NAMED)].join(", ")
+                );
+                let location = Some(SourceLocation { file: file.to_owned(), line: 1 });
+                self.problems.push(Problem { location, ..rejection(file.to_owned(), expected) });
+            }
+        }
+    }
+
     /// Whether the files may define resources that could not be read.
     fn may_be_incomplete(&self, texts: &[FileText]) -> bool {
         !self.unreadable_files.is_empty()
@@ -384,8 +409,7 @@ pub fn name_conflict(resource: &Loaded, other: &StoredResource) -> Problem {
 
 fn unreadable(file: &FileText, reason: &str) -> Problem {
     Problem {
-        value: reason.to_owned(),
         location: Some(SourceLocation { file: file.name.clone(), line: 1 }),
-        ..rejection(file.name.clone(), "a readable file".to_owned())
+        ..rejection(file.name.clone(), format!("a readable file ({reason})"))
     }
 }
