@@ -33,6 +33,9 @@ const REASONS: [(Kind, &str, &str); 13] = [
     (Kind::Dropped, "mcp_", "Define MCP servers with an MCPRoute or --mcp-config"),
 ];
 
+/// How many settings with the same difference are listed.
+const MAX_DIFFERENCES: usize = 50;
+
 /// The sections of the report, most urgent first.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) enum Kind {
@@ -91,7 +94,12 @@ impl fmt::Display for Report {
                 })?;
             }
             writeln!(f, "  {}.", printable(reason))?;
-            paths.iter().try_for_each(|path| writeln!(f, "    {}", printable(path)))?;
+            // The same difference for each of many keys would bury the urgent sections.
+            let shown = if *kind == Kind::Changed { paths.len().min(MAX_DIFFERENCES) } else { paths.len() };
+            paths[..shown].iter().try_for_each(|path| writeln!(f, "    {}", printable(path)))?;
+            if shown < paths.len() {
+                writeln!(f, "    and {} more", paths.len() - shown)?;
+            }
         }
         Ok(())
     }
@@ -100,4 +108,18 @@ impl fmt::Display for Report {
 /// Names come from the input, and the report goes to a terminal.
 fn printable(text: &str) -> String {
     text.replace(char::is_control, " ")
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_differences_are_abridged() {
+        for (kind, lines) in [(Kind::Changed, 53), (Kind::Unenforced, 502)] {
+            let mut report = Report::default();
+            (0..500).for_each(|number| report.add(kind, format!("keys[{number}]"), "Reason"));
+            assert_eq!(report.to_string().lines().count(), lines, "{kind:?}");
+        }
+    }
 }

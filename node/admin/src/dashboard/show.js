@@ -61,7 +61,8 @@ addEventListener("changed", show);
 addEventListener("popstate", show);
 for (const field of fields) {
   const select = () => address({ [field.name]: field.value.trim(), spenders_page: "", budgets_page: "", keys_page: "" });
-  if (field.type === "search") field.oninput = () => { history.replaceState(null, "", select()); show(); };
+  let typing; // A search of 100,000 keys takes longer than a keystroke.
+  if (field.type === "search") field.oninput = () => { history.replaceState(null, "", select()); clearTimeout(typing); typing = setTimeout(show, 250); };
   else field.onchange = () => go(select());
 }
 addEventListener("click", event => {
