@@ -343,7 +343,7 @@ impl<'a> CostEstimate<'a> {
     }
 
     /// Whether no other request on this node has reserved or is waiting for the same budgets.
-    fn is_alone(&self) -> bool {
+    pub(super) fn is_alone(&self) -> bool {
         !self.account.shares.iter().any(|share| share.allotment.is_held() || share.allotment.wanted() > 0)
     }
 

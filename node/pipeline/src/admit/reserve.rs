@@ -18,7 +18,7 @@ use tollgate_ratelimit::unit::Amount;
 use tollgate_ratelimit::wallet::{RefusalReason, Refused};
 use tollgate_ratelimit::window::Window;
 
-use super::decision::{ReservationSize, ReservationSizes};
+use super::decision::{OutputControl, ReservationSize, ReservationSizes};
 use super::estimate::{CostEstimate, QUANTILES, Stage};
 use crate::billing::account::account;
 use crate::billing::active::ActiveReservation;
@@ -38,6 +38,8 @@ const READ_DELAY: Duration = Duration::from_millis(10);
 const MAX_OUTDATED_READS: u32 = 6;
 /// A request waits at least this long for the cluster to register a new budget.
 const MIN_NEW_BUDGET_WAIT: Duration = Duration::from_secs(1);
+/// The further time that a request waits for other nodes to return their leases, before it accepts a lower cap.
+const RECALL_WAIT: Duration = Duration::from_secs(1);
 
 /// A failed reservation: the refusal, and whether to try another candidate.
 pub(crate) struct Denial {
@@ -189,8 +191,11 @@ impl PendingReservation<'_> {
         while !sizes.is_empty() {
             let (size, now) = (sizes.remove(0), Instant::now());
             // Keep half of the time for the next size.
-            let until =
+            let mut until =
                 if size.is_generous { now + deadline.saturating_duration_since(now) / 2 } else { deadline };
+            if self.keeps_own_cap(size, &sizes) {
+                (until, deadline) = (until + RECALL_WAIT, deadline + RECALL_WAIT);
+            }
             let denial = match self.reserve(size, until).await? {
                 // Other requests made large reservations while this request waited. They could take the quota that it
                 // needs to grow, so choose the size again.
@@ -230,6 +235,14 @@ impl PendingReservation<'_> {
         } else {
             last_denial
         }))
+    }
+
+    /// Whether `size` leaves the request unchanged, the next one would lower its cap, and only other nodes can hold the quota.
+    fn keeps_own_cap(&self, size: ReservationSize, next: &[ReservationSize]) -> bool {
+        size.control == OutputControl::Full
+            && next.first().is_some_and(|next| next.control == OutputControl::Capped)
+            && self.estimate.is_alone()
+            && self.routed.gateway.member.partition_reason().is_none()
     }
 
     /// Decides again after the cluster refused `size`, which means that this node's balance was outdated. The balance
