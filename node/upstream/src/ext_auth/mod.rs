@@ -11,6 +11,7 @@ use http_body_util::{BodyExt as _, Collected, Limited};
 use tollgate_api::edit::Segments;
 use tollgate_crds::{ExtAuth, ExtAuthProtocol};
 
+use crate::redact::{Redactor, UrlSecrets};
 use crate::selection::{EndpointSelection, UpstreamRequest};
 use crate::{Endpoint, Upstream};
 
@@ -68,9 +69,11 @@ pub async fn check(
         let result = match &settings.protocol {
             ExtAuthProtocol::Grpc { context } => grpc::check(&endpoint, (settings, context), request).await,
             ExtAuthProtocol::Http { path, appends_path, response_headers } => {
+                let redactor = Redactor::new(&HeaderMap::new(), UrlSecrets::find(path, ""));
                 let path = [path.as_str(), if *appends_path { request.path } else { "" }].concat();
                 check_http(&endpoint, (settings, response_headers), CheckedRequest { path: &path, ..request })
                     .await
+                    .map(|decision| redact(decision, redactor))
             }
         };
         match result {
@@ -105,6 +108,13 @@ async fn check_http(
     }
     head.headers.remove(header::CONTENT_LENGTH);
     Ok(Decision::Deny(Response::from_parts(head, body.to_bytes())))
+}
+
+/// A denial goes to the client, and may quote the service's path.
+fn redact(decision: Decision, mut redactor: Redactor) -> Decision {
+    let Decision::Deny(mut response) = decision else { return decision };
+    redactor.begin(&mut response);
+    Decision::Deny(response.map(|body| redactor.mask_message(&body).map_or(body, Bytes::from)))
 }
 
 async fn send(
