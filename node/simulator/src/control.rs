@@ -12,7 +12,7 @@ use super::server::Server;
 pub(crate) fn handle(server: &Server, method: &Method, uri: &Uri) -> Option<(StatusCode, Bytes)> {
     let name = uri.path().strip_prefix("/simulate/")?;
     let (status, body) = match (method, name) {
-        (&Method::GET, "stats") => (StatusCode::OK, server.stats.to_json()),
+        (&Method::GET, "stats") => (StatusCode::OK, stats(server)),
         (&Method::GET, "requests") => (StatusCode::OK, server.stats.requests_to_json()),
         (&Method::POST, "reset") => reset(server, uri.query().unwrap_or_default()),
         _ => {
@@ -22,6 +22,15 @@ pub(crate) fn handle(server: &Server, method: &Method, uri: &Uri) -> Option<(Sta
         }
     };
     Some((status, Bytes::from(body.to_string())))
+}
+
+fn stats(server: &Server) -> Value {
+    let mut stats = server.stats.to_json();
+    if let Some(Ok(limiter)) = server.rate_limiter.as_ref().map(|limiter| limiter.lock()) {
+        let [requests, tokens, output_tokens] = limiter.counted;
+        stats["rate_limit"] = json!({"requests": requests, "tokens": tokens, "output_tokens": output_tokens, "refused": limiter.refused});
+    }
+    stats
 }
 
 /// Clears the counters, recorded requests and prefix cache, and restarts the script. `?fail=` replaces the script.

@@ -8,6 +8,7 @@ use tollgate_runtime::clock::duration;
 use super::aws_signature::AwsKey;
 use super::generate::{GenerationOptions, Persona};
 use super::hidden_work::HiddenWork;
+use super::rate_limit::RateLimit;
 use super::script::Script;
 
 /// Run a simulated LLM provider with exact token counts, a configurable streaming rate and scripted failures
@@ -63,6 +64,13 @@ pub struct Options {
     /// To script a single request, set the x-simulate header or use the model name MODEL+fail:SCRIPT.
     #[arg(long, value_name = "SCRIPT", default_value = "")]
     pub(crate) fail: Script,
+
+    /// Enforce rate limits by a vendor's rule and with its headers, such as openai:rpm=600,tpm=1000000
+    ///
+    /// The vendor is openai, azure, anthropic, bedrock or gemini. The limits per minute are rpm (requests), tpm (tokens,
+    /// for anthropic input tokens) and otpm (output tokens). /simulate/stats shows what was counted.
+    #[arg(long, value_name = "VENDOR:LIMITS")]
+    pub(crate) rate_limit: Option<RateLimit>,
 
     /// Model to list and accept (repeatable). By default, any model name is accepted
     #[arg(long, value_name = "NAME")]
@@ -137,6 +145,7 @@ pub struct Behaviour {
     /// Time per output token.
     pub(crate) token_interval: Duration,
     pub(crate) script: Script,
+    pub(crate) rate_limit: Option<RateLimit>,
     /// The accepted models. `None` accepts any name.
     pub(crate) models: Option<Vec<String>>,
 }
@@ -176,6 +185,7 @@ impl Default for Behaviour {
             latency: Duration::ZERO,
             token_interval: Duration::ZERO,
             script: Script::default(),
+            rate_limit: None,
             models: None,
         }
     }
@@ -202,6 +212,7 @@ impl From<&Options> for Behaviour {
                 _ => Duration::ZERO,
             },
             script: options.fail.clone(),
+            rate_limit: options.rate_limit,
             models: Some(options.model.clone()).filter(|models| !models.is_empty()),
         }
     }

@@ -26,7 +26,8 @@ use super::server::Server;
 use super::stats::{Outcome, RecordedRequest};
 use super::text::{fingerprint, mix};
 use super::{
-    accounts, anthropic, bedrock, cohere, control, count_tokens, embeddings, gemini, openai, route, typesafe,
+    accounts, anthropic, bedrock, cohere, control, count_tokens, embeddings, gemini, openai, route, throttle,
+    typesafe,
 };
 
 const MAX_BODY_BYTES: usize = 64 << 20;
@@ -140,8 +141,18 @@ impl Exchange<'_> {
                 return Ok(plain(*status, "text/html", html(*status)));
             }
         };
-        let reply = match self.reply(&accepted, &options) {
-            Ok(reply) => reply,
+        let throttled = |reply: Reply| {
+            let ReplySource::Generated { body, .. } = &accepted.source else {
+                return Ok((Vec::new(), reply));
+            };
+            let (behaviour, output) =
+                (&self.server.behaviour, u32::try_from(reply.usage.output).unwrap_or(u32::MAX));
+            let duration = options.latency.unwrap_or(behaviour.latency)
+                + behaviour.token_interval.saturating_mul(output);
+            Ok((throttle::apply(self.server, body, &reply.usage, duration)?, reply))
+        };
+        let (headers, reply) = match self.reply(&accepted, &options).and_then(throttled) {
+            Ok(accepted) => accepted,
             Err(error) => {
                 tracker.end(Outcome::Failed);
                 return Ok(self.refusal(&error));
@@ -158,7 +169,9 @@ impl Exchange<'_> {
             options,
             fault,
         };
-        Ok(self.send(reply, config).await)
+        let mut response = self.send(reply, config).await;
+        response.headers_mut().extend(headers);
+        Ok(response)
     }
 
     fn reply(&self, accepted: &AcceptedRequest, options: &ResponseOptions) -> Result<Reply, ApiError> {

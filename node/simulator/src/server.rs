@@ -18,6 +18,7 @@ use super::batches::Batches;
 use super::canned::Canned;
 use super::connection::{ResetFlag, ResettableStream};
 use super::options::{Behaviour, Dialects, Options, ResponseMode, StartError};
+use super::rate_limit::RateLimiter;
 use super::respond::respond;
 use super::script::Schedule;
 use super::stats::Stats;
@@ -35,6 +36,7 @@ pub(crate) struct Server {
     pub(crate) stats: Stats,
     pub(crate) accounts: Option<Accounts>,
     pub(crate) batches: Batches,
+    pub(crate) rate_limiter: Option<Mutex<RateLimiter>>,
     pub(crate) cache: Mutex<PrefixCache>,
     schedule: RwLock<Arc<Schedule>>,
     pub(crate) next_request_number: AtomicU64,
@@ -95,6 +97,7 @@ impl Server {
             stats: Stats::default(),
             accounts: behaviour.has_accounts.then(Accounts::default),
             batches: Batches::default(),
+            rate_limiter: behaviour.rate_limit.map(|limit| Mutex::new(RateLimiter::new(limit))),
             cache: Mutex::default(),
             schedule: RwLock::new(Arc::new(Schedule::new(behaviour.script.clone()))),
             next_request_number: AtomicU64::new(1),
