@@ -57,6 +57,7 @@ use sharded_client::ShardedClient;
 pub use capabilities::StreamingSupport;
 pub use exchange::exchange_token;
 pub use fetch::{SendOnceError, download, send_once, send_once_over};
+pub use pool::PoolGauge;
 pub use sharded_client::StreamPermit;
 
 /// How long an idle connection is kept for the next request; below what common load balancers allow (60 s).
@@ -288,6 +289,11 @@ impl Upstream {
     /// Whether the backend is a pool of model servers, whose endpoint selection depends on the request body.
     pub fn is_pool(&self) -> bool {
         self.pool.is_some()
+    }
+
+    /// The load of the backend, if it is a pool.
+    pub fn pool_gauge(&self) -> Option<PoolGauge> {
+        self.pool.as_ref().map(pool::PoolHandle::gauge)
     }
 
     /// Returns the next healthy endpoint, or else a suspect one. Returns `None` if every breaker is open or paused.

@@ -10,12 +10,14 @@
 
 pub(crate) mod picker;
 mod prefix;
+mod saturation;
 mod score;
 mod scrape;
 mod server_metrics;
 
 use std::sync::atomic::{AtomicU32, AtomicU64, Ordering};
 use std::sync::{Arc, Mutex, PoisonError};
+use std::time::Instant;
 
 use hashbrown::HashMap;
 use smallvec::SmallVec;
@@ -27,6 +29,7 @@ use super::NodeCounter;
 use super::connect::TransportConfig;
 use picker::Picker;
 use prefix::PrefixIndex;
+pub use saturation::PoolGauge;
 use score::ScoreInputs;
 use scrape::Scraper;
 use server_metrics::ServerMetrics;
@@ -62,6 +65,7 @@ pub(crate) struct EndpointLoad {
 struct Scrape {
     metrics: ServerMetrics,
     in_flight: u32,
+    at: Option<Instant>,
 }
 
 /// A pool as seen by one version of the configuration.
@@ -97,10 +101,9 @@ impl Pools {
         let mut known = self.by_backend.lock().unwrap_or_else(PoisonError::into_inner);
         let pool = Arc::clone(known.entry(backend.name.clone()).or_default());
         let loads = pool.sync_endpoints(addresses);
-        let needs_metrics = !matches!(picker, Some((_, PickerFailureMode::FailClose)));
         let transport =
             backend.endpoints.first().map(|endpoint| TransportConfig::for_endpoint(backend, endpoint));
-        let scraper = transport.filter(|_| needs_metrics).map(|transport| {
+        let scraper = transport.map(|transport| {
             let targets = addresses.iter().cloned().zip(loads.iter().cloned()).collect();
             let node_count = Arc::clone(&self.node_count);
             Scraper::start(&transport, (Arc::clone(&pool), targets), node_count, &self.runtime)
@@ -150,17 +153,23 @@ impl EndpointLoad {
 
     fn record_scrape(&self, metrics: ServerMetrics) {
         let in_flight = self.in_flight.load(Ordering::Relaxed);
-        *self.last_scrape.lock().unwrap_or_else(PoisonError::into_inner) = Scrape { metrics, in_flight };
+        *self.last_scrape.lock().unwrap_or_else(PoisonError::into_inner) =
+            Scrape { metrics, in_flight, at: Some(Instant::now()) };
     }
 
     fn score_inputs(&self, cached_share: f64) -> ScoreInputs {
-        let Scrape { metrics, in_flight } = *self.last_scrape.lock().unwrap_or_else(PoisonError::into_inner);
+        let Scrape { metrics, in_flight, .. } =
+            *self.last_scrape.lock().unwrap_or_else(PoisonError::into_inner);
         let in_flight_delta = f64::from(self.in_flight.load(Ordering::Relaxed)) - f64::from(in_flight);
         ScoreInputs { metrics, in_flight_delta, cached_share, distance: Distance::Far }
     }
 }
 
 impl PoolHandle {
+    pub(crate) fn gauge(&self) -> PoolGauge {
+        PoolGauge(Arc::clone(&self.pool))
+    }
+
     /// Returns the indexes of the endpoints to try, best first. `usable` returns an endpoint's distance, or `None` to
     /// skip it.
     pub(crate) fn rank(

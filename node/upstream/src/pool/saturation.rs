@@ -1,0 +1,69 @@
+//! How many more requests a pool can take before its servers queue them, by llm-d's default thresholds.
+
+use std::sync::atomic::Ordering;
+use std::sync::{Arc, PoisonError};
+use std::time::Duration;
+
+use super::server_metrics::ServerMetrics;
+use super::{EndpointLoad, Pool, Scrape};
+
+/// A server is saturated at this queue depth, or at this use of its KV cache.
+const MAX_WAITING: f64 = 5.0;
+const MAX_CACHE_USED: f64 = 0.8;
+/// Older metrics say nothing.
+const MAX_AGE: Duration = Duration::from_secs(5);
+
+/// Reads the load of a pool's current endpoints.
+pub struct PoolGauge(pub(super) Arc<Pool>);
+
+impl PoolGauge {
+    /// `None` if no endpoint has recent metrics. Calling it keeps the scraper running.
+    pub fn headroom(&self) -> Option<u64> {
+        self.0.requests.fetch_add(1, Ordering::Relaxed);
+        let loads = self.0.loads.lock().unwrap_or_else(PoisonError::into_inner);
+        loads.values().filter_map(|load| load.headroom()).reduce(u64::saturating_add)
+    }
+}
+
+impl EndpointLoad {
+    fn headroom(&self) -> Option<u64> {
+        let Scrape { metrics, in_flight, at } =
+            *self.last_scrape.lock().unwrap_or_else(PoisonError::into_inner);
+        let sent_since = f64::from(self.in_flight.load(Ordering::Relaxed)) - f64::from(in_flight);
+        (at?.elapsed() < MAX_AGE).then(|| headroom(metrics, sent_since))
+    }
+}
+
+/// A server without a queue may have many free slots, so its load can double between two scrapes.
+#[expect(clippy::cast_possible_truncation, clippy::cast_sign_loss, reason = "the cast saturates")]
+fn headroom(ServerMetrics { waiting, running, cache_used }: ServerMetrics, sent_since: f64) -> u64 {
+    let room = match () {
+        () if cache_used >= MAX_CACHE_USED && running > 0.0 => 0.0,
+        () if waiting > 0.0 => MAX_WAITING - waiting,
+        () => MAX_WAITING.max(running),
+    };
+    (room - sent_since) as u64
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_queue_or_a_full_cache_leaves_no_headroom() {
+        #[rustfmt::skip]
+        let rows = [
+            // waiting running cache sent  room why
+            (0.0,      0.0,    0.0,  0.0,  5,   "idle"),
+            (0.0,      40.0,   0.5,  10.0, 30,  "no queue yet"),
+            (3.0,      4.0,    0.5,  1.0,  1,   "a short queue"),
+            (7.0,      4.0,    0.5,  0.0,  0,   "a long one"),
+            (7.0,      4.0,    0.5,  -4.0, 2,   "requests have ended since"),
+            (0.0,      4.0,    0.8,  0.0,  0,   "a full cache"),
+            (0.0,      0.0,    0.9,  0.0,  5,   "a cache that only holds old prompts"),
+        ];
+        for (waiting, running, cache_used, sent, room, why) in rows {
+            assert_eq!(headroom(ServerMetrics { waiting, running, cache_used }, sent), room, "{why}");
+        }
+    }
+}
