@@ -87,6 +87,12 @@ impl Bound {
         self.hosted.iter().filter_map(|tool| tool.kind.model())
     }
 
+    /// The input tokens as providers estimate them for their rate limits: from the text, without the JSON around it.
+    pub fn input_by_characters(&self, body_bytes: usize) -> u64 {
+        let text = self.input.div_ceil(TYPICAL_BYTES_PER_TOKEN);
+        text.saturating_add(self.attachments.typical_tokens).min(self.typical_input(body_bytes))
+    }
+
     /// The typical input tokens of the request, whose body has `body_bytes` bytes.
     pub fn typical_input(&self, body_bytes: usize) -> u64 {
         let text_bytes = (body_bytes as u64).saturating_sub(self.attachments.bytes);

@@ -124,6 +124,7 @@ fn allotment(wallet: &Wallet, budget: u32, user: u32) -> Arc<Allotment> {
         enforcement: Enforcement::Strict,
         limit: PLENTY,
         refill: tollgate_ratelimit::window::Refill::Rarely,
+        idle_ms: None,
     };
     wallet.allotment(&name, &terms).expect("few allotments")
 }

@@ -88,6 +88,23 @@ impl Budget {
         self.covers == BudgetSelector::match_none()
     }
 
+    /// Whether the budget enforces a provider's capacity. Its unit means nothing to users, so it is not listed.
+    pub fn is_capacity(&self) -> bool {
+        self.per == [Dimension::Capacity]
+    }
+
+    /// For a budget per session, the time after which an unused bucket is closed.
+    pub fn idle_ms(&self) -> Option<u64> {
+        self.per
+            .iter()
+            .find_map(|one| if let Dimension::Session { idle_ms } = one { Some(*idle_ms) } else { None })
+    }
+
+    /// Whether users see the budget and its buckets.
+    pub fn is_listed(&self) -> bool {
+        !self.is_retired() && !self.is_capacity()
+    }
+
     /// Validates the budget.
     pub fn check(&self) -> Result<(), InvalidField> {
         let invalid = |field, expected: String| Err(InvalidField { field, expected });

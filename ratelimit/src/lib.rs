@@ -10,7 +10,7 @@
 //! ```
 //!
 //! Suggested reading order: [`budget`] and [`window`] (definitions), [`ledger`] (the replicated state machine),
-//! [`wallet`] (a node's leases), `response` (how much to reserve), [`journal`] (a node's write-ahead log), [`wire`]
+//! [`wallet`] (a node's leases), [`capacity`] (who goes first at a provider's limit), `response` (how much to reserve), [`journal`] (a node's write-ahead log), [`wire`]
 //! (versioned encodings).
 //!
 //! # Terms
@@ -46,6 +46,7 @@
 //! them, and use planted faults ([`fault`]) to prove that they detect violations.
 
 pub mod budget;
+pub mod capacity;
 pub mod clock_check;
 pub mod fault;
 pub mod invalid;

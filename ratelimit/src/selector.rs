@@ -44,6 +44,13 @@ pub enum Dimension {
     Source,
     /// The end user that a trusted consumer names, or else the consumer itself.
     EndUser,
+    /// One run of an agent, with its subagents. Since data format 8.
+    Session {
+        /// A bucket is closed when no node has used it for this long.
+        idle_ms: u64,
+    },
+    /// A queue for provider capacity. No request has a value for it. Since data format 8.
+    Capacity,
 }
 
 /// Selects the requests that satisfy all matchers. An empty selector matches every request.
@@ -77,6 +84,8 @@ pub struct RequestAttributes<'a> {
     pub source: Option<&'a str>,
     /// The end user that a trusted consumer names, or else the consumer itself.
     pub end_user: Option<&'a str>,
+    /// The caller and its session.
+    pub session: Option<&'a str>,
     /// The name of the API key that was used.
     pub api_key: Option<&'a str>,
     /// The model that the client requested.
@@ -100,6 +109,7 @@ impl Default for RequestAttributes<'_> {
             consumer: None,
             source: None,
             end_user: None,
+            session: None,
             api_key: None,
             model: None,
             route: None,
@@ -126,6 +136,8 @@ impl<'a> RequestAttributes<'a> {
             Dimension::Consumer => self.consumer,
             Dimension::Source => self.source,
             Dimension::EndUser => self.end_user,
+            Dimension::Session { .. } => self.session,
+            Dimension::Capacity => None,
         }
     }
 }
@@ -198,6 +210,11 @@ impl Matcher {
 }
 
 impl Dimension {
+    /// Whether both divide requests in the same way.
+    pub fn is_same(&self, other: &Self) -> bool {
+        self == other || matches!((self, other), (Self::Session { .. }, Self::Session { .. }))
+    }
+
     fn check(&self, field: &'static str) -> Result<(), InvalidField> {
         let (Self::Label(name) | Self::Header(name)) = self else { return Ok(()) };
         let (what, is_valid) = if matches!(self, Self::Label(_)) {
@@ -226,6 +243,8 @@ impl fmt::Display for Dimension {
             Self::Consumer => "consumer",
             Self::Source => "source",
             Self::EndUser => "endUser",
+            Self::Session { .. } => "session",
+            Self::Capacity => "capacity",
             Self::Label(name) => return write!(f, "label:{name}"),
             Self::Header(name) => return write!(f, "header:{name}"),
         };

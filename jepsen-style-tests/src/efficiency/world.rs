@@ -209,6 +209,7 @@ impl World {
                 enforcement: Enforcement::Strict,
                 limit,
                 refill: Refill::Rarely,
+                idle_ms: None,
             };
             self.nodes[request.node].wallet.allotment(&name, &terms).expect("fewer users than allotments")
         })

@@ -193,7 +193,7 @@ fn find<'l>(
 ) -> Result<(BudgetId, &'l Budget), ApiError> {
     let sees_all = operator.principal.scope().is_none();
     let is_visible = |budget: &Budget| sees_all || delegation::may_apply(budget, operator);
-    let all = || ledger.budgets().filter(|(_, budget)| !budget.is_retired() && is_visible(budget));
+    let all = || ledger.budgets().filter(|(_, budget)| budget.is_listed() && is_visible(budget));
     if let Some(found) = all().find(|(_, budget)| budget.name == name) {
         return Ok(found);
     }

@@ -27,6 +27,7 @@ fn allotment(wallet: &NodeWallet, member: &Member, name: &str) -> Arc<Allotment>
         enforcement: budget.enforcement,
         limit: budget.limit,
         refill: tollgate_ratelimit::window::Refill::Rarely,
+        idle_ms: None,
     };
     wallet.allotment(&BucketName { budget: id, key: Key::default() }, &terms).unwrap()
 }

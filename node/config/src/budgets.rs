@@ -48,6 +48,7 @@ impl RecentChanges {
 struct Reconciler {
     term: u64,
     supports_overrides: bool,
+    supports_sessions: bool,
     /// The ledger may have the budgets of this revision of the store, so an older configuration must not be applied.
     min_revision: u64,
     /// The budgets of the last pass, and when all budgets were last checked.
@@ -64,9 +65,11 @@ pub async fn reconcile(config: Config, member: Arc<Member>) {
         if config.latest().revision == 0 || !member.node.is_leader() {
             continue;
         }
-        let inputs =
-            (member.node.metrics().current_term, member.node.replica().with_state(State::supports_overrides));
-        if reconciler.as_ref().is_none_or(|known| (known.term, known.supports_overrides) != inputs) {
+        let inputs = (member.node.metrics().current_term, member.node.replica().with_state(supported));
+        if reconciler
+            .as_ref()
+            .is_none_or(|known| (known.term, (known.supports_overrides, known.supports_sessions)) != inputs)
+        {
             reconciler = Reconciler::start(&member, inputs.0).await;
         }
         if let Some(reconciler) = &mut reconciler {
@@ -82,11 +85,16 @@ impl Reconciler {
             tracing::info!("cannot catch up with the cluster, will retry the budget update: {error}");
             return None;
         }
-        let (min_revision, supports_overrides) = member
-            .node
-            .replica()
-            .with_state(|state| (state.resources().revision(), state.supports_overrides()));
-        Some(Self { term, supports_overrides, min_revision, last: None, retired: Vec::new() })
+        let (min_revision, (supports_overrides, supports_sessions)) =
+            member.node.replica().with_state(|state| (state.resources().revision(), supported(state)));
+        Some(Self {
+            term,
+            supports_overrides,
+            supports_sessions,
+            min_revision,
+            last: None,
+            retired: Vec::new(),
+        })
     }
 
     async fn update(&mut self, ActiveConfig { snapshot, view, .. }: &ActiveConfig, member: &Member) {
@@ -145,7 +153,10 @@ impl Reconciler {
             let commands = member.node.replica().with_state(|state| {
                 let (ledger, mut commands) = (state.quota(), Vec::new());
                 for (budget, compiled) in definitions {
-                    if !self.supports_overrides && !compiled.overrides.is_empty() {
+                    if !self.supports_sessions && (budget.is_capacity() || budget.idle_ms().is_some()) {
+                        tracing::warn!("{} needs data format 8", compiled.resource);
+                        continue;
+                    } else if !self.supports_overrides && !compiled.overrides.is_empty() {
                         tracing::warn!("the overrides of {} need data format 7", compiled.resource);
                     }
                     let overrides = self.supports_overrides.then_some(&*compiled.overrides);
@@ -176,6 +187,10 @@ impl Reconciler {
         }
         None
     }
+}
+
+fn supported(state: &State) -> (bool, bool) {
+    (state.supports_overrides(), state.supports_sessions())
 }
 
 /// The upcoming boundaries of each calendar that budgets use.

@@ -189,7 +189,7 @@ pub(super) fn check_compatible(old: &Budget, new: &Budget) -> Result<(), Rejecte
     if old.unit != new.unit {
         return Err(Rejected::invalid("unit", expected));
     }
-    if old.per != new.per {
+    if old.per.len() != new.per.len() || !old.per.iter().zip(&new.per).all(|(old, new)| old.is_same(new)) {
         return Err(Rejected::invalid("per", expected));
     }
     let same = match (&old.window, &new.window) {

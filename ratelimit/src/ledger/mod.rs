@@ -238,6 +238,8 @@ mod debts_test;
 #[cfg(test)]
 mod edges_test;
 #[cfg(test)]
+mod idle_test;
+#[cfg(test)]
 mod ledger_test;
 #[cfg(test)]
 mod reconcile_test;

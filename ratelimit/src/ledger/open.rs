@@ -104,8 +104,9 @@ impl Ledger {
         let bucket = Bucket::new(name.budget, entry.rule(&name.key), name.key.clone(), window, self.now);
         let slot = self.buckets.insert(bucket)?;
         entry.open_buckets += 1;
+        let idle_at = entry.budget.idle_ms().map_or(Timestamp::NEVER, |idle_ms| self.now.plus(idle_ms));
         self.index.insert(slot, &self.buckets);
-        self.schedule_check(slot, window.end);
+        self.schedule_check(slot, window.end.min(idle_at));
         self.take_advance(slot);
         Some(slot)
     }
@@ -215,6 +216,10 @@ impl Ledger {
             return;
         }
         if bucket.minted.is_none() {
+            if let Some(idle_ms) = entry.budget.idle_ms() {
+                let at = now.plus(idle_ms).min(bucket.window.end);
+                self.schedule_check(slot, at);
+            }
             return;
         }
         // A rolling bucket that is full again is equivalent to a new one.
@@ -229,6 +234,21 @@ impl Ledger {
             }
             Err(_) => {} // An operator's credit remains, which a new bucket would not have.
         }
+    }
+
+    /// Closes the bucket of a session if no node has leased it since its check was scheduled. Its debt ends with it.
+    pub(super) fn close_if_idle(&mut self, slot: u32) -> bool {
+        let bucket = &self.buckets[slot];
+        let is_session = self.budget_by_id(bucket.budget).is_some_and(|rule| rule.idle_ms().is_some());
+        let is_idle = is_session
+            && bucket.minted.is_none()
+            && self.now < bucket.window.end
+            && self.borrower().is_none();
+        if is_idle {
+            self.overruns.remove(&slot);
+            self.close(slot);
+        }
+        is_idle
     }
 
     pub(super) fn close(&mut self, slot: u32) {

@@ -48,11 +48,14 @@ impl Ledger {
         let now = self.now;
         let Some(bucket) = self.buckets.get(slot) else { return };
         if bucket.first_lease == NONE {
-            self.close_if_over(slot);
+            if !self.close_if_idle(slot) {
+                self.close_if_over(slot);
+            }
             return;
         }
         if bucket.window.end > now {
-            // A rolling bucket that has been leased from since the check was scheduled.
+            // A rolling bucket, or that of a session, which has been leased from since the check was scheduled.
+            self.schedule_check(slot, bucket.window.end);
             self.notify_denied(slot, notifications);
             return;
         }

@@ -70,19 +70,19 @@ impl Ledger {
         Some((id, &self.budgets.get(&id)?.budget))
     }
 
-    /// Looks up a budget that is neither deleted nor retired.
+    /// Looks up a budget that is listed and not deleted.
     pub fn active_budget(&self, id: BudgetId) -> Option<&Budget> {
         self.budgets
             .get(&id)
-            .filter(|entry| !entry.deleted && !entry.budget.is_retired())
+            .filter(|entry| !entry.deleted && entry.budget.is_listed())
             .map(|entry| &entry.budget)
     }
 
-    /// The budgets after `id` that are neither deleted nor retired, for reading them in chunks.
+    /// The budgets after `id` that are listed and not deleted, for reading them in chunks.
     pub fn active_budgets_after(&self, id: BudgetId) -> impl Iterator<Item = (BudgetId, &Budget)> {
         let later = self.budgets.range((Bound::Excluded(id), Bound::Unbounded));
         later
-            .filter(|(_, entry)| !entry.deleted && !entry.budget.is_retired())
+            .filter(|(_, entry)| !entry.deleted && entry.budget.is_listed())
             .map(|(id, entry)| (*id, &entry.budget))
     }
 

@@ -26,13 +26,21 @@ pub struct Terms {
     pub limit: Amount,
     /// How quickly the limit is restored.
     pub refill: Refill,
+    /// For a budget per session, the time after which an unused bucket is closed.
+    pub idle_ms: Option<u64>,
 }
 
 impl Terms {
     /// The terms of a budget.
     pub fn of(budget: &Budget) -> Self {
         let Budget { unit, enforcement, limit, .. } = budget;
-        Self { unit: unit.clone(), enforcement: *enforcement, limit: *limit, refill: Refill::of(budget) }
+        Self {
+            unit: unit.clone(),
+            enforcement: *enforcement,
+            limit: *limit,
+            refill: Refill::of(budget),
+            idle_ms: budget.idle_ms(),
+        }
     }
 
     /// The amount that may be spent without a lease.
@@ -132,6 +140,10 @@ impl Allotment {
     /// The budget's limit per window.
     pub(super) fn limit(&self) -> Amount {
         lock(&self.terms).limit
+    }
+
+    pub(super) fn idle_ms(&self) -> Option<u64> {
+        lock(&self.terms).idle_ms
     }
 
     /// The amount that can be reserved now without asking the ledger.

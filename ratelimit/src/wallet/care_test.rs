@@ -15,7 +15,13 @@ fn named(key: &str) -> BucketName {
 }
 
 fn terms(enforcement: Enforcement) -> Terms {
-    Terms { unit: Unit::TotalTokens, enforcement, limit: 1_000_000, refill: crate::window::Refill::Rarely }
+    Terms {
+        unit: Unit::TotalTokens,
+        enforcement,
+        limit: 1_000_000,
+        refill: crate::window::Refill::Rarely,
+        idle_ms: None,
+    }
 }
 
 #[test]
@@ -155,7 +161,7 @@ fn allotment_is_kept_while_its_lease_request_is_in_flight() {
     let batch = wallet.poll(pair.now()).expect("somebody waits");
     wallet.cancel(ticket);
     drop(first);
-    lock(&wallet.reporter).sweep();
+    lock(&wallet.reporter).sweep(64);
     let second = wallet.allotment(&named("second"), &terms(Enforcement::Strict)).unwrap();
     let response = pair.respond(batch);
     drop(wallet.handle(&response, pair.now()));
@@ -168,7 +174,7 @@ fn only_unused_allotments_are_evicted() {
     let mut pair = Pair::new(&budget(1_000, Window::Lifetime, Enforcement::Strict), 1);
     let wallet = Arc::clone(&pair.wallets[0]);
     let known = || wallet.stats().allotments;
-    let sweep = || (0..3).for_each(|_| lock(&wallet.reporter).sweep());
+    let sweep = || (0..3).for_each(|_| lock(&wallet.reporter).sweep(64));
     let before = known();
     let kept = wallet.allotment(&named("kept"), &terms(Enforcement::Strict)).unwrap();
     drop(wallet.allotment(&named("unused"), &terms(Enforcement::Strict)).unwrap());

@@ -239,6 +239,11 @@ impl Wallet {
         lock(&self.reporter).tick(now)
     }
 
+    /// Evicts a few allotments that have no lease and that no caller refers to, such as those of ended sessions.
+    pub fn sweep(&self) {
+        lock(&self.reporter).sweep_on_tick();
+    }
+
     /// Sets when the wallet sends heartbeats.
     pub fn set_heartbeats(&self, heartbeats: Heartbeats) {
         lock(&self.reporter).heartbeats = heartbeats;

@@ -201,6 +201,7 @@ fn a_budget_that_became_strict_lends_nothing_in_the_next_window() {
         enforcement: Enforcement::Strict,
         limit: 100,
         refill: crate::window::Refill::Rarely,
+        idle_ms: None,
     };
     let name = pair.allotments[0].name().clone();
     pair.wallets[0].allotment(&name, &terms).unwrap();
@@ -227,6 +228,7 @@ fn an_allowance_that_shrank_and_grew_is_no_larger_than_it_was() {
             enforcement,
             limit: 1_000,
             refill: crate::window::Refill::Rarely,
+            idle_ms: None,
         };
         pair.wallets[0].allotment(&name, &terms).unwrap();
         while let Ok(hold) = pair.reserve(0, 1) {

@@ -194,7 +194,13 @@ fn name(key: &str) -> BucketName {
 }
 
 fn terms(enforcement: Enforcement, limit: Amount) -> Terms {
-    Terms { unit: Unit::TotalTokens, enforcement, limit, refill: crate::window::Refill::Rarely }
+    Terms {
+        unit: Unit::TotalTokens,
+        enforcement,
+        limit,
+        refill: crate::window::Refill::Rarely,
+        idle_ms: None,
+    }
 }
 
 fn row() -> (RowKey, Row) {

@@ -3,7 +3,7 @@
 
 use super::{Period, Window};
 use crate::budget::Budget;
-use crate::unit::Amount;
+use crate::unit::{Amount, Unit};
 
 /// A bucket is fast if it refills completely within this time.
 const MAX_FAST_FILL_MS: u64 = 10_000;
@@ -23,6 +23,9 @@ pub enum Refill {
         /// The time in which an empty bucket fills, rounded up.
         fill_ms: u64,
     },
+    /// Continuously, for a provider's capacity. Holders lease only what they spend at once, because an idle lease would
+    /// keep the small bucket from refilling. They get no shares, which are divided equally and not by priority.
+    Paced,
 }
 
 impl Refill {
@@ -31,6 +34,7 @@ impl Refill {
         match &budget.window {
             Window::Fixed(fixed) if fixed.every == Period::Second => Self::EverySecond,
             Window::Fixed(_) | Window::Lifetime => Self::Rarely,
+            Window::Rolling(_) if budget.is_capacity() && budget.unit != Unit::Requests => Self::Paced,
             Window::Rolling(rolling) => {
                 let parts = u128::from(rolling.period_ms) * u128::from(rolling.burst);
                 let fill_ms = (budget.limit > 0).then(|| parts.div_ceil(u128::from(budget.limit)));
@@ -45,7 +49,7 @@ impl Refill {
         match self {
             Self::EverySecond => Some(1_000),
             Self::Rolling { fill_ms, .. } if fill_ms <= MAX_FAST_FILL_MS => Some(fill_ms),
-            Self::Rolling { .. } | Self::Rarely => None,
+            Self::Rolling { .. } | Self::Rarely | Self::Paced => None,
         }
     }
 

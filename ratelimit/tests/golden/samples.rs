@@ -69,6 +69,8 @@ pub(super) fn dimensions() -> Vec<Dimension> {
         Dimension::Consumer,
         Dimension::Source,
         Dimension::EndUser,
+        Dimension::Session { idle_ms: 3_600_000 },
+        Dimension::Capacity,
     ]
 }
 

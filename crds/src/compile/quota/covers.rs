@@ -10,6 +10,9 @@ use crate::problem::{Problem, excerpt};
 use crate::resources::{BudgetMatch, DimensionSpec, HeaderPattern, Pattern};
 use crate::snapshot::MODEL_HEADER;
 
+/// Longer than the pauses of an agent that waits for a build or for its user.
+const DEFAULT_IDLE_MS: u64 = 3_600_000;
+
 /// Compiles `match` into the set of requests that a budget covers.
 pub(super) fn cover(
     context: &BudgetContext<'_>,
@@ -93,6 +96,7 @@ pub(super) fn parse_dimension(text: &str) -> Option<Dimension> {
         "user" => Dimension::User,
         "consumer" => Dimension::Consumer,
         "endUser" => Dimension::EndUser,
+        "session" => Dimension::Session { idle_ms: DEFAULT_IDLE_MS },
         "apiKey" => Dimension::ApiKey,
         "model" => Dimension::Model,
         "route" => Dimension::Route,
@@ -129,6 +133,8 @@ fn report_unmatched(
             | Dimension::Model
             | Dimension::Header(_)
             | Dimension::Source
+            | Dimension::Session { .. }
+            | Dimension::Capacity
             | Dimension::EndUser => continue,
         };
         for (i, pattern) in patterns.iter().enumerate() {

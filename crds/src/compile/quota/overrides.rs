@@ -81,7 +81,8 @@ fn key(
     per: &[Dimension],
 ) -> Result<Key, String> {
     let value_of = |dimension: &Dimension| {
-        let is_named = |name: &str| covers::parse_dimension(name).as_ref() == Some(dimension);
+        let is_named =
+            |name: &str| covers::parse_dimension(name).is_some_and(|named| named.is_same(dimension));
         let (_, value) = spec.bucket.iter().find(|(name, _)| is_named(name))?;
         let namespace = loaded.name.namespace.as_str();
         Some(match dimension {
@@ -94,8 +95,15 @@ fn key(
             Dimension::Consumer | Dimension::Route | Dimension::Backend => {
                 covers::qualified(namespace, value)
             }
-            Dimension::ApiKey if value.matches('/').count() == 1 => format!("{namespace}/{value}"),
-            Dimension::ApiKey | Dimension::Model | Dimension::Header(_) | Dimension::Source => value.clone(),
+            Dimension::ApiKey | Dimension::Session { .. } if value.matches('/').count() == 1 => {
+                format!("{namespace}/{value}")
+            }
+            Dimension::ApiKey
+            | Dimension::Session { .. }
+            | Dimension::Capacity
+            | Dimension::Model
+            | Dimension::Header(_)
+            | Dimension::Source => value.clone(),
         })
     };
     if per.is_empty() {

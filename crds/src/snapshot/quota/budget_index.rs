@@ -93,7 +93,12 @@ impl BudgetIndex {
 
 fn most_selective_matcher(budget: &CompiledBudget) -> Option<&Matcher> {
     let rank = |dimension: &Dimension| match dimension {
-        Dimension::Consumer | Dimension::ApiKey | Dimension::Source | Dimension::EndUser => 0,
+        Dimension::Consumer
+        | Dimension::ApiKey
+        | Dimension::Source
+        | Dimension::EndUser
+        | Dimension::Session { .. }
+        | Dimension::Capacity => 0,
         Dimension::User => 1,
         Dimension::Team => 2,
         Dimension::Organization => 3,

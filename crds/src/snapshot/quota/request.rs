@@ -79,6 +79,7 @@ pub(super) fn to_limiter_attributes<'f>(
         consumer: identity.map(|consumer| consumer.full_name.as_str()),
         source: names.source,
         end_user: identity.map(|consumer| consumer.end_user.as_ref().unwrap_or(&consumer.full_name).as_str()),
+        session: None,
         api_key: request.api_key,
         model: Some(request.model),
         route: Some(names.route),

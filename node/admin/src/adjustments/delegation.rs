@@ -72,7 +72,7 @@ fn team_remaining(
             matches!(matcher.dimension, Dimension::Team | Dimension::Organization)
                 || target.covers.matchers.contains(matcher)
         });
-        let is_enforced = !budget.is_retired() && budget.enforcement != Enforcement::Shadow;
+        let is_enforced = budget.is_listed() && budget.enforcement != Enforcement::Shadow;
         let is_of_team =
             budget.per.iter().all(|one| matches!(one, Dimension::Team | Dimension::Organization));
         is_enforced

@@ -52,6 +52,8 @@ fn is_open(operator: Operator<'_>, dimension: &Dimension) -> bool {
         | Dimension::Label(_)
         | Dimension::Header(_)
         | Dimension::Source
+        | Dimension::Session { .. }
+        | Dimension::Capacity
         | Dimension::EndUser => true,
     }
 }

@@ -195,7 +195,8 @@ impl Wallets {
         local_groups.filter_map(|local_group| local_group.wallet.get().cloned()).chain(self.global().cloned())
     }
 
-    fn global(&self) -> Option<&NodeWallet> {
+    /// The wallet that leases from the global ledger, once this node has reached it.
+    pub fn global(&self) -> Option<&NodeWallet> {
         self.global.get()?.as_ref().ok()
     }
 

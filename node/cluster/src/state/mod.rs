@@ -210,6 +210,11 @@ impl State {
         self.cluster.as_ref().is_some_and(|cluster| cluster.format >= quota::OVERRIDES_FORMAT)
     }
 
+    /// Whether the cluster's data format has budgets per session, and those of Capacities.
+    pub fn supports_sessions(&self) -> bool {
+        self.cluster.as_ref().is_some_and(|cluster| cluster.format >= quota::SESSIONS_FORMAT)
+    }
+
     /// Whether the cluster's data format has a kind of history record.
     pub fn supports_record(&self, record: &history::Record) -> bool {
         self.cluster.as_ref().is_some_and(|cluster| record.check(cluster.format).is_ok())

@@ -22,6 +22,8 @@ pub const JOBS_FORMAT: u32 = 6;
 pub const OVERRIDES_FORMAT: u32 = 7;
 /// The first data format in which a rolling bucket keeps its spend when its limit changes.
 pub const RESIZING_FORMAT: u32 = 8;
+/// The first data format with budgets per session, and with those of Capacities.
+pub const SESSIONS_FORMAT: u32 = 8;
 /// The first data format with the current limits on budgets and resources.
 pub const LARGE_LIMITS_FORMAT: u32 = 8;
 

@@ -163,6 +163,7 @@ impl Driver {
     fn tick(&mut self) {
         let shared = Arc::clone(&self.shared);
         shared.dispatch(shared.wallet.tick(clock::now()));
+        shared.wallet.sweep();
         if shared.wallet.session_is_lost() {
             self.reopen();
         }

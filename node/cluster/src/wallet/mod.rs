@@ -159,26 +159,7 @@ impl NodeWallet {
         let parts =
             allotments.iter().zip(amounts).map(|(allotment, amount)| Part { allotment, amount: *amount });
         let parts: SmallVec<[Part<'_>; INLINE_BUDGETS]> = parts.collect();
-        let reserved = match shared.wallet.reserve(&parts, clock::now()) {
-            Err(refused) if refused.reason.needs_lease() && !max_wait.is_zero() => {
-                let max_wait_ms = u64::try_from(max_wait.as_millis()).unwrap_or(u64::MAX);
-                shared.counters.waits.fetch_add(1, Ordering::Relaxed);
-                match shared.request_quota(&parts, max_wait_ms) {
-                    Ok((ticket, receiver)) => {
-                        let started = Instant::now();
-                        parts.iter().for_each(|part| part.allotment.begin_wait(part.amount));
-                        let result =
-                            Waiting { shared, ticket: Some(ticket), parts: &parts }.wait(receiver).await;
-                        histogram!(metric_names::WAIT).record(started.elapsed());
-                        result
-                    }
-                    Err(result) => *result,
-                }
-            }
-            result @ (Ok(_) | Err(_)) => result,
-        };
-        shared.wake_if_urgent();
-        match reserved {
+        match shared.reserve(&parts, u64::try_from(max_wait.as_millis()).unwrap_or(u64::MAX)).await {
             Ok(granted) => {
                 let failed = |JournalFailed| JOURNAL_FAILED;
                 let (reservation, write) =
@@ -190,6 +171,11 @@ impl NodeWallet {
                 Err(refused)
             }
         }
+    }
+
+    /// Reserves an amount that has no ledger row and no journal record. After a crash, it counts as spent or as unspent.
+    pub async fn lease(&self, part: Part<'_>, max_wait_ms: u64) -> ReserveResult {
+        self.shared.reserve(&[part], max_wait_ms).await
     }
 
     /// Stops immediately, as a crash would. The next run reports the remaining usage.
@@ -278,6 +264,30 @@ impl NodeWallet {
 }
 
 impl Shared {
+    async fn reserve(&self, parts: &[Part<'_>], max_wait_ms: u64) -> ReserveResult {
+        let reserved = match self.wallet.reserve(parts, clock::now()) {
+            Err(refused) if refused.reason.needs_lease() && max_wait_ms > 0 => {
+                self.counters.waits.fetch_add(1, Ordering::Relaxed);
+                match self.request_quota(parts, max_wait_ms) {
+                    Ok((ticket, receiver)) => {
+                        let started = Instant::now();
+                        for part in parts {
+                            part.allotment.begin_wait(part.amount);
+                        }
+                        let result =
+                            Waiting { shared: self, ticket: Some(ticket), parts }.wait(receiver).await;
+                        histogram!(metric_names::WAIT).record(started.elapsed());
+                        result
+                    }
+                    Err(result) => *result,
+                }
+            }
+            result @ (Ok(_) | Err(_)) => result,
+        };
+        self.wake_if_urgent();
+        reserved
+    }
+
     /// Queues a request for parts that the current leases cannot cover. Returns `Err` with the result if no wait is
     /// needed.
     fn request_quota(

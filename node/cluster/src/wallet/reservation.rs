@@ -267,7 +267,8 @@ mod tests {
         });
         // A bounded budget can be spent without a cluster.
         let enforcement = Enforcement::Bounded { per_node: 100 };
-        let terms = Terms { unit: Unit::TotalTokens, enforcement, limit: 100, refill: Refill::Rarely };
+        let terms =
+            Terms { unit: Unit::TotalTokens, enforcement, limit: 100, refill: Refill::Rarely, idle_ms: None };
         let bucket = BucketName { budget: BudgetId(1), key: Key::default() };
         let allotments: Arc<[_]> = Arc::from([shared.wallet.allotment(&bucket, &terms).unwrap()]);
         let reserve =

@@ -13,6 +13,7 @@ use crate::unit::{Amount, MAX_AMOUNT};
 use crate::wallet::allotment::Allotment;
 use crate::wallet::demand::{Demand, Sizing, first_want};
 use crate::wallet::shared::SharedState;
+use crate::window::Refill;
 
 /// After a recall, a node keeps what it expects to spend in this time, while its reply is in transit.
 const KEPT_AFTER_RECALL_MS: u64 = 50;
@@ -37,6 +38,8 @@ const IDLE_RECHECK_MS: (u64, u64) = (RECALL_COOLDOWN_MS, 60_000);
 /// which takes two minutes for a rarely used lease. Until then it serves repeat callers, and the ledger recalls it if
 /// other nodes need it.
 const IDLE_HORIZONS: u64 = 12;
+/// The lease of an agent session is returned sooner, because its idle timeout starts only then.
+const MAX_SESSION_LEASE_MS: u64 = 30_000;
 /// A lease that is unused for this many horizons needs no successor in the next window.
 const UNUSED_HORIZONS: u64 = 2;
 
@@ -301,7 +304,13 @@ impl AllotmentState {
         let avail = if now < tracked.handle.balance.until() { sizing.avail } else { 0 };
         let head = self.first_waiting();
         let need = head.saturating_sub(avail);
-        if self.is_sharing() {
+        if terms.refill == Refill::Paced {
+            return (need > 0 && now >= self.retry_at).then_some(LeaseRequest {
+                want: need,
+                need,
+                amount: head,
+            });
+        } else if self.is_sharing() {
             // Take what is free in this window, but recall nothing: the next window's share arrives sooner.
             let may_ask =
                 !self.is_refilling() && tracked.handle.balance.is_open_at(now) && now >= self.quiet_until;
@@ -389,6 +398,12 @@ impl AllotmentState {
         count.saturating_mul(self.demand.horizon_ms(self.sizing(round_trip_ms)))
     }
 
+    fn release_after_ms(&self, round_trip_ms: u64) -> u64 {
+        let of_session =
+            self.allotment.idle_ms().map_or(u64::MAX, |idle_ms| (idle_ms / 4).min(MAX_SESSION_LEASE_MS));
+        self.horizons_ms(IDLE_HORIZONS, round_trip_ms).min(of_session)
+    }
+
     /// Whether the allotment was used recently.
     pub(super) fn is_used(&self, now: NodeTime, round_trip_ms: u64) -> bool {
         now.since(self.used_at) < self.horizons_ms(UNUSED_HORIZONS, round_trip_ms) || !self.waiting.is_empty()
@@ -396,7 +411,7 @@ impl AllotmentState {
 
     /// Whether the allotment has been unused for long enough to return its lease.
     pub(super) fn is_idle(&self, now: NodeTime, round_trip_ms: u64) -> bool {
-        now.since(self.used_at) >= self.horizons_ms(IDLE_HORIZONS, round_trip_ms) && self.waiting.is_empty()
+        now.since(self.used_at) >= self.release_after_ms(round_trip_ms) && self.waiting.is_empty()
     }
 
     /// Whether the whole lease can be returned: nothing is waiting or reserved, and no allowance spend is still
@@ -462,9 +477,9 @@ impl AllotmentState {
             .map(|tracked| tracked.handle.balance.from());
         let rollover = next.map(|from| from.max(tracked.handle.balance.until()));
         let recheck_ms = (now.since(self.used_at) / 2).clamp(IDLE_RECHECK_MS.0, IDLE_RECHECK_MS.1);
-        let idle = tracked.id().map(|_| {
-            self.used_at.plus(self.horizons_ms(IDLE_HORIZONS, round_trip_ms)).max(now.plus(recheck_ms))
-        });
+        let idle = tracked
+            .id()
+            .map(|_| self.used_at.plus(self.release_after_ms(round_trip_ms)).max(now.plus(recheck_ms)));
         let retry =
             (!self.waiting.is_empty() && !self.is_sharing()).then_some(self.retry_at.max(now.plus(1)));
         let prefetch = self.prefetch_at();

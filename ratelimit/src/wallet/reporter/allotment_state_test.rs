@@ -9,8 +9,13 @@ use crate::wallet::balance::Usable;
 #[test]
 fn covered_overrun_restores_at_most_the_allowance() {
     let enforcement = Enforcement::Bounded { per_node: 30 };
-    let terms =
-        Terms { unit: Unit::TotalTokens, enforcement, limit: 100, refill: crate::window::Refill::Rarely };
+    let terms = Terms {
+        unit: Unit::TotalTokens,
+        enforcement,
+        limit: 100,
+        refill: crate::window::Refill::Rarely,
+        idle_ms: None,
+    };
     let name = BucketName { budget: BudgetId(1), key: Key::default() };
     let allotment = Allotment::new(name, terms, 0, &Arc::new(SharedState::new()));
     let mut tracked = TrackedLease::new(allotment.current.load(), Role::Current);

@@ -29,6 +29,8 @@ pub use wait::{Enqueued, Ticket, WaitResult};
 
 /// Entries checked for eviction each time an allotment is added to a wallet that is at least half full.
 const SWEEP_ENTRIES: usize = 64;
+/// Each allotment is visited once in this many ticks.
+const TICKS_PER_SWEEP: usize = 1_024;
 /// The round-trip time assumed before the first response.
 const FIRST_ROUND_TRIP_MS: u64 = 50;
 
@@ -160,7 +162,7 @@ impl Reporter {
             return Ok(Arc::clone(&entry.allotment));
         }
         if self.names.len() >= MAX_ALLOTMENTS / 2 {
-            self.sweep();
+            self.sweep(SWEEP_ENTRIES);
         }
         if self.names.len() >= MAX_ALLOTMENTS {
             return Err(WalletFull { max: MAX_ALLOTMENTS });
@@ -179,9 +181,13 @@ impl Reporter {
         self.entries.get_mut(index as usize)?.as_mut()
     }
 
-    /// Evicts unreferenced allotments that have no lease, a few per call.
-    pub(super) fn sweep(&mut self) {
-        for _ in 0..SWEEP_ENTRIES.min(self.entries.len()) {
+    pub(in crate::wallet) fn sweep_on_tick(&mut self) {
+        self.sweep(self.entries.len().div_ceil(TICKS_PER_SWEEP));
+    }
+
+    /// Visits `count` allotments, and evicts those that are unreferenced and have no lease.
+    pub(super) fn sweep(&mut self, count: usize) {
+        for _ in 0..count.min(self.entries.len()) {
             self.swept = (self.swept + 1) % self.entries.len();
             let Some(entry) = &self.entries[self.swept] else { continue };
             // The in-flight batch may refer to this index, and its response would go to whichever allotment reuses it.

@@ -86,7 +86,7 @@ impl Reporter {
     fn retire_rolling_leases(&mut self) {
         let mut retired = Vec::new();
         for entry in self.entries.iter_mut().flatten().filter(|entry| entry.current().id().is_some()) {
-            if matches!(entry.allotment.terms().refill, Refill::Rolling { .. }) {
+            if matches!(entry.allotment.terms().refill, Refill::Rolling { .. } | Refill::Paced) {
                 entry.current().handle.balance.lease.withdraw(Amount::MAX);
                 entry.release_lease(&self.shared);
                 retired.push(entry.allotment.index);

@@ -80,6 +80,10 @@ impl Reporter {
         let draft = self.draft(now);
         let rows = self.take_rows();
         let is_standby = self.heartbeats == Heartbeats::WithLeases && self.leases.is_empty();
+        if is_standby && now >= self.shared.valid_until() {
+            // The silence is the wallet's own, so the next request must ask the ledger and not assume that it is gone.
+            self.shared.set_valid_until(NodeTime(0));
+        }
         if draft.items.is_empty() && rows.is_empty() && (now < self.heartbeat_at || is_standby) {
             return None;
         }

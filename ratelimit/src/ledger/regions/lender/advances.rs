@@ -214,7 +214,10 @@ impl Ledger {
     fn advance(&self, id: SessionId, budget: BudgetId, regions: usize) -> Option<Advance> {
         let (rule, group) =
             (&self.budgets.get(&budget).filter(|entry| !entry.deleted)?.budget, &self.groups()[&id]);
-        if rule.is_retired() || rule.enforcement == Enforcement::Shadow || group.phase == Phase::Closing {
+        // A group keeps a bucket open until it holds a full advance again, so an exhausted session would never expire.
+        let takes_none =
+            !rule.is_listed() || rule.enforcement == Enforcement::Shadow || rule.idle_ms().is_some();
+        if takes_none || group.phase == Phase::Closing {
             return Some(Advance::default());
         }
         let reserved = self.reserved(budget);

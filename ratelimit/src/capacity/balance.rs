@@ -1,0 +1,134 @@
+//! A node's balance on one meter, in milliseconds of the provider's rate, and the draws on its leases that repay it.
+
+use super::{MINUTE_MS, Meter, UNITS_PER_MS, real, whole};
+use crate::time::NodeTime;
+use crate::unit::Amount;
+use crate::wallet::{RefusalReason, Refused};
+
+/// The smallest step. Each costs a log entry, and admits requests in a batch.
+const MIN_STEP_MS: f64 = 100.0;
+/// The pause after a denial. The wallet caches denials, so a retry rarely reaches the ledger.
+const RETRY_MS: u64 = 20;
+/// A denial then shows that less than this is left.
+const MAX_DISCARD_STEP_MS: f64 = 3_000.0;
+const MAX_DOUBLINGS: u8 = 6;
+/// A smaller credit is kept, because it offsets the requests that use more than they were charged.
+const IDLE_CREDIT_MS: f64 = 2_000.0;
+
+/// An amount to take from the node's leases.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct Draw {
+    /// The meter to repay.
+    pub meter: Meter,
+    /// In the unit of its budget.
+    pub amount: Amount,
+}
+
+/// How a draw ended.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum DrawResult {
+    /// The amount is spent.
+    Granted,
+    /// The bucket lacks the amount for now.
+    Denied,
+    /// The ledger gave no decision. The node then paces itself by the whole limit.
+    Unreachable,
+}
+
+impl Draw {
+    /// How long a draw waits for the ledger, which is long enough for an election.
+    pub const fn timeout_ms(latency_ms: u64) -> u64 {
+        1_000 + 3 * latency_ms
+    }
+}
+
+impl DrawResult {
+    /// The result for a wallet's response.
+    pub const fn of<T>(result: &Result<T, Refused>) -> Self {
+        use RefusalReason::{
+            Contended, Draining, Exhausted, NeedsLease, NoBucket, QueueFull, TooLarge, Unreachable,
+        };
+        match result {
+            Ok(_) => Self::Granted,
+            Err(Refused {
+                reason: NeedsLease | Contended { .. } | Exhausted { .. } | QueueFull { .. },
+                ..
+            }) => Self::Denied,
+            Err(Refused { reason: Unreachable | NoBucket { .. } | TooLarge { .. } | Draining, .. }) => {
+                Self::Unreachable
+            }
+        }
+    }
+}
+
+#[derive(Clone, Copy, Debug, Default)]
+pub(super) struct Balance {
+    /// Negative for a debt. Positive after a request has used less than it was charged.
+    pub(super) ms: f64,
+    /// The step doubles with each grant, and shrinks with each denial.
+    doublings: u8,
+    is_drawing: bool,
+    /// How much more may be drawn only to empty the bucket.
+    discard_ms: f64,
+    retry_at: NodeTime,
+    pub(super) is_unreachable: bool,
+}
+
+impl Balance {
+    pub(super) fn add(&mut self, ms: f64) {
+        self.ms = (self.ms + ms).clamp(-real(MINUTE_MS), real(MINUTE_MS));
+    }
+
+    /// Without a ledger, time repays the debt. A large credit expires while no request wants it.
+    pub(super) fn advance(&mut self, elapsed_ms: f64, usable: f64, waiting: usize) {
+        if self.is_unreachable && self.ms < 0.0 {
+            self.ms = (self.ms + elapsed_ms * usable).min(0.0);
+        } else if waiting == 0 && self.ms > IDLE_CREDIT_MS {
+            self.ms = (self.ms - elapsed_ms).max(IDLE_CREDIT_MS);
+        }
+    }
+
+    /// The provider's bucket is empty, so the ledger's must not pay for a burst. Draws empty it and repay nothing.
+    pub(super) const fn discard_burst(&mut self, burst_ms: u64) {
+        (self.ms, self.discard_ms) = (self.ms.min(0.0), real(burst_ms));
+    }
+
+    pub(super) fn needs_draw(&self) -> bool {
+        self.ms < 0.0 || self.discard_ms > 0.0
+    }
+
+    /// Starts a draw for the debt and for requests that wait. A step covers the time that a lease takes to arrive.
+    pub(super) fn start_draw(
+        &mut self,
+        waiting_ms: f64,
+        (latency_ms, burst_ms): (u64, u64),
+        now: NodeTime,
+    ) -> Option<Amount> {
+        if self.is_drawing || now < self.retry_at || !self.needs_draw() {
+            return None;
+        }
+        self.is_drawing = true;
+        let step_ms = MIN_STEP_MS.max(2.0 * real(latency_ms)) * f64::from(1_u32 << self.doublings);
+        let wanted_ms = if self.discard_ms > 0.0 {
+            self.discard_ms.min(MAX_DISCARD_STEP_MS)
+        } else {
+            waiting_ms - self.ms
+        };
+        let ms = wanted_ms.clamp(MIN_STEP_MS, step_ms).min(real(burst_ms) / 2.0);
+        Some(whole(ms * real(UNITS_PER_MS)))
+    }
+
+    /// Only the fraction `usable` of a draw repays the debt. The rest is left to other users of the account.
+    pub(super) fn end_draw(&mut self, amount: Amount, result: DrawResult, usable: f64, now: NodeTime) {
+        (self.is_drawing, self.is_unreachable) = (false, result == DrawResult::Unreachable);
+        if result == DrawResult::Granted {
+            let ms = real(amount) / real(UNITS_PER_MS);
+            self.add((ms - self.discard_ms).max(0.0) * usable);
+            self.discard_ms = (self.discard_ms - ms).max(0.0);
+            self.doublings = (self.doublings + 1).min(MAX_DOUBLINGS);
+        } else {
+            self.discard_ms = 0.0;
+            (self.doublings, self.retry_at) = (self.doublings.saturating_sub(2), now.plus(RETRY_MS));
+        }
+    }
+}

@@ -1,0 +1,206 @@
+//! What a request counts toward a provider's rate limits. Each provider has its own rule.
+
+use super::{Source, real};
+use crate::usage::Usage;
+
+/// The output that is assumed until responses have been seen.
+const DEFAULT_OUTPUT: f64 = 256.0;
+/// The weight of the newest response in the averages.
+const SMOOTHING: f64 = 0.05;
+
+/// Something that a provider limits per minute.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub enum Meter {
+    /// Requests.
+    Requests,
+    /// Tokens, by the provider's [`Counting`].
+    Tokens,
+    /// The input part of them.
+    InputTokens,
+    /// Output tokens.
+    OutputTokens,
+}
+
+/// An amount for each [`Meter`].
+pub(super) type Amounts = [f64; Meter::ALL.len()];
+
+/// A provider's rule for counting tokens.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Counting {
+    /// The larger of the output cap and an estimate from the prompt's characters, on arrival.
+    /// <https://platform.openai.com/docs/guides/rate-limits>
+    OpenAi,
+    /// The estimated prompt plus the output cap, on arrival. The count is reset each minute.
+    /// <https://learn.microsoft.com/azure/ai-foundry/openai/how-to/quota>
+    Azure,
+    /// Reserves the prompt plus the output cap, and settles uncached input plus output.
+    /// <https://learn.microsoft.com/azure/ai-foundry/openai/concepts/provisioned-throughput>
+    AzureProvisioned,
+    /// Input without cache reads, and the actual output. <https://docs.claude.com/en/api/rate-limits>
+    Anthropic,
+    /// Reserves input plus the output cap, and settles input without cache reads plus a multiple of the output.
+    /// <https://docs.aws.amazon.com/bedrock/latest/userguide/quotas-token-burndown.html>
+    Bedrock {
+        /// The model's burndown rate.
+        output_rate: u8,
+    },
+    /// Input tokens only. <https://ai.google.dev/gemini-api/docs/rate-limits>
+    Gemini,
+    /// All input and output tokens.
+    Usage,
+}
+
+/// What is known about a request's tokens before it is sent.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub struct Size {
+    /// The input tokens, estimated from characters.
+    pub input: u64,
+    /// The output cap of all choices together.
+    pub max_output: Option<u64>,
+}
+
+/// How an admitted request ended.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Ending {
+    /// The provider never received it.
+    NotSent,
+    /// The provider responded with an error.
+    Rejected,
+    /// The provider worked on it, but its usage is unknown.
+    Unknown,
+    /// It used these tokens.
+    Used(Usage),
+}
+
+/// The usage of a request, known or predicted.
+#[derive(Clone, Copy, Debug, Default)]
+pub(super) struct Tokens {
+    input: f64,
+    cached: f64,
+    output: f64,
+}
+
+/// The averages of recent requests, which predict the usage of the next one.
+#[derive(Clone, Copy, Debug)]
+pub(super) struct Typical {
+    estimated: f64,
+    used: Tokens,
+}
+
+impl Meter {
+    /// All meters, in the order of their numbers.
+    pub const ALL: [Self; 4] = [Self::Requests, Self::Tokens, Self::InputTokens, Self::OutputTokens];
+
+    /// The name of its limit in a Capacity.
+    pub const fn name(self) -> &'static str {
+        match self {
+            Self::Requests => "requestsPerMinute",
+            Self::Tokens => "tokensPerMinute",
+            Self::InputTokens => "inputTokensPerMinute",
+            Self::OutputTokens => "outputTokensPerMinute",
+        }
+    }
+
+    /// The budget that it is leased from.
+    pub const fn source(self) -> Source {
+        if matches!(self, Self::Requests) { Source::Requests } else { Source::Tokens }
+    }
+}
+
+impl Counting {
+    /// The tokens of this much time may be sent at once. A token bucket holds a minute, of which half is left for
+    /// overdrafts. Where tokens are counted in windows, a burst comes on top of the window's rate.
+    pub const fn default_burst_ms(self) -> u64 {
+        if matches!(self, Self::Azure | Self::Gemini) { 2_000 } else { 30_000 }
+    }
+
+    /// What a request with this usage counts in the end.
+    pub(super) fn count(self, size: Size, Tokens { input, cached, output }: Tokens) -> Amounts {
+        let (estimate, uncached) = (real(size.input), (input - cached).max(0.0));
+        let (tokens, input) = match self {
+            Self::OpenAi => (estimate.max(size.max_output.map_or(0.0, real)), estimate),
+            Self::Azure => (estimate + size.max_output.map_or(output, real), estimate),
+            Self::AzureProvisioned | Self::Anthropic => (uncached + output, uncached),
+            Self::Bedrock { output_rate } => (uncached + output * f64::from(output_rate), uncached),
+            Self::Gemini => (input, input),
+            Self::Usage => (input + output, input),
+        };
+        [1.0, tokens, input, output]
+    }
+
+    /// The tokens that the provider sets aside while the request runs.
+    pub(super) fn reserves(self, size: Size) -> f64 {
+        let reserves = matches!(self, Self::AzureProvisioned | Self::Bedrock { .. });
+        if reserves { real(size.input.saturating_add(size.max_output.unwrap_or(0))) } else { 0.0 }
+    }
+}
+
+impl From<Usage> for Tokens {
+    fn from(usage: Usage) -> Self {
+        Self { input: real(usage.input), cached: real(usage.cached_input), output: real(usage.output) }
+    }
+}
+
+impl Default for Typical {
+    fn default() -> Self {
+        Self { estimated: 1.0, used: Tokens { input: 1.0, cached: 0.0, output: DEFAULT_OUTPUT } }
+    }
+}
+
+impl Typical {
+    pub(super) fn predict(&self, size: Size) -> Tokens {
+        let scale = real(size.input) / self.estimated.max(1.0);
+        let output = self.used.output.min(size.max_output.map_or(f64::MAX, real));
+        Tokens { input: self.used.input * scale, cached: self.used.cached * scale, output }
+    }
+
+    pub(super) fn record(&mut self, size: Size, used: Tokens) {
+        let Self { estimated, used: Tokens { input, cached, output } } = self;
+        let pairs = [
+            (estimated, real(size.input)),
+            (input, used.input),
+            (cached, used.cached),
+            (output, used.output),
+        ];
+        for (average, sample) in pairs {
+            *average += (sample - *average) * SMOOTHING;
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::super::whole;
+    use super::*;
+
+    #[test]
+    fn each_provider_counts_by_its_own_rule() {
+        let used = Tokens { input: 1_100.0, cached: 800.0, output: 50.0 };
+        #[rustfmt::skip]
+        let rows = [
+            // rule                               cap          tokens input  reserved why
+            (Counting::OpenAi,                    Some(4_000), 4_000, 1_000, 0,       "the cap is larger"),
+            (Counting::OpenAi,                    Some(100),   1_000, 1_000, 0,       "cached tokens count"),
+            (Counting::Azure,                     Some(4_000), 5_000, 1_000, 0,       "both count"),
+            (Counting::Azure,                     None,        1_050, 1_000, 0,       "without a cap"),
+            (Counting::AzureProvisioned,          Some(4_000), 350,   300,   5_000,   "corrected afterwards"),
+            (Counting::Anthropic,                 Some(4_000), 350,   300,   0,       "neither cap nor cache reads"),
+            (Counting::Bedrock { output_rate: 5 }, Some(4_000), 550,  300,   5_000,   "output counts five times"),
+            (Counting::Gemini,                    Some(4_000), 1_100, 1_100, 0,       "only input"),
+            (Counting::Usage,                     Some(4_000), 1_150, 1_100, 0,       "everything"),
+        ];
+        for (counting, max_output, tokens, input, reserved, why) in rows {
+            let size = Size { input: 1_000, max_output };
+            assert_eq!(counting.count(size, used).map(whole), [1, tokens, input, 50], "{why}");
+            assert_eq!(whole(counting.reserves(size)), reserved, "{why}");
+        }
+    }
+
+    #[test]
+    fn cache_reads_are_predicted() {
+        let (mut typical, size) = (Typical::default(), Size { input: 100_000, max_output: None });
+        (0..3).for_each(|_| typical.record(size, Tokens { input: 100_000.0, cached: 98_000.0, output: 0.0 }));
+        let [_, _, input, _] = Counting::Anthropic.count(size, typical.predict(size));
+        assert!((1_900.0..2_100.0).contains(&input), "{input}");
+    }
+}

@@ -1,0 +1,77 @@
+//! The requests that wait on one node, in one FIFO line per flow and priority.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use super::{Flow, Request, Ticket};
+use crate::time::NodeTime;
+
+#[derive(Debug)]
+pub(super) struct Waiter {
+    pub(super) request: Request,
+    pub(super) since: NodeTime,
+    /// How long the provider's capacity is taken by this request.
+    pub(super) cost_ms: f64,
+}
+
+#[derive(Debug, Default)]
+pub(super) struct Line {
+    pub(super) tickets: BTreeSet<Ticket>,
+    pub(super) bytes: usize,
+    pub(super) cost_ms: f64,
+}
+
+#[derive(Debug, Default)]
+pub(super) struct Lines {
+    waiters: BTreeMap<Ticket, Waiter>,
+    /// No line is empty.
+    by_flow: BTreeMap<(i32, Flow), Line>,
+    bytes: usize,
+    issued: u64,
+}
+
+impl Lines {
+    pub(super) fn push(&mut self, waiter: Waiter) -> Ticket {
+        self.issued += 1;
+        let (ticket, request) = (Ticket(self.issued), &waiter.request);
+        let line = self.by_flow.entry((request.priority, request.flow.clone())).or_default();
+        line.tickets.insert(ticket);
+        (line.bytes, line.cost_ms) = (line.bytes + request.bytes, line.cost_ms + waiter.cost_ms);
+        self.bytes += request.bytes;
+        self.waiters.insert(ticket, waiter);
+        ticket
+    }
+
+    pub(super) fn remove(&mut self, ticket: Ticket) -> Option<Waiter> {
+        let waiter = self.waiters.remove(&ticket)?;
+        let (request, key) = (&waiter.request, (waiter.request.priority, waiter.request.flow.clone()));
+        let line = self.by_flow.get_mut(&key)?;
+        line.tickets.remove(&ticket);
+        (line.bytes, line.cost_ms) = (line.bytes - request.bytes, line.cost_ms - waiter.cost_ms);
+        self.bytes -= request.bytes;
+        if line.tickets.is_empty() {
+            self.by_flow.remove(&key);
+        }
+        Some(waiter)
+    }
+
+    pub(super) fn waiter(&self, ticket: Ticket) -> Option<&Waiter> {
+        self.waiters.get(&ticket)
+    }
+
+    pub(super) fn has_line(&self, request: &Request) -> bool {
+        self.by_flow.contains_key(&(request.priority, request.flow.clone()))
+    }
+
+    /// The priority, flow and state of each line.
+    pub(super) fn iter(&self) -> impl Iterator<Item = (i32, &Flow, &Line)> {
+        self.by_flow.iter().map(|((priority, flow), line)| (*priority, flow, line))
+    }
+
+    pub(super) fn len(&self) -> usize {
+        self.waiters.len()
+    }
+
+    pub(super) const fn bytes(&self) -> usize {
+        self.bytes
+    }
+}

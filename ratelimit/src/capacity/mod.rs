@@ -1,0 +1,175 @@
+//! Provider capacity: the order in which requests get what a provider account or a pool of model servers can take.
+//!
+//! ```text
+//!  request ─▶ Queue ─ by priority, then least service ─▶ Admission ─▶ provider ─ usage, headers, 429 ─▶ Queue
+//!              │  ▲ Report: who waits, who was served          │ charges
+//!              ▼  │                                            ▼
+//!          other nodes                                      Balance ◀─ Draw ─ leases on a rolling budget
+//! ```
+//!
+//! The limit is an ordinary rolling budget in the ledger, and nodes lease from it. Its unit is a microsecond of the
+//! provider's rate, so a limit that nodes learn needs no change of the budget. A request is charged to its node's
+//! balance when it is admitted, and the node then repays the balance from its leases. A request therefore waits for a
+//! lease only if the node's debt is too large, and one that ranks ahead of others may cause a larger debt.
+//!
+//! Reports decide only the order. If they are lost, the limit still holds.
+
+mod balance;
+mod counting;
+mod lines;
+mod peers;
+mod provider;
+mod queue;
+mod service;
+mod volume;
+
+use std::sync::Arc;
+
+use serde::{Deserialize, Serialize};
+
+pub use balance::{Draw, DrawResult};
+pub use counting::{Counting, Ending, Meter, Size};
+pub use peers::Report;
+pub use provider::RateLimitStatus;
+pub use queue::{Admission, Event, Obstacle, Queue, Status, Supply};
+
+use crate::budget::{Budget, Enforcement, OnExhausted};
+use crate::selector::{BudgetSelector, Dimension};
+use crate::unit::{Amount, Unit};
+use crate::window::{Rolling, Window};
+
+const MINUTE_MS: u64 = 60_000;
+/// Providers check requests over intervals as short as a second, so they are paced more evenly than tokens.
+const REQUEST_BURST_MS: u64 = 2_000;
+const UNITS_PER_MS: Amount = 1_000;
+
+/// How one queue is limited and shared.
+#[derive(Clone, Debug, PartialEq)]
+pub struct Settings {
+    /// The declared limit of each [`Meter`] per minute.
+    pub per_minute: [Option<u64>; Meter::ALL.len()],
+    /// The max requests in flight.
+    pub concurrency: Option<u64>,
+    /// The tokens of this much time may be sent at once.
+    pub burst_ms: u64,
+    /// The max size of the requests that wait on one node.
+    pub max_bytes: usize,
+    /// By index. Never empty.
+    pub classes: Vec<Class>,
+}
+
+/// How the requests of a class are treated.
+#[derive(Clone, Debug, PartialEq)]
+pub struct Class {
+    /// The name in logs and metrics.
+    pub name: Arc<str>,
+    /// Higher goes first.
+    pub priority: i32,
+    /// The weight of each of its flows.
+    pub weight: u32,
+    /// The fraction of all service that the class gets whatever its priority.
+    pub min_share: f64,
+}
+
+/// The requests that share one service counter.
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+pub struct Flow {
+    /// The index of the class.
+    pub class: usize,
+    /// The team, or whoever else the capacity is shared by.
+    pub owner: Arc<str>,
+}
+
+/// A request that asks for capacity.
+#[derive(Clone, Debug)]
+pub struct Request {
+    /// Whose request it is.
+    pub flow: Flow,
+    /// That of its class, or lower.
+    pub priority: i32,
+    /// How its backend counts tokens.
+    pub counting: Counting,
+    /// What is known about its tokens.
+    pub size: Size,
+    /// The memory that it takes while it waits.
+    pub bytes: usize,
+}
+
+/// Identifies a waiting request. Later requests have higher tickets.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub struct Ticket(u64);
+
+/// The budgets in the ledger that enforce a capacity.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Source {
+    /// Has one bucket per queue.
+    Requests,
+    /// Has one bucket per queue and token meter.
+    Tokens,
+    /// Has one bucket per queue. A request holds one unit until it ends.
+    Slots,
+}
+
+impl Source {
+    /// All sources.
+    pub const ALL: [Self; 3] = [Self::Requests, Self::Tokens, Self::Slots];
+
+    /// The name of the budget for the capacity with this name.
+    pub fn budget_name(self, capacity: &str) -> String {
+        let suffix = match self {
+            Self::Requests => "requests",
+            Self::Tokens => "tokens",
+            Self::Slots => "slots",
+        };
+        format!("Capacity/{capacity}/{suffix}")
+    }
+
+    /// The budget. `None` if the capacity has no such limit.
+    pub fn budget(self, capacity: &str, settings: &Settings) -> Option<Budget> {
+        let (limit, burst) = match self {
+            Self::Requests => (MINUTE_MS * UNITS_PER_MS, REQUEST_BURST_MS * UNITS_PER_MS),
+            Self::Tokens => (MINUTE_MS * UNITS_PER_MS, settings.burst_ms * UNITS_PER_MS),
+            // The refill only recovers the slots of a crashed node.
+            Self::Slots => (settings.concurrency?, settings.concurrency?),
+        };
+        Some(Budget {
+            name: self.budget_name(capacity),
+            covers: BudgetSelector::default(),
+            per: vec![Dimension::Capacity],
+            unit: if self == Self::Slots { Unit::Requests } else { Unit::TotalTokens },
+            limit,
+            window: Window::Rolling(Rolling { period_ms: MINUTE_MS, burst }),
+            enforcement: Enforcement::Strict,
+            on_exhausted: OnExhausted::Refuse,
+        })
+    }
+}
+
+impl Settings {
+    /// The class of a flow. A flow from another version of the configuration gets the last class.
+    pub fn class(&self, flow: &Flow) -> &Class {
+        &self.classes[flow.class.min(self.classes.len() - 1)]
+    }
+
+    fn burst_ms(&self, meter: Meter) -> u64 {
+        if meter == Meter::Requests { REQUEST_BURST_MS } else { self.burst_ms }
+    }
+
+    /// Whether the limits are learned from the provider.
+    pub fn is_learned(&self) -> bool {
+        self.concurrency.is_none() && self.per_minute.iter().all(Option::is_none)
+    }
+}
+
+#[expect(clippy::cast_precision_loss, reason = "the result is an estimate")]
+const fn real(number: u64) -> f64 {
+    number as f64
+}
+
+#[expect(clippy::cast_possible_truncation, clippy::cast_sign_loss, reason = "the cast saturates")]
+const fn whole(number: f64) -> u64 {
+    number.ceil() as u64
+}
+
+#[cfg(test)]
+mod queue_test;

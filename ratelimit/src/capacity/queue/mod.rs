@@ -1,0 +1,302 @@
+//! One node's queue for one provider limit: requests and observations go in, admissions and draws come out.
+
+mod order;
+mod status;
+
+use std::sync::Arc;
+
+pub use order::Obstacle;
+pub use status::Status;
+
+use super::balance::{Balance, Draw, DrawResult};
+use super::counting::{Amounts, Counting, Ending, Meter, Typical};
+use super::lines::{Lines, Waiter};
+use super::peers::{Peers, Report};
+use super::provider::{Provider, RateLimitStatus};
+use super::service::Service;
+use super::volume::Volume;
+use super::{MINUTE_MS, Request, Settings, Size, Ticket, real};
+use crate::time::NodeTime;
+use order::Blocked;
+
+/// The interval at which service counters decay.
+const DECAY_INTERVAL_MS: u64 = 100;
+/// The weight of the newest request in the average duration.
+const SMOOTHING: f64 = 0.1;
+
+/// What only the caller knows about the capacity.
+#[derive(Clone, Copy, Debug, Default)]
+pub struct Supply {
+    /// The slots that the caller has leased and not handed out. Each admission takes one, if concurrency is limited.
+    pub slots: u64,
+    /// How many more requests a pool of model servers can take, if it tells.
+    pub headroom: Option<u64>,
+    /// How long a lease takes to arrive.
+    pub latency_ms: u64,
+}
+
+/// What the caller has to do.
+#[derive(Debug)]
+pub enum Event {
+    /// Send the request, and pass the admission to [`Queue::finish`] when it ends.
+    Admit(Ticket, Admission),
+    /// Refuse the request, because the queue is full.
+    Evict(Ticket),
+    /// Spend the amount from the node's leases, and pass the result to [`Queue::end_draw`].
+    Draw(Draw),
+}
+
+/// A request that was admitted, and what it was charged.
+#[derive(Debug)]
+pub struct Admission {
+    request: Request,
+    at: NodeTime,
+    charged: Amounts,
+    reserved_tokens: f64,
+}
+
+/// The state of a queue on one node.
+#[derive(Debug)]
+pub struct Queue {
+    settings: Arc<Settings>,
+    lines: Lines,
+    balances: [Balance; Meter::ALL.len()],
+    service: Service,
+    volume: Volume,
+    provider: Provider,
+    peers: Peers,
+    typical: Typical,
+    /// Kept for a while after the requests have left, because those that spill over never wait.
+    blocked: Option<Blocked>,
+    running: u64,
+    /// See [`Queue::end_slot_draw`].
+    is_unreachable: bool,
+    unused_since: Option<NodeTime>,
+    stranded_until: NodeTime,
+    reserved_tokens: f64,
+    duration_ms: f64,
+    now: NodeTime,
+    decayed_at: NodeTime,
+}
+
+impl Admission {
+    /// How the request's backend counts tokens.
+    pub const fn counting(&self) -> Counting {
+        self.request.counting
+    }
+
+    /// Records the output cap that was sent, if it is not the client's.
+    pub const fn set_max_output(&mut self, tokens: u64) {
+        self.request.size = Size { max_output: Some(tokens), ..self.request.size };
+    }
+}
+
+impl Queue {
+    /// An empty queue.
+    pub fn new(settings: Arc<Settings>, now: NodeTime) -> Self {
+        Self {
+            settings,
+            lines: Lines::default(),
+            balances: Default::default(),
+            service: Service::default(),
+            volume: Volume::default(),
+            provider: Provider::default(),
+            peers: Peers::default(),
+            typical: Typical::default(),
+            blocked: None,
+            running: 0,
+            is_unreachable: false,
+            unused_since: None,
+            stranded_until: now,
+            reserved_tokens: 0.0,
+            duration_ms: 0.0,
+            now,
+            decayed_at: now,
+        }
+    }
+
+    /// Applies new settings. Waiting requests keep their places.
+    pub fn configure(&mut self, settings: Arc<Settings>) {
+        self.settings = settings;
+    }
+
+    /// Adds a request. Call [`Queue::poll`] next.
+    pub fn enqueue(&mut self, request: Request, now: NodeTime) -> Ticket {
+        self.advance(now);
+        if !self.lines.has_line(&request)
+            && let Some(lowest) = self.lowest_service(request.priority)
+        {
+            self.service.lift(&request.flow, lowest, &self.settings);
+        }
+        let amounts = self.predict(&request);
+        let of_slot = self.settings.concurrency.map_or(0.0, |slots| self.duration_ms / real(slots));
+        let costs = Meter::ALL.map(|meter| self.cost_ms(meter, amounts[meter as usize]));
+        self.lines.push(Waiter { request, since: now, cost_ms: costs.into_iter().fold(of_slot, f64::max) })
+    }
+
+    /// Removes a request whose client has left, or that has waited too long.
+    pub fn cancel(&mut self, ticket: Ticket) {
+        self.lines.remove(ticket);
+    }
+
+    /// Admits what can be admitted. Call it after every change, and every few milliseconds while the queue is busy.
+    pub fn poll(&mut self, mut supply: Supply, now: NodeTime) -> Vec<Event> {
+        self.advance(now);
+        let mut events = Vec::new();
+        while let Some(ticket) = self.next_admissible(supply)
+            && let Some(waiter) = self.lines.remove(ticket)
+        {
+            supply.slots = supply.slots.saturating_sub(1);
+            supply.headroom = supply.headroom.map(|headroom| headroom - 1);
+            events.push(Event::Admit(ticket, self.admit(waiter.request)));
+        }
+        while self.lines.bytes() > self.settings.max_bytes
+            && let Some(ticket) = self.first_to_evict()
+        {
+            self.lines.remove(ticket);
+            events.push(Event::Evict(ticket));
+        }
+        let (obstacle, backlog_ms) = (
+            self.first_blocked().map(|blocked| blocked.obstacle),
+            self.lines.iter().map(|(.., line)| line.cost_ms).sum(),
+        );
+        for (meter, balance) in Meter::ALL.into_iter().zip(&mut self.balances) {
+            let waiting_ms = if obstacle == Some(Obstacle::Rate(meter)) { backlog_ms } else { 0.0 };
+            let amount =
+                balance.start_draw(waiting_ms, (supply.latency_ms, self.settings.burst_ms(meter)), now);
+            events.extend(amount.map(|amount| Event::Draw(Draw { meter, amount })));
+        }
+        events
+    }
+
+    /// Ends a draw.
+    pub fn end_draw(&mut self, Draw { meter, amount }: Draw, result: DrawResult, now: NodeTime) {
+        self.advance(now);
+        self.balances[meter as usize].end_draw(amount, result, self.provider.usable(meter), now);
+    }
+
+    /// Corrects the charge of a request that has ended.
+    pub fn finish(&mut self, admission: Admission, ending: Ending, now: NodeTime) {
+        self.advance(now);
+        let Admission { request: Request { flow, counting, size, .. }, at, charged, reserved_tokens } =
+            admission;
+        self.running -= 1;
+        self.reserved_tokens = (self.reserved_tokens - reserved_tokens).max(0.0);
+        let counted = match ending {
+            Ending::NotSent => Amounts::default(),
+            // Some providers count a failed request by its estimate.
+            Ending::Rejected => counting.count(size, crate::Usage::default().into()),
+            Ending::Unknown => charged,
+            Ending::Used(usage) => {
+                self.typical.record(size, usage.into());
+                self.duration_ms += (real(now.since(at)) - self.duration_ms) * SMOOTHING;
+                counting.count(size, usage.into())
+            }
+        };
+        self.charge(std::array::from_fn(|meter| counted[meter] - charged[meter]));
+        let served = if ending == Ending::Rejected { 0.0 } else { counted[Meter::Tokens as usize] };
+        self.service.add(&flow, served - charged[Meter::Tokens as usize]);
+        self.volume.add(at, served - charged[Meter::Tokens as usize]);
+    }
+
+    /// Records the rate limit headers of a response.
+    pub fn record_status(&mut self, of: &Admission, meter: Meter, status: RateLimitStatus, now: NodeTime) {
+        self.advance(now);
+        self.provider.record_status(meter, status, now.since(of.at));
+    }
+
+    /// Records that the provider has refused a request for its rate limit. Finish the request first.
+    pub fn record_throttle(&mut self, retry_after_ms: Option<u64>, now: NodeTime) {
+        self.advance(now);
+        let accepted =
+            self.volume.last_minute(now) + self.peers.reports().map(|report| report.volume).sum::<f64>();
+        let is_partial =
+            self.peers.has_lost_one(now) || self.balances.iter().any(|balance| balance.is_unreachable);
+        self.provider.record_throttle(retry_after_ms, (!is_partial).then_some(accepted));
+        for meter in
+            Meter::ALL.into_iter().filter(|meter| self.provider.limit(*meter, &self.settings).is_some())
+        {
+            self.balances[meter as usize].discard_burst(self.settings.burst_ms(meter));
+        }
+    }
+
+    /// This node's report for the others.
+    pub fn report(&mut self, now: NodeTime) -> Report {
+        self.advance(now);
+        Report {
+            at: now,
+            first: self.first_blocked().map(|blocked| (blocked.first, blocked.flow.clone())),
+            last: self.blocked.as_ref().map(|blocked| blocked.last),
+            backlog: self.backlog(),
+            debt_ms: self.debt_ms(),
+            running: self.running,
+            reserved_tokens: self.reserved_tokens,
+            volume: self.volume.last_minute(now),
+            counters: self.service.counters(),
+            provider: self.provider.clone(),
+        }
+    }
+
+    /// Applies the report of another node, which took at most `delay_ms` to arrive.
+    pub fn receive(&mut self, node: u64, report: Report, delay_ms: u64, now: NodeTime) {
+        self.advance(now);
+        self.provider.merge(&report.provider, delay_ms);
+        if self.peers.insert(node, report, now) {
+            self.service.set_others(self.peers.reports().map(|report| &report.counters));
+            self.lift_new_lines();
+        }
+    }
+
+    /// Whether time alone can change something, so that the queue must be polled.
+    pub fn is_busy(&self) -> bool {
+        self.lines.len() > 0 || self.balances.iter().any(Balance::needs_draw)
+    }
+
+    fn admit(&mut self, request: Request) -> Admission {
+        let charged = self.predict(&request);
+        let tokens = charged[Meter::Tokens as usize];
+        let reserved_tokens = (request.counting.reserves(request.size) - tokens).max(0.0);
+        self.charge(charged);
+        self.service.add(&request.flow, tokens);
+        self.volume.add(self.now, tokens);
+        self.running += 1;
+        self.reserved_tokens += reserved_tokens;
+        Admission { request, at: self.now, charged, reserved_tokens }
+    }
+
+    fn predict(&self, request: &Request) -> Amounts {
+        request.counting.count(request.size, self.typical.predict(request.size))
+    }
+
+    fn charge(&mut self, amounts: Amounts) {
+        for meter in Meter::ALL {
+            let cost_ms = self.cost_ms(meter, amounts[meter as usize]);
+            self.balances[meter as usize].add(-cost_ms);
+        }
+    }
+
+    /// The time in which the provider's limit refills `amount`, or 0 without a limit.
+    fn cost_ms(&self, meter: Meter, amount: f64) -> f64 {
+        self.provider.limit(meter, &self.settings).map_or(0.0, |limit| amount / limit * real(MINUTE_MS))
+    }
+
+    fn debt_ms(&self) -> f64 {
+        self.balances.iter().map(|balance| -balance.ms).fold(0.0, f64::max)
+    }
+
+    fn advance(&mut self, now: NodeTime) {
+        let elapsed_ms = now.since(self.now);
+        self.now = self.now.max(now);
+        self.provider.advance(elapsed_ms);
+        for (meter, balance) in Meter::ALL.into_iter().zip(&mut self.balances) {
+            balance.advance(real(elapsed_ms), self.provider.usable(meter), self.lines.len());
+        }
+        if now.since(self.decayed_at) >= DECAY_INTERVAL_MS {
+            self.service.decay(now.since(std::mem::replace(&mut self.decayed_at, now)));
+            self.blocked.take_if(|blocked| blocked.has_expired(now));
+            if self.peers.expire(now) {
+                self.service.set_others(self.peers.reports().map(|report| &report.counters));
+            }
+        }
+    }
+}

@@ -1,0 +1,70 @@
+//! Describes a queue for refusals, logs and operators.
+
+use std::collections::BTreeMap;
+
+use super::super::{Flow, Meter, real, whole};
+use super::{Obstacle, Queue};
+
+/// A queue's state, as this node sees it.
+#[derive(Clone, Debug, Default, PartialEq)]
+pub struct Status {
+    /// The declared or learned limit of each meter.
+    pub per_minute: [Option<u64>; Meter::ALL.len()],
+    /// The requests with at least the given priority that wait on any node.
+    pub ahead: usize,
+    /// The time in which they and the nodes' debts are served, if no more requests come.
+    pub clears_in_ms: u64,
+    /// What the first request on this node waits for.
+    pub obstacle: Option<Obstacle>,
+    /// The flow that goes first, or else the one that has used the most.
+    pub behind: Option<Flow>,
+}
+
+impl Queue {
+    /// What a new request with this priority would find. No request waits longer than `max_wait_ms`.
+    pub fn status(&self, priority: i32, max_wait_ms: u64) -> Status {
+        let (own, reports) = (self.backlog(), || self.peers.reports());
+        let all = own.iter().chain(reports().flat_map(|report| &report.backlog));
+        let (ahead, backlog_ms) = all
+            .filter(|(other, ..)| *other >= priority)
+            .fold((0, 0.0), |(count, ms), (_, more, more_ms)| (count + more, ms + more_ms));
+        let debt_ms = self.debt_ms() + reports().map(|report| report.debt_ms).sum::<f64>();
+        let usable = Meter::ALL.map(|meter| self.provider.usable(meter)).into_iter().fold(1.0, f64::min);
+        let obstacle = self.first_blocked().map(|blocked| blocked.obstacle);
+        let running_ms = if obstacle == Some(Obstacle::Concurrency) { self.duration_ms } else { 0.0 };
+        let wait_ms = (backlog_ms / usable).min(real(max_wait_ms)) + debt_ms / usable + running_ms;
+        let firsts = reports().filter_map(|report| report.first.as_ref().map(|(rank, flow)| (rank, flow)));
+        let firsts = firsts.chain(self.first_blocked().map(|blocked| (&blocked.first, &blocked.flow)));
+        let first =
+            firsts.filter(|(rank, _)| rank.priority > priority).min_by(|one, other| one.0.order(other.0));
+        Status {
+            per_minute: Meter::ALL.map(|meter| self.provider.limit(meter, &self.settings).map(whole)),
+            ahead,
+            clears_in_ms: whole(wait_ms).saturating_add(self.provider.pause_ms),
+            obstacle,
+            behind: first.map(|(_, flow)| flow).or_else(|| self.service.heaviest()).cloned(),
+        }
+    }
+
+    /// The time for which the provider has asked for a pause.
+    pub const fn pause_ms(&self) -> u64 {
+        self.provider.pause_ms
+    }
+
+    /// Whether a limit is known that would have to be learned again without this queue.
+    pub fn has_learned(&self) -> bool {
+        let is_learned = |meter: Meter| {
+            self.provider.limit(meter, &self.settings).map(whole) != self.settings.per_minute[meter as usize]
+        };
+        Meter::ALL.into_iter().any(is_learned)
+    }
+
+    pub(super) fn backlog(&self) -> Vec<(i32, usize, f64)> {
+        let mut by_priority: BTreeMap<i32, (usize, f64)> = BTreeMap::new();
+        for (priority, _, line) in self.lines.iter() {
+            let (count, cost_ms) = by_priority.entry(priority).or_default();
+            (*count, *cost_ms) = (*count + line.tickets.len(), *cost_ms + line.cost_ms);
+        }
+        by_priority.into_iter().map(|(priority, (count, cost_ms))| (priority, count, cost_ms)).collect()
+    }
+}

@@ -1,0 +1,227 @@
+//! The order and the pace of one queue. `capacity_sim` in `jepsen-style-tests` runs several with a ledger and a provider.
+
+use std::collections::BTreeMap;
+
+use super::*;
+use crate::time::NodeTime;
+
+const STEP_MS: u64 = 10;
+
+/// A queue whose requests end at once.
+struct Rig {
+    queue: Queue,
+    settings: Arc<Settings>,
+    now: NodeTime,
+    /// The class and the tokens of each waiting request.
+    waiting: BTreeMap<Ticket, (usize, u64)>,
+    /// Those of the admitted requests, in order.
+    served: Vec<(usize, u64)>,
+    evicted: Vec<Ticket>,
+    /// What each meter has drawn from a bucket that began empty, or `None` if the ledger is unreachable.
+    drawn: Option<[Amount; Meter::ALL.len()]>,
+}
+
+fn settings(classes: &[(i32, u32, f64)]) -> Settings {
+    let class = |&(priority, weight, min_share)| Class { name: "".into(), priority, weight, min_share };
+    Settings {
+        per_minute: [None; 4],
+        concurrency: Some(1),
+        burst_ms: 2_000,
+        max_bytes: usize::MAX,
+        classes: classes.iter().map(class).collect(),
+    }
+}
+
+fn limited(meter: Meter, per_minute: u64) -> Settings {
+    let per_minute = Meter::ALL.map(|other| (other == meter).then_some(per_minute));
+    Settings { per_minute, concurrency: None, ..settings(&[(0, 1, 0.0), (10, 1, 0.0)]) }
+}
+
+impl Rig {
+    fn new(settings: Settings) -> Self {
+        let (settings, now) = (Arc::new(settings), NodeTime(0));
+        let (waiting, served, evicted) = Default::default();
+        let queue = Queue::new(Arc::clone(&settings), now);
+        Self { queue, settings, now, waiting, served, evicted, drawn: Some([0; 4]) }
+    }
+
+    fn add(&mut self, class: usize, count: usize, tokens: u64) -> Vec<Ticket> {
+        let request = Request {
+            flow: Flow { class, owner: "team".into() },
+            priority: self.settings.classes[class].priority,
+            counting: Counting::OpenAi,
+            size: Size { input: tokens, max_output: None },
+            bytes: 1,
+        };
+        let tickets: Vec<_> = (0..count).map(|_| self.queue.enqueue(request.clone(), self.now)).collect();
+        self.waiting.extend(tickets.iter().map(|ticket| (*ticket, (class, tokens))));
+        tickets
+    }
+
+    fn step(&mut self) -> Vec<Admission> {
+        self.now = self.now.plus(STEP_MS);
+        let mut admissions = Vec::new();
+        for event in self.queue.poll(Supply { slots: 1, ..Supply::default() }, self.now) {
+            match event {
+                Event::Admit(ticket, admission) => {
+                    self.served.extend(self.waiting.remove(&ticket));
+                    admissions.push(admission);
+                }
+                Event::Evict(ticket) => self.evicted.push(ticket),
+                Event::Draw(draw) => {
+                    let result = match self.drawn.as_mut().map(|drawn| &mut drawn[draw.meter as usize]) {
+                        None => DrawResult::Unreachable,
+                        Some(drawn) if *drawn + draw.amount > self.now.0 * UNITS_PER_MS => DrawResult::Denied,
+                        Some(drawn) => {
+                            *drawn += draw.amount;
+                            DrawResult::Granted
+                        }
+                    };
+                    self.queue.end_draw(draw, result, self.now);
+                }
+            }
+        }
+        admissions
+    }
+
+    /// Returns the tokens that each class gets in this time.
+    fn run(&mut self, ms: u64) -> Vec<u64> {
+        let before = self.served.len();
+        for _ in 0..ms / STEP_MS {
+            for admission in self.step() {
+                self.queue.finish(admission, Ending::Unknown, self.now);
+            }
+        }
+        let mut tokens = vec![0; self.settings.classes.len()];
+        self.served[before..].iter().for_each(|(class, more)| tokens[*class] += more);
+        tokens
+    }
+}
+
+fn first_percent(tokens: &[u64]) -> u64 {
+    100 * tokens[0] / tokens.iter().sum::<u64>()
+}
+
+#[test]
+fn classes_share_by_priority_weight_and_minimum() {
+    #[rustfmt::skip]
+    let rows = [
+        // first class  second class  tokens       percent  why
+        ((0, 1, 0.0),   (0, 1, 0.0),  (100, 900),  49..=51, "equal in tokens, not in requests"),
+        ((0, 3, 0.0),   (0, 1, 0.0),  (900, 100),  74..=76, "by weight"),
+        ((0, 99, 0.0),  (1, 1, 0.0),  (100, 100),  0..=0,   "no weight outranks a priority"),
+        ((0, 1, 0.2),   (1, 1, 0.0),  (100, 300),  19..=21, "but a minimum share does"),
+        ((0, 3, 0.2),   (0, 1, 0.0),  (100, 100),  74..=76, "which is no maximum"),
+    ];
+    for (first, second, tokens, percent, why) in rows {
+        let mut rig = Rig::new(settings(&[first, second]));
+        rig.add(0, 1_000, tokens.0);
+        rig.add(1, 1_000, tokens.1);
+        let served = rig.run(10_000);
+        assert!(percent.contains(&first_percent(&served)), "{why}: {served:?}");
+    }
+}
+
+#[test]
+fn idleness_earns_little_credit() {
+    let mut rig = Rig::new(settings(&[(0, 1, 0.0), (0, 1, 0.0)]));
+    rig.add(0, 10_000, 100);
+    rig.run(60_000);
+    rig.add(1, 10_000, 100);
+    let served = rig.run(10_000);
+    assert!((30..=50).contains(&first_percent(&served)), "{served:?}");
+}
+
+#[test]
+fn a_full_queue_evicts_the_newest_request_of_the_largest_lowest_line() {
+    let mut rig = Rig::new(Settings { max_bytes: 5, ..settings(&[(0, 1, 0.0), (0, 1, 0.0), (1, 1, 0.0)]) });
+    let (large, small) = (rig.add(0, 4, 1), rig.add(1, 1, 1));
+    rig.add(2, 3, 1);
+    rig.run(STEP_MS);
+    assert_eq!(rig.evicted, [large[3], large[2]]);
+    rig.queue.cancel(small[0]);
+    assert_eq!(rig.run(1_000), [2, 0, 2]);
+    assert!(!rig.queue.is_busy());
+}
+
+#[test]
+fn each_meter_is_paced_with_and_without_a_ledger() {
+    for (meter, per_minute) in [(Meter::Requests, 600), (Meter::Tokens, 60_000), (Meter::InputTokens, 60_000)]
+    {
+        for drawn in [Some([0; 4]), None] {
+            let mut rig = Rig { drawn, ..Rig::new(limited(meter, per_minute)) };
+            rig.add(0, 1_000, 100);
+            let by_second: Vec<u64> = (0..20).map(|_| rig.run(1_000)[0] / 100).collect();
+            assert!(by_second.iter().all(|count| (6..=14).contains(count)), "{meter:?}: {by_second:?}");
+            assert!((190..=200).contains(&by_second.iter().sum::<u64>()), "{meter:?}: {by_second:?}");
+        }
+    }
+}
+
+#[test]
+fn a_higher_priority_passes_a_backlog_without_waiting() {
+    let mut rig = Rig::new(limited(Meter::Tokens, 60_000));
+    rig.add(0, 100, 1_000);
+    rig.run(5_000);
+    rig.add(1, 3, 1_000);
+    assert_eq!(rig.run(STEP_MS), [0, 3_000]);
+    assert_eq!(rig.run(2_500), [0, 0], "the backlog pays for it");
+}
+
+#[test]
+fn the_estimated_wait_is_the_real_one() {
+    let mut rig = Rig::new(limited(Meter::Tokens, 60_000));
+    rig.add(0, 20, 500);
+    rig.run(1_000);
+    let status = rig.queue.status(0, 60_000);
+    assert_eq!(
+        (status.ahead, status.obstacle),
+        (rig.waiting.len() - rig.evicted.len(), Some(Obstacle::Rate(Meter::Tokens)))
+    );
+    assert_eq!(rig.queue.status(10, 60_000).ahead, 0);
+    rig.add(0, 1, 1);
+    rig.run(status.clears_in_ms - 1_000);
+    assert!(!rig.waiting.is_empty());
+    rig.run(1_500);
+    assert!(rig.waiting.is_empty());
+}
+
+#[test]
+fn headers_teach_a_limit_unless_one_is_declared() {
+    let learned = Settings { per_minute: [None; 4], ..limited(Meter::Tokens, 1) };
+    for (settings, per_minute) in [(learned, 6_000), (limited(Meter::Tokens, 60_000), 60_000)] {
+        let mut rig = Rig::new(settings);
+        rig.add(0, 1, 1);
+        let status = RateLimitStatus::new(Counting::OpenAi, Meter::Tokens, (6_000, 6_000), None);
+        let admission = rig.step().remove(0);
+        rig.queue.record_status(&admission, Meter::Tokens, status, rig.now);
+        rig.add(0, 10_000, 10);
+        let tokens = rig.run(60_000)[0];
+        assert!((per_minute * 95 / 100..=per_minute).contains(&tokens), "{tokens} of {per_minute}");
+    }
+}
+
+#[test]
+fn a_429_pauses_all_nodes() {
+    let [mut one, mut other] = [(); 2].map(|()| Rig::new(limited(Meter::Requests, 600)));
+    one.queue.record_throttle(Some(3_000), one.now);
+    other.queue.receive(1, one.queue.report(one.now), 0, other.now);
+    for rig in [&mut one, &mut other] {
+        rig.add(1, 1, 1);
+        assert_eq!(rig.run(2_990), [0, 0]);
+        assert_eq!(rig.queue.status(0, 1).obstacle, Some(Obstacle::Throttled));
+        assert_eq!(rig.run(20), [0, 1]);
+    }
+}
+
+#[test]
+fn a_node_yields_to_a_higher_priority_elsewhere_until_the_report_expires() {
+    let [mut one, mut other] = [(); 2].map(|()| Rig::new(settings(&[(0, 1, 0.0), (10, 1, 0.0)])));
+    one.add(1, 2, 1);
+    one.step();
+    other.queue.receive(1, one.queue.report(one.now), 0, other.now);
+    other.add(0, 1, 1);
+    assert_eq!(other.run(1_900), [0, 0]);
+    assert_eq!(other.queue.status(0, 1).behind.map(|flow| flow.class), Some(1));
+    assert_eq!(other.run(300), [1, 0]);
+}
