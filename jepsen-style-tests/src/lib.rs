@@ -6,8 +6,10 @@
 //! - `raft_sim` runs the real Raft code on simulated time, disks and networks.
 //! - `real` injects faults into real processes.
 //! - `efficiency` measures the overhead of leases.
+//! - `capacity_sim` simulates how nodes share a provider's capacity.
 //! - `tests/tidy.rs` enforces the source layout rules.
 
+pub mod capacity_sim;
 pub mod efficiency;
 mod fixtures;
 pub mod model;

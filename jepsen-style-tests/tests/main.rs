@@ -1,5 +1,6 @@
 //! This crate's integration tests, as one binary. Each file or folder next to this one is a module of it.
 
+mod capacity_sim;
 mod efficiency;
 mod model;
 mod model_faults;

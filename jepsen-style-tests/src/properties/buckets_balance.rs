@@ -27,7 +27,10 @@ pub(super) fn check(applied: u64, truth: &GroundTruth, ledger: &Ledger) -> Resul
         let adjustments =
             truth.adjusted.get(&(bucket.name.clone(), bucket.window.start)).copied().unwrap_or(0);
         let carried = adjustments - bucket.adjusted;
-        let is_explained = carried == 0 || carried > 0 && truth.overran.contains(&id);
+        // The adjustments of an agent session expire with it.
+        let is_explained = carried == 0
+            || adjustments != 0 && budget.idle_ms().is_some()
+            || carried > 0 && truth.overran.contains(&id);
         let sum = i128::from(bucket.spent) + i128::from(bucket.outstanding) + bucket.free;
         if !is_explained || sum != i128::from(budget.limit) + i128::from(bucket.adjusted) {
             let detail =

@@ -25,7 +25,10 @@ pub(super) fn check(bucket: &Bucket, truth: &GroundTruth, ledger: &Ledger) -> Re
     let Some(spent) = truth.spent.get(bucket) else { return Ok(()) };
     // Closed buckets are checked at the end of the run. Rolling buckets are skipped because they close and reopen.
     let Some(view) = ledger.bucket(&bucket.0, bucket.1).filter(|_| bucket.1.0 > 0) else { return Ok(()) };
-    let counted = view.spent + view.outstanding;
+    let expiry = truth.expiries.get(bucket);
+    let forgotten =
+        expiry.map_or(0, |expiry| if ledger.now() >= expiry.at { spent.leased } else { expiry.forgotten });
+    let counted = view.spent + view.outstanding + forgotten;
     if spent.leased <= counted {
         return Ok(());
     }

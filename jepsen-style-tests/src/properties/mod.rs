@@ -72,6 +72,7 @@ pub fn after_command(
 /// Checks the properties that must hold after each event.
 pub fn after_event(truth: &mut GroundTruth, ledger: &Ledger) -> Result<(), Violation> {
     for bucket in std::mem::take(&mut truth.touched) {
+        truth.record_use(&bucket, ledger.now());
         never_overspent::check(&bucket, truth, ledger.now())?;
         leases_cover_spend::check(&bucket, truth, ledger)?;
     }

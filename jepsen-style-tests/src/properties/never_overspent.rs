@@ -1,5 +1,6 @@
 //! Apart from overruns, the actual spend in a strict bucket never exceeds its limit plus operator credits. A bounded
-//! bucket may exceed that sum by the per-node allowance, once for each run of a node.
+//! bucket may exceed that sum by the per-node allowance, once for each run of a node. An agent session gets its limit
+//! again only after it has been idle.
 
 use tollgate_ratelimit::budget::Enforcement;
 use tollgate_ratelimit::time::Timestamp;

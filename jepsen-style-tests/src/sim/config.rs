@@ -109,7 +109,7 @@ impl SimConfig {
                 Window::Fixed(_) | Window::Lifetime => length_ms,
             };
             let keys = match budget.per.first() {
-                Some(Dimension::User) => load.users,
+                Some(Dimension::User | Dimension::Session { .. }) => load.users,
                 Some(_) => load.users.div_ceil(TEAM_USERS),
                 None => 1,
             };
@@ -128,7 +128,7 @@ impl SimConfig {
     /// The key of a user's bucket.
     pub fn key(budget: &Budget, user: u64) -> Key {
         match budget.per.first() {
-            Some(Dimension::User) => Key(format!("u{user}").into()),
+            Some(Dimension::User | Dimension::Session { .. }) => Key(format!("u{user}").into()),
             Some(_) => Key(format!("t{}", user / TEAM_USERS).into()),
             None => Key::default(),
         }
@@ -139,7 +139,8 @@ fn budget(rng: &mut Rng, index: u64, boundary: Boundary) -> Budget {
     let per = match index {
         0 => vec![],
         1 => vec![Dimension::Team],
-        _ => vec![Dimension::User],
+        2 => vec![Dimension::User],
+        _ => vec![Dimension::Session { idle_ms: 1_500 }],
     };
     let enforcement = match rng.below(10) {
         0 => Enforcement::Shadow,

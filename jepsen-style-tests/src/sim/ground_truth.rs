@@ -59,6 +59,18 @@ impl Spent {
     }
 }
 
+/// When the bucket of an agent session may expire, and what it may have forgotten.
+#[derive(Clone, Copy, Debug)]
+pub struct Expiry {
+    /// Its latest spend plus the idle timeout.
+    pub at: Timestamp,
+    /// The leased spend before the last time that it could have expired.
+    pub forgotten: Amount,
+    /// How often it could have expired.
+    count: u64,
+    leased: Amount,
+}
+
 /// The bucket, window and holder of a lease.
 #[derive(Clone, Debug)]
 pub struct LeaseOrigin {
@@ -151,6 +163,8 @@ pub struct GroundTruth {
     pub leases: BTreeMap<LeaseId, LeaseOrigin>,
     /// The spend in each bucket.
     pub spent: BTreeMap<Bucket, Spent>,
+    /// The buckets of agent sessions.
+    pub expiries: BTreeMap<Bucket, Expiry>,
     /// Spend without a lease, which the session's first lease of the bucket will absorb.
     pub unleased: BTreeMap<(SessionId, BucketName), Spent>,
     /// Spend that no lease ever absorbed, per budget. The ledger decides which window pays for it.
@@ -359,6 +373,23 @@ impl GroundTruth {
         spent.unproven += excess.leased + excess.overrun;
     }
 
+    /// Records the time of a bucket's latest spend.
+    pub fn record_use(&mut self, bucket: &Bucket, now: Timestamp) {
+        if let Some(idle_ms) = self.budgets.get(&bucket.0.budget).and_then(Budget::idle_ms) {
+            let expiry = self.expiries.entry(bucket.clone()).or_insert(Expiry {
+                at: Timestamp::NEVER,
+                count: 0,
+                leased: 0,
+                forgotten: 0,
+            });
+            if now >= expiry.at {
+                (expiry.count, expiry.forgotten) = (expiry.count + 1, expiry.leased);
+            }
+            (expiry.at, expiry.leased) =
+                (now.plus(idle_ms), self.spent.get(bucket).map_or(0, |spent| spent.leased));
+        }
+    }
+
     /// The maximum that strict enforcement allows a bucket to spend until `now`, using the highest limit during its
     /// window.
     pub fn allowed(&self, bucket: &Bucket, now: Timestamp) -> Option<i128> {
@@ -375,7 +406,9 @@ impl GroundTruth {
                 let passed = now.since(self.start) + 10_000;
                 i128::from(burst) + i128::from(limit) * i128::from(passed) / i128::from(rolling.period_ms)
             }
-            Window::Fixed(_) | Window::Lifetime => i128::from(limit),
+            Window::Fixed(_) | Window::Lifetime => {
+                i128::from(limit) * i128::from(1 + self.expiries.get(bucket).map_or(0, |expiry| expiry.count))
+            }
         };
         Some(base + i128::from(self.credits.get(bucket).copied().unwrap_or_default()))
     }

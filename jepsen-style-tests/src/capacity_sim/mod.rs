@@ -1,0 +1,207 @@
+//! Simulates three nodes that share a provider's capacity, from a seed and in virtual time. The queues, the wallets and
+//! the ledger are the real ones, and the provider enforces its vendor's rule.
+//!
+//! ```text
+//!  Team ─▶ Node: Queue ⇄ Wallet ──network──▶ Ledger
+//!            │     ⇅ reports to and from the other nodes
+//!            ▼
+//!         provider ─▶ Outcome
+//! ```
+
+mod node;
+pub mod table;
+mod world;
+
+use tollgate_simulator::rate_limit::{Demand, RateLimit, RateLimiter, Vendor};
+
+pub(crate) const NODES: usize = 3;
+/// The first burst, and learning a limit from 429s, take this long. The rest is measured.
+pub(crate) const WARM_UP_MS: u64 = 180_000;
+pub(crate) const MEASURED_MS: u64 = 240_000;
+/// A fault begins at this time.
+pub(crate) const FAULT_AT_MS: u64 = WARM_UP_MS + 45_000;
+pub(crate) const PARTITION_MS: u64 = 60_000;
+const MAX_TOKENS: u64 = 1_024;
+
+/// What to simulate.
+#[derive(Clone, Debug)]
+pub struct Scenario {
+    /// The random seed.
+    pub seed: u64,
+    /// What the provider enforces.
+    pub provider: RateLimit,
+    /// What the gateway is told.
+    pub limits: Limits,
+    /// The senders of requests.
+    pub teams: Vec<Team>,
+    /// The round-trip time between two nodes.
+    pub round_trip_ms: u64,
+    /// What goes wrong.
+    pub fault: Option<Fault>,
+    /// The percentage of the provider's limit that is offered without the gateway.
+    pub bypass_percent: u64,
+}
+
+/// The gateway's Capacity.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Limits {
+    /// There is none.
+    None,
+    /// It states the provider's limits.
+    Declared,
+    /// It states no limits.
+    Learned,
+    /// It states this many slots, which are then the capacity.
+    Concurrency(u64),
+}
+
+/// A sender of requests, with a class of its own.
+#[derive(Clone, Debug)]
+pub struct Team {
+    /// The nodes that it sends to.
+    pub nodes: Vec<usize>,
+    /// Its load, as a percentage of the capacity.
+    pub percent: u64,
+    /// Of its class.
+    pub priority: i32,
+    /// Of its class.
+    pub weight: u32,
+    /// Of its class.
+    pub min_share: f64,
+    /// The input and output tokens of its requests, which are drawn at random.
+    pub sizes: Vec<(u64, u64)>,
+}
+
+/// A fault.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Fault {
+    /// This node is the leader, and dies. Its clients move to the next node.
+    LostLeader(usize),
+    /// This node reaches only the provider.
+    Partition(usize),
+}
+
+/// What happened to the requests that arrived in the measured time.
+#[derive(Clone, Debug, Default)]
+pub struct Outcome {
+    /// By team.
+    pub teams: Vec<TeamOutcome>,
+    /// The fraction of the provider's capacity that was used.
+    pub used: f64,
+    /// The fraction of requests to the provider that it refused.
+    pub throttled: f64,
+}
+
+/// What happened to one team.
+#[derive(Clone, Debug, Default)]
+pub struct TeamOutcome {
+    /// The requests that the gateway or the provider refused in the end.
+    pub refused: u64,
+    /// The tokens that the provider counted for it.
+    pub tokens: u64,
+    pub(crate) waits_ms: Vec<u64>,
+}
+
+impl Scenario {
+    /// A batch team offers three times the capacity at the last node, and an interactive team 20 % at the others.
+    pub fn batch_and_interactive(vendor: Vendor, seed: u64) -> Self {
+        let output = (vendor == Vendor::Anthropic).then_some(400_000);
+        Self {
+            seed,
+            provider: RateLimit { vendor, per_minute: [Some(4_000), Some(2_000_000), output] },
+            limits: Limits::Declared,
+            teams: vec![Team::batch(2), Team::interactive()],
+            round_trip_ms: 2,
+            fault: None,
+            bypass_percent: 0,
+        }
+    }
+
+    /// Runs the scenario.
+    pub fn run(&self) -> Outcome {
+        world::World::new(self).run()
+    }
+
+    /// The requests per hour of each team, and of the traffic that bypasses the gateway.
+    pub(crate) fn rates(&self) -> Vec<u64> {
+        let Scenario { teams, provider, limits, bypass_percent, .. } = self;
+        let loads =
+            teams.iter().map(|team| (&team.sizes, team.percent)).chain([(&teams[0].sizes, *bypass_percent)]);
+        let rate = |(sizes, percent): (&Vec<(u64, u64)>, u64)| {
+            let mut unlimited = self.unlimited();
+            let demands = || sizes.iter().map(|size| demand(*size));
+            demands().for_each(|demand| _ = unlimited.arrive(demand, 0));
+            let count = sizes.len() as u64;
+            let full =
+                |index: usize| Some(provider.per_minute[index]? * 60 * count / unlimited.counted[index]);
+            let per_hour = match limits {
+                Limits::Concurrency(slots) => {
+                    Some(slots * 3_600_000 * count / demands().map(|one| one.duration_ms).sum::<u64>())
+                }
+                Limits::None | Limits::Declared | Limits::Learned => (0..3).filter_map(full).min(),
+            };
+            per_hour.unwrap_or(0) * percent / 100
+        };
+        loads.map(rate).collect()
+    }
+
+    /// The fraction of its tightest limit that the provider has counted in the measured time.
+    pub(crate) fn used(&self, counted: [u64; 3]) -> f64 {
+        let limits = self.provider.per_minute.into_iter().zip(counted);
+        limits
+            .filter_map(|(limit, counted)| Some(ratio(counted, limit? * MEASURED_MS / 60_000)))
+            .fold(0.0, f64::max)
+    }
+
+    /// A provider that counts, but refuses nothing.
+    pub(crate) const fn unlimited(&self) -> RateLimiter {
+        RateLimiter::new(RateLimit { per_minute: [None; 3], ..self.provider })
+    }
+}
+
+impl Team {
+    /// Long prompts and short responses, at three times the capacity.
+    pub fn batch(node: usize) -> Self {
+        let sizes = (1..=20).map(|step| (15 * step * step, 5 + 2 * (step * 7 % 20))).collect();
+        Self { nodes: vec![node], percent: 300, priority: 0, weight: 1, min_share: 0.0, sizes }
+    }
+
+    /// Conversations, at a fifth of the capacity.
+    pub fn interactive() -> Self {
+        let sizes = (1..=20).map(|step| (100 + step * step * step / 2, 20 * (1 + step * 7 % 20))).collect();
+        Self { nodes: vec![0, 1], percent: 20, priority: 10, weight: 1, min_share: 0.0, sizes }
+    }
+}
+
+impl Outcome {
+    /// A team's fraction of the tokens of all teams.
+    pub fn share(&self, team: usize) -> f64 {
+        ratio(self.teams[team].tokens, self.teams.iter().map(|team| team.tokens).sum())
+    }
+}
+
+impl TeamOutcome {
+    /// The number of requests that were served.
+    pub fn served(&self) -> usize {
+        self.waits_ms.len()
+    }
+
+    /// The wait that 95 % of them did not exceed.
+    pub fn p95_wait_ms(&self) -> u64 {
+        let mut waits_ms = self.waits_ms.clone();
+        waits_ms.sort_unstable();
+        waits_ms.get(waits_ms.len() * 95 / 100).copied().unwrap_or(0)
+    }
+}
+
+/// A token has a little less than four characters, and a model writes 100 in a second.
+pub(crate) const fn demand((input, output): (u64, u64)) -> Demand {
+    let output = if output < MAX_TOKENS { output } else { MAX_TOKENS };
+    let duration_ms = 200 + input / 20 + 10 * output;
+    Demand { characters: input * 15 / 4, input, cached: 0, max_tokens: Some(MAX_TOKENS), output, duration_ms }
+}
+
+#[expect(clippy::cast_precision_loss, reason = "the result is approximate")]
+pub(crate) fn ratio(part: u64, whole: u64) -> f64 {
+    part as f64 / whole.max(1) as f64
+}

@@ -1,0 +1,60 @@
+//! The goals for provider capacity, for each vendor's rule and under faults.
+
+use tollgate_jepsen::capacity_sim::table::with_two_backlogs;
+use tollgate_jepsen::capacity_sim::{Fault, Limits, Scenario};
+use tollgate_simulator::rate_limit::Vendor;
+
+const VENDORS: [Vendor; 5] =
+    [Vendor::OpenAi, Vendor::Azure, Vendor::Anthropic, Vendor::Bedrock, Vendor::Gemini];
+
+#[track_caller]
+fn assert_goals(scenario: &Scenario) {
+    let (outcome, share) = (scenario.run(), with_two_backlogs(scenario).run().share(0));
+    let Scenario { seed, provider, limits, fault, .. } = scenario;
+    let (team, used, throttled) = (&outcome.teams[1], outcome.used, outcome.throttled);
+    let (refused, wait_ms) = (team.refused, team.p95_wait_ms());
+    assert!(
+        refused == 0 && wait_ms < 200 && used >= 0.95 && throttled < 0.01 && (0.725..=0.775).contains(&share),
+        "seed {seed}, {provider:?}, {limits:?}, {fault:?}: {refused} refused, {wait_ms} ms, {used} used, \
+         {throttled} throttled, share {share}"
+    );
+}
+
+#[test]
+fn without_a_capacity_a_batch_job_takes_the_limit() {
+    let base = Scenario::batch_and_interactive(Vendor::OpenAi, 1);
+    let outcome = Scenario { limits: Limits::None, ..base }.run();
+    assert!(outcome.teams[1].refused > outcome.teams[1].served() as u64 / 4 && outcome.throttled > 0.3);
+}
+
+#[test]
+fn declared_limits_are_shared_for_each_vendor() {
+    for (vendor, seed) in VENDORS.into_iter().zip(1..) {
+        assert_goals(&Scenario::batch_and_interactive(vendor, seed));
+    }
+}
+
+#[test]
+fn limits_are_learned_from_headers() {
+    for vendor in [Vendor::OpenAi, Vendor::Azure, Vendor::Anthropic] {
+        assert_goals(&Scenario { limits: Limits::Learned, ..Scenario::batch_and_interactive(vendor, 6) });
+    }
+}
+
+#[test]
+fn regions_and_a_lost_leader_change_nothing() {
+    for fault in [None, Some(Fault::LostLeader(0))] {
+        assert_goals(&Scenario {
+            round_trip_ms: 150,
+            fault,
+            ..Scenario::batch_and_interactive(Vendor::OpenAi, 7)
+        });
+    }
+}
+
+#[test]
+fn a_seed_gives_the_same_result_again() {
+    let scenario =
+        Scenario { fault: Some(Fault::Partition(2)), ..Scenario::batch_and_interactive(Vendor::Bedrock, 8) };
+    assert_eq!(format!("{:?}", scenario.run()), format!("{:?}", scenario.run()));
+}
