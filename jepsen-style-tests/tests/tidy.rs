@@ -34,13 +34,14 @@ const CRATES: [&str; 5] = ["ratelimit", "api", "crds", "node", "jepsen-style-tes
 /// Source folders whose top-level modules must not import each other in a cycle.
 const ACYCLIC: &[&str] = &["node/cluster/src", "node/pipeline/src", "node/protocols/src", "node/src"];
 /// The modules of `node/pipeline/src` that only the driver may call.
-const STEPS: [&str; 10] = [
+const STEPS: [&str; 11] = [
     "accept",
     "authenticate",
     "inspect",
     "authorize",
     "route",
     "admit",
+    "queue",
     "translate",
     "send",
     "relay",

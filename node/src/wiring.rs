@@ -27,7 +27,7 @@ use tollgate_member::Member;
 use tollgate_pipeline::gateway::{Gateway, GatewaySetup, Limits};
 use tollgate_pipeline::history::History;
 use tollgate_pipeline::peer::PeerRequest;
-use tollgate_pipeline::{items, jobs, shared_health};
+use tollgate_pipeline::{capacity, items, jobs, shared_health};
 use tollgate_runtime::files;
 use tollgate_runtime::stop::shutdown_signal;
 use tollgate_runtime::tasks::{Spawner, Tasks};
@@ -187,8 +187,8 @@ impl Node {
         };
         let history = History::start(settings.history_setup()?, &member, config.clone());
         let history = Arc::new(history.map_err(|error| error.to_string())?);
-        let telemetry =
-            Telemetry::new(metrics, access_log(settings, &gauges)?, Arc::clone(&history.incidents))?;
+        let (log, incidents) = (access_log(settings, &gauges)?, Arc::clone(&history.incidents));
+        let telemetry = Telemetry::new(metrics, log, incidents, history.sessions.clone())?;
         let (limits, mcp) = (limits(settings)?, McpState::new(&member, settings.files()));
         let parts = GatewaySetup {
             config: config.clone(),
@@ -265,6 +265,7 @@ fn spawn_background_tasks(
     member.runtime().spawn(mcp::connection::maintain(Arc::clone(gateway)));
     member.node.inquiry().set_relay_handler(mcp::connection::relay_handler(Arc::clone(gateway)));
     member.runtime().spawn(shared_health::run(Arc::clone(&gateway.pipeline), breakers));
+    member.runtime().spawn(capacity::reports::run(Arc::clone(&gateway.pipeline.queues)));
     // Reading the results of a batch takes CPU, which must not delay consensus.
     workers.next().spawn(jobs::poller::run(Arc::clone(&gateway.pipeline)));
 }
@@ -368,6 +369,8 @@ fn peer_handler(
             admin::refusals::for_older_peer(&history.incidents, consumer.as_deref())
         }
         Ok(PeerRequest::Revocation(request)) => admin::revocation::peers::respond(&config, request),
+        Ok(PeerRequest::Capacity(ids)) => capacity::reports::respond(&gateway.queues, &ids),
+        Ok(PeerRequest::Session(agent)) => gateway.lineage.respond(&agent),
         Ok(PeerRequest::Doctor) => exposure.respond(&gateway),
         Ok(PeerRequest::Items(query)) => items::respond(&gateway, &query),
         Ok(PeerRequest::KubernetesDifference) => {

@@ -31,6 +31,7 @@ pub(super) struct Base {
     /// The budgets of policies.
     pub(super) budgets: Box<[Arc<CompiledBudget>]>,
     pub(super) reach: Reach,
+    pub(super) checks: Vec<quota::ConsumerCheck>,
     pub(super) problems: Vec<Problem>,
 }
 
@@ -43,9 +44,10 @@ impl Base {
     ) -> Self {
         let routing = compile_routing(&mut index, tenants, &mut problems);
         let prices = Arc::new(quota::compile_prices(&index, &mut problems));
-        let budgets = quota::compile_policies(&index, routing.routes.rules(), &mut problems);
+        let quota::Policies { budgets, capacities, checks } =
+            quota::compile_policies(&index, &routing, &mut problems);
         let snapshot = Snapshot {
-            quota: Quota { prices, ..routing.quota },
+            quota: Quota { prices, capacities, objectives: quota::objectives(&index), ..routing.quota },
             sign_in: roles::sign_in(&index, &mut problems).map(Arc::new),
             sign_in_issuers: roles::sign_in_issuers(&index),
             admin_tokens: roles::admin_tokens(&index, &mut problems).into(),
@@ -56,6 +58,7 @@ impl Base {
             snapshot: Snapshot { references: index.into_references(), ..snapshot },
             budgets,
             reach,
+            checks,
             problems,
         }
     }

@@ -123,6 +123,7 @@ pub(super) fn compile(
                     tags: super::tags::read(loaded, problems),
                     objects: crate::ObjectPolicy::default(),
                     refuses_unknown_fields: false,
+                    on_full: None,
                     index: table.next_index(),
                 });
                 table.add_rule(&rule);

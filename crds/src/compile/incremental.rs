@@ -136,6 +136,7 @@ impl Compilation {
             .shared
             .warnings()
             .chain(&self.base.problems)
+            .chain(self.base.checks.iter().filter_map(|check| check.problem(&self.consumers)))
             .chain(self.consumers.problems())
             .chain(self.budgets.problems());
         // Each resource that uses an invalid Secret reports it.

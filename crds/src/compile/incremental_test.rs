@@ -152,6 +152,7 @@ fn describe(snapshot: &Snapshot, problems: &[Problem]) -> String {
     for (rule, consumer) in rules.flat_map(|rule| consumers.all().map(move |consumer| (rule, consumer))) {
         let api_key = format!("{}/two", consumer.full_name);
         let request = BudgetRequest {
+            session: None,
             consumer: Some(consumer),
             api_key: Some(&api_key),
             model: "own",

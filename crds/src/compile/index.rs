@@ -11,11 +11,11 @@ use crate::load::Loaded;
 use crate::problem::Problem;
 use crate::resources::{
     AdminTokenSpec, AiGatewayRouteSpec, AiServiceBackendSpec, BackendSecurityPolicySpec, BackendSpec,
-    BackendTlsPolicySpec, BackendTrafficPolicySpec, ClientTrafficPolicySpec, ConfigMapContent,
+    BackendTlsPolicySpec, BackendTrafficPolicySpec, CapacitySpec, ClientTrafficPolicySpec, ConfigMapContent,
     EndpointSliceContent, EnvoyProxySpec, ExtensionPolicySpec, GatewayClassSpec, GatewayConfigSpec,
-    GatewaySpec, HttpRouteSpec, InferencePoolSpec, McpRouteSpec, NamespaceContent, PodContent, PriceListSpec,
-    Protection, QuotaPolicySpec, ReferenceGrantSpec, RejectedPolicy, Resource, SERVICE_LABEL, SecretContent,
-    SecurityPolicySpec, ServiceSpec, SignInSpec,
+    GatewaySpec, HttpRouteSpec, InferenceObjectiveSpec, InferencePoolSpec, McpRouteSpec, NamespaceContent,
+    PodContent, PriceListSpec, Protection, QuotaPolicySpec, ReferenceGrantSpec, RejectedPolicy, Resource,
+    SERVICE_LABEL, SecretContent, SecurityPolicySpec, ServiceSpec, SignInSpec,
 };
 use crate::snapshot::{ReferenceSet, ResourceName, labels_match};
 
@@ -75,7 +75,8 @@ pub(super) struct Index<'a> {
     pub(super) extension_policies: Entries<'a, ExtensionPolicySpec>,
     pub(super) access_policies: Entries<'a, SecurityPolicySpec>,
     pub(super) quota_policies: Entries<'a, QuotaPolicySpec>,
-
+    pub(super) capacities: Entries<'a, CapacitySpec>,
+    pub(super) objectives: Entries<'a, InferenceObjectiveSpec>,
     pub(super) price_lists: Entries<'a, PriceListSpec>,
     pub(super) sign_ins: Entries<'a, SignInSpec>,
     pub(super) admin_tokens: Entries<'a, AdminTokenSpec>,
@@ -129,6 +130,8 @@ impl<'a> Index<'a> {
                 Resource::QuotaPolicy(spec) => index.quota_policies.add(loaded, spec),
                 Resource::McpRoute(spec) => index.mcp_routes.add(loaded, spec),
                 Resource::Secret(_) | Resource::Consumer(_) | Resource::Budget(_) => true,
+                Resource::Capacity(spec) => index.capacities.add(loaded, spec),
+                Resource::InferenceObjective(spec) => index.objectives.add(loaded, spec),
                 Resource::PriceList(spec) => index.price_lists.add(loaded, spec),
                 Resource::SignIn(spec) => index.sign_ins.add(loaded, spec),
                 Resource::AdminToken(spec) => index.admin_tokens.add(loaded, spec),

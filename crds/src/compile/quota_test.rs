@@ -27,6 +27,7 @@ fn covering(
     let headers: HeaderMap =
         headers.iter().map(|(name, value)| (name.parse().unwrap(), value.parse().unwrap())).collect();
     let request = BudgetRequest {
+        session: None,
         consumer: None,
         api_key: None,
         model: "house",

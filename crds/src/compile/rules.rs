@@ -26,6 +26,8 @@ use crate::snapshot::{
     Rule, TableBuilder, ValueMatch,
 };
 
+const UNKNOWN_FIELDS: &str = "tollgate.dev/unknown-fields";
+
 /// The request timeout of an HTTPRoute whose `timeouts` omit `request`.
 const DEFAULT_REQUEST_TIMEOUT: Duration = Duration::from_mins(1);
 /// The priority of a Backend with `fallback: true` if the reference sets none.
@@ -51,9 +53,9 @@ pub(super) fn compile(
     let costs = costs::compile(route.loaded, "spec.llmRequestCosts", llm_request_costs, problems);
     let tags = super::tags::read(route.loaded, problems);
     let objects = super::objects::read(route.loaded, problems);
-    let unknown_fields = [("refuse", true), ("drop", false)];
+    super::quota::check_rule_names(route.loaded, rules, problems);
     let refuses_unknown_fields =
-        choice(route.loaded, "tollgate.dev/unknown-fields", &unknown_fields, problems);
+        choice(route.loaded, UNKNOWN_FIELDS, &[("refuse", true), ("drop", false)], problems);
     for (i, rule) in rules.iter().enumerate() {
         let path = format!("spec.rules[{i}]");
         let RouteRule {
@@ -69,14 +71,13 @@ pub(super) fn compile(
         if let Some(timeouts) = timeouts.as_ref().filter(|timeouts| timeouts.request.is_some()) {
             read_timeouts(route.loaded, &path, timeouts, problems); // Only to report problems.
         }
+        let on_full = super::quota::on_full(route.loaded, name.as_deref(), problems);
         let conditions = read_matches(route, (&path, matches), problems);
         let candidates = candidates(context, route, (&path, backend_refs), &conditions, problems);
+        let created_at_s = models_created_at.as_deref().and_then(parse_unix_seconds);
         let listing = (!exclude_from_models_endpoint).then(|| Listing {
             owned_by: models_owned_by.clone().unwrap_or_else(|| DEFAULT_MODEL_OWNER.to_owned()),
-            created_at_s: models_created_at
-                .as_deref()
-                .and_then(parse_unix_seconds)
-                .unwrap_or(route.loaded.created_at_s),
+            created_at_s: created_at_s.unwrap_or(route.loaded.created_at_s),
         });
         let groups =
             |parent| context.access_policies.group_by_policy((&route.loaded.name, name.as_deref()), parent);
@@ -101,6 +102,7 @@ pub(super) fn compile(
                 costs: costs::merge(&costs, &gateway.costs),
                 tags: tags.clone(),
                 refuses_unknown_fields,
+                on_full,
                 objects,
                 index: table.next_index(),
             });

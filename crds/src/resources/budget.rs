@@ -18,10 +18,12 @@ pub struct BudgetSpec {
     #[serde(default, rename = "match")]
     pub(crate) covers: BudgetMatch,
     /// The dimensions that split the budget into separate buckets: organization, team, user, consumer, endUser, apiKey,
-    /// model, route, backend, header:NAME or label:NAME. If empty, all requests share one bucket. At most 8.
+    /// session, model, route, backend, header:NAME or label:NAME. If empty, all requests share one bucket. At most 8.
     #[serde(default)]
     #[schemars(length(max = 8), extend("x-kubernetes-list-type" = "set"))]
     pub(crate) per: Vec<DimensionSpec>,
+    /// Settings for `per: [session]`.
+    pub(crate) sessions: Option<SessionsSpec>,
     /// The unit to count: requests, inputTokens, outputTokens, totalTokens, cachedInputTokens, reasoningTokens, cost,
     /// or {cel: expression}. An expression has the same variables as an AIGatewayRoute's llmRequestCosts.
     pub(crate) unit: Untyped,
@@ -60,6 +62,29 @@ pub struct BudgetSpec {
     #[serde(default)]
     #[schemars(schema_with = "refusal_status")]
     pub(crate) refusal_status: Option<u16>,
+}
+
+/// How a Budget treats agent sessions.
+#[derive(Clone, Debug, Default, Deserialize, JsonSchema)]
+#[serde(rename_all = "camelCase", deny_unknown_fields)]
+pub(crate) struct SessionsSpec {
+    /// A session's spend is forgotten when it has been idle for this long, from 1s to 744h. Defaults to 1h.
+    pub(crate) idle_timeout: Option<GatewayDuration>,
+    /// What happens to a request that names no session. Defaults to Share.
+    #[serde(default)]
+    pub(crate) without_session: WithoutSession,
+}
+
+/// What happens to a request that names no session.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Deserialize, serde::Serialize, JsonSchema)]
+pub(crate) enum WithoutSession {
+    /// All such requests of a consumer count as one session.
+    #[default]
+    Share,
+    /// The budget does not apply.
+    Skip,
+    /// The request is refused with status 400.
+    Refuse,
 }
 
 /// The limit of one bucket.
@@ -236,7 +261,7 @@ pub(crate) struct DimensionSpec(
     #[schemars(
         length(max = 264),
         regex(
-            pattern = r"^(organization|team|user|consumer|endUser|apiKey|model|route|backend|header:[A-Za-z0-9!#$%&'*+\-.^_\x60|~]+|label:[!-~]+)$"
+            pattern = r"^(organization|team|user|consumer|endUser|apiKey|session|model|route|backend|header:[A-Za-z0-9!#$%&'*+\-.^_\x60|~]+|label:[!-~]+)$"
         )
     )]
     pub(crate) String,

@@ -14,6 +14,7 @@ mod backend_security_policy;
 mod backend_tls_policy;
 mod backend_traffic_policy;
 mod budget;
+mod capacity;
 mod client_selector;
 mod client_traffic_policy;
 mod client_validation;
@@ -30,6 +31,7 @@ mod gateway;
 mod gateway_class;
 mod gateway_config;
 mod http_route;
+mod inference_objective;
 mod inference_pool;
 mod kinds;
 mod llm_request_cost;
@@ -60,6 +62,7 @@ pub use backend_security_policy::BackendSecurityPolicySpec;
 pub use backend_tls_policy::BackendTlsPolicySpec;
 pub use backend_traffic_policy::BackendTrafficPolicySpec;
 pub use budget::BudgetSpec;
+pub use capacity::{CapacitySpec, OnFull};
 pub use client_traffic_policy::ClientTrafficPolicySpec;
 pub use config_map::ConfigMapContent;
 pub use consumer::ConsumerSpec;
@@ -70,6 +73,7 @@ pub use gateway::GatewaySpec;
 pub use gateway_class::GatewayClassSpec;
 pub use gateway_config::GatewayConfigSpec;
 pub use http_route::HttpRouteSpec;
+pub use inference_objective::InferenceObjectiveSpec;
 pub use inference_pool::InferencePoolSpec;
 pub use kinds::{Kind, kinds};
 pub use mcp_route::McpRouteSpec;
@@ -107,8 +111,9 @@ pub(crate) use backend_traffic_policy::{
 };
 pub(crate) use budget::{
     BudgetMatch, BudgetOverride, BudgetWindow, DimensionSpec, HeaderPattern, OnExhaustedSpec, PeriodSpec,
-    ReservationSpec,
+    ReservationSpec, SessionsSpec, WithoutSession,
 };
+pub(crate) use capacity::{CapacityClass, CapacityDimension, CapacityLimits, CapacityMatch, TokenCounting};
 pub(crate) use client_selector::{
     ClientSelector, HeaderSelector, HeaderSelectorType, MethodSelector, PathSelector, PathSelectorType,
     SourceSelector, SourceSelectorType,
@@ -132,6 +137,7 @@ pub(crate) use http_route::{
     HeaderModifier, HeaderSpec, HttpBackendRef, HttpPathMatch, HttpQueryParamMatch, HttpRouteFilter,
     HttpRouteMatch, HttpRouteRule, PathMatchType, PathModifier, RequestRedirect, UrlRewrite,
 };
+pub(crate) use inference_objective::PoolReference;
 pub(crate) use inference_pool::{EndpointPickerRef, FailureMode, PodSelector, PortNumber};
 pub(crate) use llm_request_cost::{CostType, LlmRequestCost};
 pub(crate) use mcp_credentials::{
@@ -234,6 +240,10 @@ pub enum Resource {
     Consumer(Box<ConsumerSpec>),
     /// Tollgate: a limit on requests, tokens or cost.
     Budget(Box<BudgetSpec>),
+    /// A Capacity.
+    Capacity(Box<CapacitySpec>),
+    /// An InferenceObjective.
+    InferenceObjective(Box<InferenceObjectiveSpec>),
     /// Tollgate: model prices.
     PriceList(Box<PriceListSpec>),
     /// Tollgate: the OpenID Connect provider and the roles of people.
@@ -247,7 +257,7 @@ pub enum Resource {
 }
 
 /// Returns the definitions of all supported kinds.
-pub(crate) fn definitions() -> [Definition; 29] {
+pub(crate) fn definitions() -> [Definition; 31] {
     [
         gateway_class::definition(),
         gateway::definition(),
@@ -266,6 +276,7 @@ pub(crate) fn definitions() -> [Definition; 29] {
         pod::definition(),
         namespace::definition(),
         inference_pool::definition(),
+        inference_objective::definition(),
         reference_grant::definition(),
         backend_traffic_policy::definition(),
         client_traffic_policy::definition(),
@@ -275,6 +286,7 @@ pub(crate) fn definitions() -> [Definition; 29] {
         envoy_proxy::definition(),
         consumer::definition(),
         budget::definition(),
+        capacity::definition(),
         price_list::definition(),
         sign_in::definition(),
         admin_token::definition(),

@@ -20,6 +20,7 @@ fn rule(index: usize) -> Arc<HttpRule> {
         tags: crate::Tags::default(),
         objects: crate::ObjectPolicy::default(),
         refuses_unknown_fields: false,
+        on_full: None,
         retry_policy: crate::RetryPolicy::default(),
         costs: Vec::new(),
         index,

@@ -63,9 +63,10 @@ pub use model_override::ModelOverride;
 pub use network::{AddressDetection, Network};
 pub use objects::{ObjectIds, ObjectPolicy, ObjectSharing, SessionAffinity};
 pub use quota::{
-    Access, Allowlist, ApiKeyAccess, BudgetRequest, BudgetTable, ClaimHeader, CompiledBudget, Consumer,
-    ConsumerTable, Cors, ExtAuth, ExtAuthProtocol, Forbidden, Issuer, IssuerTable, Jwks, JwtAccess,
-    KeyRecord, KeyRejection, KeySource, ModelFacts, Price, PriceTable, Quota, ReservationMode,
+    Access, Allowlist, ApiKeyAccess, BudgetRequest, BudgetTable, Capacity, Claim, ClaimHeader,
+    CompiledBudget, Consumer, ConsumerTable, Cors, ExtAuth, ExtAuthProtocol, Forbidden, Issuer, IssuerTable,
+    Jwks, JwtAccess, KeyRecord, KeyRejection, KeySource, ModelFacts, NO_SESSION, Objective, Price,
+    PriceTable, Quota, ReservationMode, is_pool,
 };
 pub use references::ReferenceSet;
 pub use roles::{AdminToken, AdminTokenTable, Grant, Role};
@@ -81,7 +82,7 @@ pub(crate) use matching::{HeaderMatch, ValueMatch};
 pub(crate) use mcp::{McpClaim, McpCondition, McpRule, McpTool, NameList};
 pub(crate) use quota::{
     BudgetBuilder, Condition, Digest, DuplicateCredential, MissingDimension, PathMatch, Position,
-    PriceOverride, PriceRow, PriceRows, PriceScope, Tier,
+    PriceOverride, PriceRow, PriceRows, PriceScope, Tier, short_name,
 };
 pub(crate) use references::labels_match;
 pub(crate) use sign_in::RoleRule;
@@ -196,6 +197,8 @@ pub struct Rule {
     pub objects: ObjectPolicy,
     /// Whether a translation refuses the request fields that it does not know, instead of dropping them.
     pub refuses_unknown_fields: bool,
+    /// What a request does if its backend has no capacity now. If `None`, the Capacity decides.
+    pub on_full: Option<crate::OnFull>,
     /// The rule's index in this snapshot. Indexes are contiguous.
     pub index: usize,
 }

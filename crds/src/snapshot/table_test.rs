@@ -23,6 +23,7 @@ fn add(table: &mut TableBuilder, name: &str, (host, listener_id): (&str, Listene
         tags: crate::Tags::default(),
         objects: crate::ObjectPolicy::default(),
         refuses_unknown_fields: false,
+        on_full: None,
         retry_policy: crate::RetryPolicy::default(),
         costs: Vec::new(),
         index: table.next_index(),

@@ -17,8 +17,9 @@ use tollgate_pipeline::driver::{DryRun, Named, Sample};
 use tollgate_pipeline::gateway::Gateway;
 use tollgate_pipeline::refusal::Refusal;
 use tollgate_pipeline::refusal::budget::BudgetRefusal;
-use tollgate_pipeline::{call, quota};
+use tollgate_pipeline::{CapacityPreview, call, quota};
 use tollgate_ratelimit::budget::{BucketName, Key, OnExhausted};
+use tollgate_ratelimit::capacity::{Meter, Obstacle};
 use tollgate_ratelimit::unit::Unit;
 
 use super::forecast::{self, BucketForecast};
@@ -82,11 +83,50 @@ struct BackendVerdict {
     priced: bool,
     context_window_fallback: bool,
     budgets: Vec<BucketForecast>,
+    /// The Capacities that cover the backend.
+    capacities: Vec<CapacityVerdict>,
     /// Why a budget would refuse a request to this backend. Null if the budgets would admit it.
     unpaid: Option<String>,
     /// The `onExhausted` action of that budget.
     #[schemars(with = "Option<super::schemas::OnExhausted>")]
     then: Option<OnExhausted>,
+}
+
+/// A request's place in a Capacity, and the state of its queue as this node sees it.
+#[derive(Serialize, JsonSchema)]
+struct CapacityVerdict {
+    capacity: String,
+    class: String,
+    priority: i32,
+    /// Whether the request would go to the next backend instead of waiting.
+    spills: bool,
+    /// The declared or learned limits per minute, by their names in a Capacity.
+    limits: BTreeMap<&'static str, u64>,
+    /// The requests with at least this priority that wait on any node.
+    waiting: usize,
+    /// The time in which those requests would be served.
+    clears_in_ms: u64,
+    /// What the queue waits for. Null if it does not.
+    waits_for: Option<&'static str>,
+}
+
+impl From<&CapacityPreview> for CapacityVerdict {
+    fn from(CapacityPreview { capacity, class, priority, spills, status }: &CapacityPreview) -> Self {
+        let limits = Meter::ALL
+            .into_iter()
+            .zip(status.per_minute)
+            .filter_map(|(meter, limit)| Some((meter.name(), limit?)));
+        Self {
+            capacity: capacity.to_string(),
+            class: class.to_string(),
+            priority: *priority,
+            spills: *spills,
+            limits: limits.collect(),
+            waiting: status.ahead,
+            clears_in_ms: status.clears_in_ms,
+            waits_for: status.obstacle.map(Obstacle::name),
+        }
+    }
 }
 
 /// Why a request does not name exactly one caller.
@@ -199,42 +239,47 @@ fn backends(gateway: &Gateway, snapshot: &Snapshot, sample: &Sample, run: &DryRu
     let Some((rule, (consumer, api_key))) = run.rule.as_ref().zip(run.caller.as_ref()) else {
         return Vec::new();
     };
-    let verdicts = rule.candidates.iter().zip(&run.verdicts).map(|(candidate, verdict)| {
-        let facts = BudgetRequest {
-            consumer: consumer.authenticated(),
-            api_key: api_key.as_deref(),
-            model: &sample.model,
-            rule,
-            candidate,
-            headers: &run.headers,
-            method: &Method::POST,
-            path: "/v1/chat/completions",
-            source: Some(sample.source),
-        };
-        let price =
-            snapshot.quota.prices.find(&candidate.backend, &facts.upstream_model(), clock::stamp().day());
-        let mut budgets = Vec::new();
-        snapshot.quota.budgets.for_request(&facts, &mut String::new(), |configured, key| {
-            if configured.budget.unit != Unit::Cost || !price.is_some_and(|price| quota::is_free(price)) {
-                let status = key.ok().and_then(|key| bucket_status(gateway, configured, key));
-                budgets.extend(
-                    status.map(|status| forecast::bucket_forecast(&gateway.history.cluster, &status)),
-                );
+    let verdicts = rule.candidates.iter().zip(&run.verdicts).zip(&run.capacities).map(
+        |((candidate, verdict), capacities)| {
+            let facts = BudgetRequest {
+                consumer: consumer.authenticated(),
+                api_key: api_key.as_deref(),
+                session: run.session.as_deref(),
+                model: &sample.model,
+                rule,
+                candidate,
+                headers: &run.headers,
+                method: &Method::POST,
+                path: "/v1/chat/completions",
+                source: Some(sample.source),
+            };
+            let price =
+                snapshot.quota.prices.find(&candidate.backend, &facts.upstream_model(), clock::stamp().day());
+            let mut budgets = Vec::new();
+            snapshot.quota.budgets.for_request(&facts, &mut String::new(), |configured, key| {
+                if configured.budget.unit != Unit::Cost || !price.is_some_and(|price| quota::is_free(price)) {
+                    let status = key.ok().and_then(|key| bucket_status(gateway, configured, key));
+                    budgets.extend(
+                        status.map(|status| forecast::bucket_forecast(&gateway.history.cluster, &status)),
+                    );
+                }
+            });
+            let (unpaid, then) =
+                verdict.as_ref().err().map(|(refusal, then)| (describe(refusal), *then)).unzip();
+            BackendVerdict {
+                backend: candidate.backend.name.to_string(),
+                served_model: facts.upstream_model().into_owned(),
+                priority: candidate.priority,
+                weight: candidate.weight,
+                priced: price.is_some(),
+                context_window_fallback: candidate.is_context_fallback,
+                budgets,
+                capacities: capacities.iter().map(CapacityVerdict::from).collect(),
+                unpaid,
+                then,
             }
-        });
-        let (unpaid, then) = verdict.as_ref().err().map(|(refusal, then)| (describe(refusal), *then)).unzip();
-        BackendVerdict {
-            backend: candidate.backend.name.to_string(),
-            served_model: facts.upstream_model().into_owned(),
-            priority: candidate.priority,
-            weight: candidate.weight,
-            priced: price.is_some(),
-            context_window_fallback: candidate.is_context_fallback,
-            budgets,
-            unpaid,
-            then,
-        }
-    });
+        },
+    );
     verdicts.collect()
 }
 

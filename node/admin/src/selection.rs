@@ -188,7 +188,8 @@ impl Caller {
 impl Owner {
     pub(super) fn of(budget: &Budget, key: &Key) -> Self {
         let value = |dimension| only_value(budget, key, &dimension);
-        let of_key = || Some(value(Dimension::ApiKey)?.rsplit_once('/')?.0.to_owned());
+        let session = || value(Dimension::Session { idle_ms: budget.idle_ms()? });
+        let of_key = || Some(value(Dimension::ApiKey).or_else(session)?.rsplit_once('/')?.0.to_owned());
         // Without a trusted application, the end user is the consumer.
         let consumer = value(Dimension::Consumer).or_else(of_key).or_else(|| value(Dimension::EndUser));
         Self { team: value(Dimension::Team), user: value(Dimension::User), consumer }

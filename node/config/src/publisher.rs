@@ -22,9 +22,10 @@ use super::{ActiveConfig, Config, environment, read_files, revoked_keys};
 use crate::revocation::Revocation;
 
 /// Kinds that do not define model routing, and so do not replace the routes generated from the environment.
-const NON_ROUTING_KINDS: [&str; 10] = [
+const NON_ROUTING_KINDS: [&str; 11] = [
     "Consumer",
     "Budget",
+    "Capacity",
     "PriceList",
     "SignIn",
     "AdminToken",

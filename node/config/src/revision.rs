@@ -249,7 +249,7 @@ pub fn layer_of(kind: &str) -> usize {
         | "SecurityPolicy"
         | "EnvoyExtensionPolicy"
         | "ClientTrafficPolicy" => 1,
-        "AIServiceBackend" | "Consumer" | "PriceList" => 2,
+        "AIServiceBackend" | "Consumer" | "PriceList" | "InferenceObjective" => 2,
         "AIGatewayRoute" | "HTTPRoute" | "MCPRoute" => 3,
         _ => LAYERS - 1,
     }

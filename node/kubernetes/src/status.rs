@@ -123,7 +123,7 @@ fn status_update(view: &StatusInputs<'_>, ownership: &Ownership, object: &Object
     let validation = view.validation(object, mismatch.as_ref())?;
     let version = Some(object.origin.resource_version);
     let (status, resource_version) = match object.key.kind.as_str() {
-        "ReferenceGrant" | "EnvoyProxy" => return None,
+        "ReferenceGrant" | "EnvoyProxy" | "InferenceObjective" => return None,
 
         // Leave these to the Envoy controllers. Otherwise both sides would keep overwriting each other.
         _ if ownership.has_envoy_gateway && is_written_by_envoy(object) => return None,

@@ -14,6 +14,7 @@ use tollgate_cluster::state::{Applied, Proposal, State};
 
 use crate::incidents::Search;
 use crate::pseudonym::Person;
+use crate::spikes::Subject;
 
 /// The timeout of one call.
 const CALL_TIMEOUT: Duration = Duration::from_secs(5);
@@ -45,6 +46,8 @@ pub enum LedgerRequest {
     /// Pseudonymizes the peer's incidents, and waits until it has deleted replaced volumes. The response is the number
     /// of changed incidents, or an error.
     Pseudonymize(Person),
+    /// Asks for the sessions that have spent the most in this hour.
+    Sessions(Subject),
 }
 
 /// A peer's response.

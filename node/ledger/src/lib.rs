@@ -23,6 +23,7 @@ pub mod outbound;
 pub mod pseudonym;
 pub mod query;
 mod rollup;
+pub mod spikes;
 mod store;
 pub mod survey;
 pub mod threads;

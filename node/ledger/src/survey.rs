@@ -65,6 +65,11 @@ impl BucketUsage {
         matches!(self.budget.window, Window::Rolling(_)) || self.window.end.since(self.window.start) < HOUR_MS
     }
 
+    /// Whether the bucket gets warnings and a spending history. Those of sessions would outlast them.
+    pub(crate) fn is_watched(&self) -> bool {
+        !self.is_rate_limit() && self.budget.idle_ms().is_none()
+    }
+
     /// The sampled spending history.
     pub fn burn(&self, cluster: &Cluster) -> SpendHistory {
         cluster

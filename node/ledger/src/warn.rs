@@ -28,7 +28,7 @@ const SLEEP_FACTOR: u32 = 20;
 const MAX_BATCH: usize = 1_000;
 
 /// Starts the sampling thread and, if a webhook is set, the warning and delivery threads.
-pub fn start(cluster: Cluster, webhook: Option<Webhook>) -> Result<Arc<ExhaustedBuckets>, String> {
+pub fn start(cluster: Cluster, webhook: Option<Arc<Webhook>>) -> Result<Arc<ExhaustedBuckets>, String> {
     let exhausted = Arc::new(ExhaustedBuckets::default());
     if let Some(webhook) = webhook {
         let (watching, delivering, exhausted) = (cluster.clone(), cluster.clone(), Arc::clone(&exhausted));
@@ -45,7 +45,7 @@ fn sample(cluster: &Cluster) -> Result<(), String> {
     if !cluster.node().is_leader() || !cluster.with_state(State::keeps_history) {
         return Ok(());
     }
-    let fullest = survey::most_used(cluster, |_| {}).into_iter().filter(|usage| !usage.is_rate_limit());
+    let fullest = survey::most_used(cluster, |_| {}).into_iter().filter(BucketUsage::is_watched);
     let samples: Vec<_> = fullest.map(|usage| (usage.bucket, usage.spent)).collect();
     if samples.is_empty() { Ok(()) } else { cluster.record(Record::Samples(samples)) }
 }
@@ -104,7 +104,7 @@ fn level(usage: &BucketUsage) -> Option<Level> {
     let BucketUsage { bucket, spent, allowed, .. } = usage;
     let reached =
         THRESHOLDS.into_iter().rfind(|percent| usage.spent_millionths() >= u128::from(*percent) * 10_000);
-    (!usage.is_rate_limit()).then(|| Level {
+    usage.is_watched().then(|| Level {
         bucket: bucket.clone(),
         percent: reached.unwrap_or(0),
         spent: *spent,
@@ -123,15 +123,7 @@ fn deliver(cluster: &Cluster, webhook: &Webhook) -> Result<(), String> {
     while cluster.node().is_leader() && next().is_some() {
         cluster.catch_up()?;
         let Some((id, body)) = next().filter(|_| cluster.node().is_leader()) else { break };
-        let status = webhook.post(body["id"].as_str().unwrap_or_default(), body.to_string())?;
-        match status.as_u16() {
-            200..300 => {}
-            // A retry would never succeed and would block all later warnings.
-            400 | 409 | 413 | 422 => {
-                tracing::warn!("the webhook returned {status}, so this warning is dropped: {body}");
-            }
-            _ => return Err(format!("the webhook returned {status}")),
-        }
+        webhook.deliver(&body)?;
         cluster.record(Record::Delivered(id))?;
     }
     Ok(())
@@ -145,11 +137,10 @@ fn webhook_body(state: &State, Warning { id: (index, position), at, level }: &Wa
     let is_money = budget.is_some_and(|budget| budget.unit == Unit::Cost);
     let [used, of] =
         [spent, allowed].map(|amount| if is_money { format_usd(*amount) } else { amount.to_string() });
-    // Chat applications parse `<…>` as a link or mention, and clients control some of these names.
     let remark = if *percent == 100 && spent < allowed { ", and refuses requests" } else { "" };
-    let text = format!("Budget {name} for {subject} has reached {percent} %: {used} of {of}{remark}")
-        .replace('<', "‹")
-        .replace('>', "›");
+    let text = Webhook::plain_text(&format!(
+        "Budget {name} for {subject} has reached {percent} %: {used} of {of}{remark}"
+    ));
     json!({
         "id": format!("{:032x}-{index}-{position}", u128::from_be_bytes(state.cluster_id())),
         "text": text, "at_ms": at.0, "budget": name, "for": subject, "percent": percent,

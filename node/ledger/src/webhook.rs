@@ -7,6 +7,7 @@ use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
 use http::{HeaderMap, HeaderValue, StatusCode};
 use ring::hmac;
+use serde_json::Value;
 use tollgate_runtime::clock;
 
 use crate::outbound::JsonEndpoint;
@@ -36,8 +37,27 @@ impl Webhook {
         Ok(Self { endpoint, secrets })
     }
 
-    /// Sends a message and blocks until the response arrives. A retry has the same `id`, and a new timestamp.
-    pub(crate) fn post(&self, id: &str, body: String) -> Result<StatusCode, String> {
+    /// Sends a message and blocks until the response arrives. An error means that it should be sent again.
+    pub(crate) fn deliver(&self, body: &Value) -> Result<(), String> {
+        let status = self.post(body["id"].as_str().unwrap_or_default(), body.to_string())?;
+        match status.as_u16() {
+            200..300 => {}
+            // A retry would never succeed and would block all later warnings.
+            400 | 409 | 413 | 422 => {
+                tracing::warn!("the webhook returned {status}, so this warning is dropped: {body}");
+            }
+            _ => return Err(format!("the webhook returned {status}")),
+        }
+        Ok(())
+    }
+
+    /// Chat applications parse `<…>` as a link or mention, and clients control some of the names in a message.
+    pub(crate) fn plain_text(text: &str) -> String {
+        text.replace('<', "‹").replace('>', "›")
+    }
+
+    /// A retry has the same `id`, and a new timestamp.
+    fn post(&self, id: &str, body: String) -> Result<StatusCode, String> {
         let mut headers = HeaderMap::new();
         if let Some(secrets) = &self.secrets {
             let timestamp = (clock::unix_ms() / 1_000).to_string();

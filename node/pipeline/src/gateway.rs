@@ -11,9 +11,11 @@ use tollgate_telemetry::Telemetry;
 use tollgate_upstream::retry::RetryBudget;
 
 use super::objects::{ItemStore, ObjectCipher};
+use crate::capacity::Queues;
 use crate::history::History;
 use crate::pools::{Pool, Principals, Resource};
 use crate::quota::large_reservations::LargeReservations;
+use crate::sessions::Lineage;
 
 /// The limits that a node is started with.
 #[derive(Clone, Copy, Debug)]
@@ -70,6 +72,8 @@ pub struct Gateway {
     /// The budgets that recently had a large reservation, which could take the quota that a small one needs to grow.
     pub(crate) large_reservations: LargeReservations,
     pub(crate) retries: RetryBudget,
+    pub queues: Arc<Queues>,
+    pub lineage: Lineage,
     pub key_sets: KeySetCache,
     /// Created at its first use, because its key may be in the replicated state.
     objects: OnceLock<Arc<ObjectCipher>>,
@@ -92,6 +96,7 @@ impl Gateway {
         GatewaySetup { config, member, history, telemetry, limits, reverse_proxy, started }: GatewaySetup,
     ) -> Self {
         Self {
+            queues: Queues::new(Arc::clone(&member), config.clone()),
             config,
             member,
             history,
@@ -104,6 +109,7 @@ impl Gateway {
             principals: Principals::default(),
             large_reservations: LargeReservations::default(),
             retries: RetryBudget::default(),
+            lineage: Lineage::default(),
             key_sets: KeySetCache::default(),
             objects: OnceLock::new(),
             items: Arc::default(),

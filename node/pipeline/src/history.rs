@@ -13,6 +13,7 @@ use tollgate_ledger::export::Export;
 use tollgate_ledger::folder::Folder;
 use tollgate_ledger::incidents::Incidents;
 use tollgate_ledger::pseudonym::{Person, Pseudonymizer};
+use tollgate_ledger::spikes::{self, SessionSpend, SpikeRule};
 use tollgate_ledger::volume::Consumers;
 use tollgate_ledger::warn;
 use tollgate_ledger::webhook::Webhook;
@@ -23,6 +24,8 @@ pub struct History {
     pub cluster: Cluster,
     pub archiver: Arc<Archiver>,
     pub incidents: Arc<Incidents>,
+    /// Set if spend alerts are on.
+    pub sessions: Option<Arc<SessionSpend>>,
     pub(crate) exhausted: Arc<ExhaustedBuckets>,
     /// The number of exported volumes, if this node exports them.
     pub exported: Option<Arc<AtomicUsize>>,
@@ -36,6 +39,7 @@ pub struct HistorySetup {
     pub data: std::path::PathBuf,
     pub export: Option<Export>,
     pub webhook: Option<Webhook>,
+    pub spike_rule: Option<SpikeRule>,
     pub is_learner: bool,
 }
 
@@ -51,7 +55,8 @@ pub enum HistoryError {
 
 impl History {
     pub fn start(setup: HistorySetup, member: &Arc<Member>, config: Config) -> Result<Self, HistoryError> {
-        let HistorySetup { data, export, webhook, is_learner } = setup;
+        let HistorySetup { data, export, webhook, spike_rule, is_learner } = setup;
+        let webhook = webhook.map(Arc::new);
         let cluster = Cluster { member: member.clone(), runtime: member.runtime().clone() };
         let archiver = Archiver::start(ArchiverSetup {
             cluster: cluster.clone(),
@@ -63,7 +68,14 @@ impl History {
             }),
         })
         .map_err(HistoryError::Archive)?;
+        let start = |(webhook, rule)| spikes::start(cluster.clone(), Arc::clone(&archiver), webhook, rule);
         Ok(Self {
+            sessions: webhook
+                .clone()
+                .zip(spike_rule)
+                .map(start)
+                .transpose()
+                .map_err(HistoryError::Warnings)?,
             exported: export
                 .map(|export| export.start(Arc::clone(&archiver)))
                 .transpose()
@@ -97,6 +109,7 @@ impl History {
         let response = match query {
             LedgerRequest::Piece(digest, offset) => return self.archiver.read_chunk(digest, offset),
             LedgerRequest::Has(digest) => json!(self.archiver.has_intact(digest)),
+            LedgerRequest::Sessions(subject) => json!(self.sessions.as_ref().map(|table| table.of(&subject))),
             LedgerRequest::Holds => json!(self.archiver.local_volume_count()),
             LedgerRequest::Incidents(search) => json!(self.incidents.search(&search)),
             LedgerRequest::Pseudonymize(person) => {

@@ -1,8 +1,8 @@
 //! The request pipeline. A protocol turns its wire format into [`call::Call`]s, and the [`driver`] runs the steps:
 //!
 //! ```text
-//! accept → authenticate → inspect → authorize → route → admit → translate → send ⇄ relay → settle
-//!  body     key or JWT     extAuth   limitedTo   rule    reserve  dialect     backend bytes   ledger
+//! accept → authenticate → inspect → authorize → route → admit → queue  → translate → send ⇄ relay → settle
+//!  body     key or JWT     extAuth   limitedTo   rule    reserve capacity dialect     backend bytes   ledger
 //! ```
 //!
 //! The steps are private. They import the shared types, such as `call` and `billing`, and not each other. Only `relay`
@@ -17,6 +17,7 @@ mod authenticate;
 mod authorize;
 mod billing;
 pub mod call;
+pub mod capacity;
 mod detach;
 pub mod driver;
 pub mod gateway;
@@ -27,6 +28,7 @@ pub mod jobs;
 pub mod objects;
 pub mod peer;
 pub mod pools;
+mod queue;
 pub mod quota;
 pub mod readiness;
 pub mod refusal;
@@ -34,12 +36,14 @@ pub mod relay;
 mod retry;
 mod route;
 mod send;
+pub mod sessions;
 mod settle;
 pub mod shared_health;
 mod timeouts;
 mod translate;
 
 pub use billing::AttemptState;
+pub use queue::Preview as CapacityPreview;
 pub use relay::unmetered::{NextFrame, Source, ToolStream, Unmetered};
 pub use relay::{ResponseBody, disable_proxy_buffering, filter};
 pub use route::placement::{RuleApi, in_rule};

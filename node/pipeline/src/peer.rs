@@ -37,6 +37,12 @@ pub enum PeerRequest {
     /// Fetches output items that a client refers to.
     #[serde(rename = "items")]
     Items(ItemQuery),
+    /// Fetches the reports about these queues for provider capacity.
+    #[serde(rename = "capacity")]
+    Capacity(Vec<u64>),
+    /// Asks for the agent run that a subagent belongs to.
+    #[serde(rename = "session")]
+    Session(String),
 }
 
 /// Asks a node for some of its items. The result is a JSON object that maps IDs to items, and the reply is one page of it.
@@ -70,6 +76,8 @@ impl PeerRequest {
             Self::McpResponse(_)
             | Self::McpNotice(_)
             | Self::Items(_)
+            | Self::Capacity(_)
+            | Self::Session(_)
             | Self::Refusals(_)
             | Self::Revocation(_)
             | Self::KubernetesDifference

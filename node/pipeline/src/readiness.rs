@@ -16,8 +16,14 @@ pub enum Readiness {
 impl Gateway {
     pub fn readiness(&self) -> Readiness {
         let (config, wallet) = (self.config.latest(), &self.member.wallet);
-        let has_strict_budgets =
-            || config.snapshot.quota.budgets.all().any(|kept| kept.budget.enforcement == Enforcement::Strict);
+        let has_strict_budgets = || {
+            config
+                .snapshot
+                .quota
+                .budgets
+                .all()
+                .any(|kept| kept.budget.enforcement == Enforcement::Strict && kept.budget.is_listed())
+        };
         if self.slots.used() >= self.slots.limit() {
             return Readiness::NotReady("at the limit of concurrent requests".to_owned());
         } else if let Some(failure) = self.member.failure() {

@@ -24,6 +24,10 @@ pub(crate) enum Cause {
     StaleConnection,
     /// This backend cannot serve the request for now, for example after a rate limit or a timeout.
     Backend,
+    /// The provider's rate limit is reached, and the backend has a queue in which the request can wait for it.
+    Throttled,
+    /// The backend has no capacity now, and the rule prefers another to waiting. Nothing was sent.
+    Spilled,
     /// The same backend may succeed later.
     Transient,
 }
@@ -105,6 +109,7 @@ impl Retries {
         let next = self.decide(cause, remedy, alternatives);
         *self = match next {
             Next::Address | Next::ChatApi | Next::Cap(_) | Next::End => *self,
+            Next::Backend(_) if cause == Cause::Spilled => *self,
             Next::FewerFields => Self { fields: self.fields + 1, ..*self },
             Next::Key => Self { keys: self.keys + 1, fields: 0, ..*self },
             Next::Again | Next::AgainLater | Next::Backend(_) => {
@@ -130,9 +135,10 @@ impl Retries {
             (Cause::ContextOverflow, _) if !self.needs_larger_context => {
                 larger_context.filter(|_| max_retries.is_some()).map_or(Next::End, Next::LargerContext)
             }
+            (Cause::Spilled, Some(index)) if max_retries.is_some() => Next::Backend(index),
             _ if !self.has_more(max_retries) => Next::End,
             (Cause::KeyInResponse, _) if self.attempts == 0 => Next::Again,
-            (Cause::StaleConnection, _) => Next::Again,
+            (Cause::StaleConnection, _) | (Cause::Throttled, None) => Next::Again,
             (_, Some(index)) => Next::Backend(index),
             (Cause::Transient, None) if self.attempts == 0 => Next::AgainLater,
             (_, None) => Next::End,
@@ -142,7 +148,9 @@ impl Retries {
 
 #[cfg(test)]
 mod tests {
-    use Cause::{Backend, ContextOverflow, Key, KeyInResponse, Request, StaleConnection, Transient};
+    use Cause::{
+        Backend, ContextOverflow, Key, KeyInResponse, Request, Spilled, StaleConnection, Throttled, Transient,
+    };
 
     use super::*;
 
@@ -174,6 +182,9 @@ mod tests {
             (StaleConnection, None,                      TWO,        Next::Again,            "the backend is healthy"),
             (Backend,         None,                      TWO,        Next::Backend(1),       "failover"),
             (Backend,         None,                      ALONE,      Next::End,              "a rate limit is not retried"),
+            (Throttled,       None,                      ALONE,      Next::Again,            "unless the request can wait in a queue"),
+            (Throttled,       None,                      TWO,        Next::Backend(1),       "another backend needs no wait"),
+            (Spilled,         None,                      NO_RETRIES, Next::Backend(1),       "nothing was sent, so it is no retry"),
             (Transient,       None,                      TWO,        Next::Backend(1),       "failover comes first"),
             (Transient,       None,                      ALONE,      Next::AgainLater,       "the only backend gets a second try"),
             (Transient,       None,                      NO_RETRIES, Next::End,              "the policy forbids it"),

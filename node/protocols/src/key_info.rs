@@ -120,6 +120,7 @@ fn add_buckets(
             rule.candidates.iter().filter(|one| grant.caller().may_use(one)).map(move |one| (*model, one))
         }) {
             let request = BudgetRequest {
+                session: grant.caller().session.as_deref(),
                 consumer: grant.caller().consumer.authenticated(),
                 api_key: grant.caller().api_key.as_deref(),
                 model,

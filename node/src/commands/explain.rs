@@ -63,7 +63,7 @@ fn format_incidents(response: &Value, times: &TimeRange) -> Vec<String> {
             if at.as_u64() > Some(0) { format!(" {name} {}", times.format_time(at)) } else { String::new() }
         });
         lines.push(format!(
-            "No matching request was refused, truncated or failed over{}. Incidents are kept for 30 days.",
+            "No matching request was refused, truncated, delayed or failed over{}. Incidents are kept for 30 days.",
             bounds.concat()
         ));
     }
@@ -87,6 +87,7 @@ fn format_dry_run(response: &Value) -> Vec<String> {
         } else {
             lines.extend(format_forecasts(&item["budgets"]).lines().map(|line| format!("  {line}")));
         }
+        lines.extend(items(&item["capacities"]).map(format_capacity));
         lines.extend(item["unpaid"].as_str().map(|reason| format!("  not paid: {reason}")));
     }
     lines.push(String::new());
@@ -98,6 +99,21 @@ fn format_dry_run(response: &Value) -> Vec<String> {
         None => "Admitted, if the remaining budget covers the request.".to_owned(),
     });
     lines
+}
+
+fn format_capacity(item: &Value) -> String {
+    let [name, class, priority, waiting] = format_fields(item, ["capacity", "class", "priority", "waiting"]);
+    let limits =
+        item["limits"].as_object().into_iter().flatten().map(|(name, limit)| format!(", {name} {limit}"));
+    let queue = item["waits_for"].as_str().map(|limit| {
+        let seconds = item["clears_in_ms"].as_u64().unwrap_or(0).div_ceil(1_000);
+        format!(" for {limit}, and are served within {seconds} s")
+    });
+    let limits = limits.collect::<Vec<_>>().concat();
+    format!(
+        "  Capacity {name}{limits}: class {class}, priority {priority}; {waiting} requests wait ahead{}",
+        queue.unwrap_or_default()
+    )
 }
 
 /// Returns `name: value` for each of `fields` that is a non-empty string.

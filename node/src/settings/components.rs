@@ -4,6 +4,7 @@ use http::HeaderMap;
 use tollgate_kubernetes::{JoinSettings, Options};
 use tollgate_ledger::export::Export;
 use tollgate_ledger::outbound::JsonEndpoint;
+use tollgate_ledger::spikes::SpikeRule;
 use tollgate_ledger::webhook::{Secrets, Webhook};
 use tollgate_pipeline::history::HistorySetup;
 
@@ -16,6 +17,10 @@ impl Run {
         Ok(HistorySetup {
             export: export.map_err(|error| format!("--ledger-export: {error}"))?,
             webhook: webhook(&self.history)?,
+            spike_rule: self
+                .history
+                .spend_alert_factor
+                .map(|factor| SpikeRule { factor, min_nano_usd: self.history.spend_alert_min.max(1) }),
             data: self.data()?,
             is_learner: self.learner,
         })

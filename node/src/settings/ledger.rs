@@ -4,6 +4,7 @@ use std::net::IpAddr;
 use std::path::PathBuf;
 
 use clap::{Args, Subcommand};
+use tollgate_ratelimit::money::parse_usd;
 
 use super::QueryArgs;
 
@@ -28,6 +29,13 @@ pub(crate) struct HistoryArgs {
         conflicts_with = "budget_webhook_secret"
     )]
     pub(crate) budget_webhook_secret_file: Option<PathBuf>,
+    /// Tell the webhook when a user or team spends more than N times its usual amount in an hour. Use the same value on
+    /// all nodes.
+    #[arg(long, value_name = "N", env = "TOLLGATE_SPEND_ALERT_FACTOR", requires = "budget_webhook", value_parser = clap::value_parser!(u32).range(2..))]
+    pub(crate) spend_alert_factor: Option<u32>,
+    /// The least spend in an hour that causes such an alert.
+    #[arg(long, value_name = "AMOUNT", env = "TOLLGATE_SPEND_ALERT_MIN", default_value = "10 USD", value_parser = parse_usd)]
+    pub(crate) spend_alert_min: u64,
     /// Do not upgrade the cluster's data format, so that nodes can be rolled back to the previous version.
     #[arg(long)]
     pub(crate) keep_format: bool,
@@ -145,7 +153,7 @@ pub(crate) struct Explain {
     /// Show the request with this x-tollgate-request-id.
     #[arg(long, value_name = "ID")]
     pub(crate) request: Option<String>,
-    /// Filter by incident kind: refused, cut (truncated) or failed_over.
+    /// Filter by incident kind: refused, cut (truncated), failed_over or waited.
     #[arg(long, value_name = "KIND")]
     pub(crate) kind: Option<String>,
     /// Dry-run a request for this model. Exits with status 1 if it would be refused.

@@ -17,6 +17,7 @@ use tollgate_ratelimit::unit::Amount;
 use tollgate_ratelimit::{Certainty, Usage};
 use tollgate_runtime::clock::format_duration;
 
+use super::capacity::CapacityWait;
 use super::mcp::McpMessageInfo;
 use super::timing::OutputTiming;
 use super::{SpanIds, Telemetry};
@@ -96,6 +97,9 @@ pub struct RequestContext {
     pub operation: &'static str,
     pub consumer: Option<Consumer>,
     pub api_key: Option<Arc<str>>,
+    /// The consumer and its agent session, if anything depends on sessions.
+    pub session: Option<Arc<str>>,
+    pub capacity_wait: Option<Box<CapacityWait>>,
     pub original_model: String,
     request_model: Option<String>,
     pub response_model: Option<String>,
@@ -160,7 +164,7 @@ impl RequestContext {
     pub fn for_part(&self) -> Self {
         let mut part = Self::empty(new_request_id(), Instant::now(), self.dialect, self.peer);
         part.telemetry.clone_from(&self.telemetry);
-        part.client = self.client;
+        (part.client, part.session) = (self.client, self.session.clone());
         (part.path, part.rule) = (self.path.clone(), self.rule.clone());
         (part.consumer, part.api_key) = (self.consumer.clone(), self.api_key.clone());
         part
@@ -274,6 +278,8 @@ impl RequestContext {
             operation: "",
             consumer: None,
             api_key: None,
+            session: None,
+            capacity_wait: None,
             original_model: String::new(),
             request_model: None,
             response_model: None,

@@ -4,18 +4,27 @@ use tollgate_identity::consumer::{Consumer, key_name};
 use tollgate_ledger::incidents::Incident;
 use tollgate_runtime::clock;
 
+use super::capacity::CapacityWait;
 use super::context::{EndReason, RequestContext};
 
 /// Messages repeat names that clients choose, so longer texts are truncated.
 const MAX_TEXT_BYTES: usize = 500;
+/// A shorter wait for capacity is only in the access log.
+const MIN_WAIT: std::time::Duration = std::time::Duration::from_secs(1);
 
-/// Builds the incident for a request. Returns `None` if the first backend served it to the end or until the client
+/// Builds the incident for a request. Returns `None` if the first backend served it without delay, to the end or until the client
 /// disconnected.
 pub(super) fn from_request(context: &RequestContext) -> Option<Incident> {
     let skipped = skipped_backend_message(context);
+    let wait = context.capacity_wait.as_deref().filter(|wait| wait.duration() >= MIN_WAIT);
     let (kind, reason, summary) = match context.end {
         EndReason::Complete | EndReason::ClientGone if let Some(text) = &skipped => {
             ("failed_over", "unhealthy", &**text)
+        }
+        EndReason::Complete | EndReason::ClientGone
+            if wait.is_some() && context.failed_attempts.is_empty() =>
+        {
+            ("waited", "capacity", "")
         }
         EndReason::Complete | EndReason::ClientGone => {
             ("failed_over", context.failed_attempts.first()?.reason, "")
@@ -30,8 +39,12 @@ pub(super) fn from_request(context: &RequestContext) -> Option<Incident> {
     let earlier = attempts.iter().filter(|attempt| attempt.message != summary).filter_map(|attempt| {
         Some(format!("{} did not serve: {}", context.backend_of(attempt.candidate)?.name, attempt.message))
     });
-    let message: Vec<String> =
-        (!summary.is_empty()).then(|| summary.to_owned()).into_iter().chain(earlier).collect();
+    let message: Vec<String> = (!summary.is_empty())
+        .then(|| summary.to_owned())
+        .into_iter()
+        .chain(wait.map(CapacityWait::describe))
+        .chain(earlier)
+        .collect();
     let consumer = context.consumer.as_ref().map_or("", Consumer::name);
     let team = context.consumer.as_ref().and_then(|consumer| consumer.authenticated()?.team.as_deref());
     let budget =

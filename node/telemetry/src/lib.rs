@@ -5,6 +5,7 @@
 
 mod access_log;
 pub mod billing;
+pub mod capacity;
 pub mod context;
 pub mod dropped_fields;
 mod incidents;
@@ -20,7 +21,9 @@ mod traces;
 use std::sync::Arc;
 
 use http::HeaderMap;
+use tollgate_identity::consumer::Consumer;
 use tollgate_ledger::incidents::Incidents;
+use tollgate_ledger::spikes::{SessionSpend, Spender};
 use tollgate_ledger::threads::SpawnError;
 
 use crate::context::RequestContext;
@@ -34,6 +37,8 @@ pub struct Telemetry {
     metrics: metrics::Metrics,
     access_log: AccessLog,
     incidents: Arc<Incidents>,
+    /// Set if spend alerts are on.
+    sessions: Option<Arc<SessionSpend>>,
     traces: Option<Arc<traces::TraceExporter>>,
 }
 
@@ -42,10 +47,11 @@ impl Telemetry {
         metrics: metrics::Metrics,
         access_log: AccessLog,
         incidents: Arc<Incidents>,
+        sessions: Option<Arc<SessionSpend>>,
     ) -> Result<Arc<Self>, SpawnError> {
         let traces =
             traces::TraceExporter::start(&|name| std::env::var(name).ok().filter(|value| !value.is_empty()))?;
-        Ok(Arc::new(Self { metrics, access_log, incidents, traces }))
+        Ok(Arc::new(Self { metrics, access_log, incidents, sessions, traces }))
     }
 
     /// Starts a span if the request is traced, and propagates it in the upstream request headers.
@@ -59,6 +65,16 @@ impl Telemetry {
         self.access_log.record(context);
         if let Some(incident) = incidents::from_request(context) {
             self.incidents.record(incident);
+        }
+        if let (Some(table), Some(session), Some(cost)) =
+            (&self.sessions, &context.session, context.cost_nano_usd)
+        {
+            let consumer = context.consumer.as_ref();
+            let known = consumer.and_then(Consumer::authenticated);
+            let (team, user) =
+                (known.and_then(|one| one.team.as_deref()), known.and_then(|one| one.user.as_deref()));
+            let names = [team, user, consumer.map(Consumer::name)].map(Option::unwrap_or_default);
+            table.record(Spender { session, names }, cost);
         }
         if let (Some(traces), Some(ids)) = (&self.traces, &context.span) {
             traces.record(ids, context);

@@ -5,11 +5,12 @@ use std::net::SocketAddr;
 use std::time::Duration;
 
 use serde::Serialize;
-use tollgate_crds::ResourceName;
+use tollgate_crds::{NO_SESSION, ResourceName};
 use tollgate_identity::consumer::Consumer;
 use tollgate_ratelimit::{Certainty, Usage};
 use tollgate_runtime::clock;
 
+use super::capacity::CapacityWait;
 use super::context::RequestContext;
 
 /// Appends the log line for `context`. Fields without a value are omitted.
@@ -31,6 +32,9 @@ pub(super) fn write(buffer: &mut Vec<u8>, context: &RequestContext) {
     line.field("reply_bytes", &context.reply_bytes);
     write_routing(&mut line, context);
     line.optional("budget", context.budget.as_deref());
+    let session = context.session.as_deref().and_then(|session| Some(session.rsplit_once('/')?.1));
+    line.optional("session", session.filter(|id| *id != NO_SESSION));
+    context.capacity_wait.as_ref().inspect(|wait| write_wait(&mut line, wait));
     line.optional("upstream_request_id", context.upstream_request_id.as_deref());
     line.optional("client_retry", context.client_retry.as_deref());
     if let Some((usage, certainty)) = context.usage {
@@ -69,6 +73,18 @@ fn write_routing(line: &mut Line<'_>, context: &RequestContext) {
     if let Some(candidate) = rule.candidates.get(context.candidate).filter(|_| context.attempts > 0) {
         line.resource("backend", &candidate.backend.name);
         line.field("attempts", &context.attempts);
+    }
+}
+
+fn write_wait(line: &mut Line<'_>, wait: &CapacityWait) {
+    line.field("capacity", &*wait.capacity);
+    line.field("capacity_class", &*wait.class);
+    line.field("capacity_priority", &wait.priority);
+    line.field("capacity_wait_ms", &milliseconds(wait.duration()));
+    line.field("capacity_limit", wait.limit);
+    if let Some((class, owner)) = &wait.behind {
+        line.field("capacity_behind_class", &**class);
+        line.optional("capacity_behind", Some(&**owner).filter(|owner| !owner.is_empty()));
     }
 }
 

@@ -32,6 +32,9 @@ pub(super) const UNPRICED: &str = "tollgate.requests.unpriced";
 pub(super) const UNKNOWN_USAGE: &str = "tollgate.usage.unknown";
 pub(super) const DROPPED_FIELDS: &str = "tollgate.translation.dropped_fields";
 pub(super) const OVERRUN: &str = "tollgate.budget.overrun";
+pub(super) const CAPACITY_REQUESTS: &str = "tollgate.capacity.requests";
+pub(super) const CAPACITY_WAIT: &str = "tollgate.capacity.wait.duration";
+pub(super) const CAPACITY_WAITING: &str = "tollgate.capacity.waiting";
 const IN_FLIGHT: &str = "tollgate.requests.in_flight";
 const CONFIG_PROBLEMS: &str = "tollgate.config.problems";
 const CONFIG_REVISION: &str = "tollgate.config.revision";
@@ -188,7 +191,8 @@ pub struct RecorderAlreadySet;
 impl Metrics {
     /// Registers buckets and descriptions.
     pub fn new() -> Result<Self, BuildError> {
-        let buckets: [(&str, &[f64]); 7] = [
+        let buckets: [(&str, &[f64]); 8] = [
+            (CAPACITY_WAIT, &DURATION_BUCKETS_S),
             (mcp::DURATION, &DURATION_BUCKETS_S),
             (mcp::INITIALIZATION, &DURATION_BUCKETS_S),
             (ADMISSION_DURATION, &ADMISSION_BUCKETS_S),
@@ -205,6 +209,7 @@ impl Metrics {
         let cluster_matcher = Matcher::Suffix(".seconds".to_owned());
         let recorder = builder.set_buckets_for_metric(cluster_matcher, &CLUSTER_BUCKETS_S)?.build_recorder();
         for (name, help) in [
+            (CAPACITY_WAIT, "Seconds that requests waited for provider capacity."),
             (TOKEN_USAGE, "Tokens per request, by token type."),
             (REQUEST_DURATION, "Seconds from the request headers to the last response byte."),
             (TIME_TO_FIRST_TOKEN, "Seconds from the request headers to the first output."),
@@ -221,6 +226,8 @@ impl Metrics {
             (UNKNOWN_USAGE, "Responses with a usage field or service tier that has no known price."),
             (DROPPED_FIELDS, "Request fields that a translation dropped, by backend and field."),
             (OVERRUN, "Usage charged beyond its reservation, in tokens or billionths of a US dollar."),
+            (CAPACITY_REQUESTS, "Requests that a Capacity covers, by outcome and by what they waited for."),
+            (CAPACITY_WAITING, "Requests that wait for provider capacity."),
             (IN_FLIGHT, "Requests in flight."),
             (CONFIG_PROBLEMS, "Errors in the current configuration."),
             (CONFIG_REVISION, "Increases each time a new configuration takes effect."),

@@ -129,6 +129,7 @@ fn add_entries(
             tags: tags.clone(),
             objects: crate::ObjectPolicy::default(),
             refuses_unknown_fields: false,
+            on_full: None,
             index: table.next_index(),
         });
         table.add_rule(&rule);

@@ -13,7 +13,7 @@ use tollgate_ratelimit::invalid::InvalidField;
 use tollgate_ratelimit::ledger::limits::MAX_NAME_BYTES;
 use tollgate_ratelimit::ledger::regions::RegionReserves;
 use tollgate_ratelimit::selector::{Dimension, Matcher};
-use tollgate_ratelimit::time::Timestamp;
+use tollgate_ratelimit::time::{DAY_MS, Timestamp};
 use tollgate_ratelimit::unit::{Amount, Unit};
 use tollgate_ratelimit::window::start::{START_SEPARATOR, Start};
 use tollgate_ratelimit::window::{self, Fixed, Period, Rolling, Window};
@@ -25,8 +25,8 @@ use crate::compile::index::{Entry, Index};
 use crate::load::Loaded;
 use crate::problem::{Problem, excerpt};
 use crate::resources::{
-    AmountText, BudgetMatch, BudgetSpec, BudgetWindow, DayText, OnExhaustedSpec, PeriodSpec, ReservationSpec,
-    Resource, Untyped,
+    AmountText, BudgetMatch, BudgetSpec, BudgetWindow, DayText, DimensionSpec, OnExhaustedSpec, PeriodSpec,
+    ReservationSpec, Resource, SessionsSpec, Untyped, WithoutSession,
 };
 use crate::schema::summarize;
 use crate::snapshot::{
@@ -162,6 +162,7 @@ fn read(
     let BudgetSpec {
         covers,
         per,
+        sessions,
         unit,
         limit,
         overrides,
@@ -175,7 +176,7 @@ fn read(
     let (unit, expression) = read_unit(unit)?;
     let limit = read_amount("limit", limit, &unit)?;
     let covers = covers::cover(context, loaded, covers, problems);
-    let per = covers::dimensions(per);
+    let (per, without_session) = read_dimensions(per, sessions.as_ref())?;
     let budget = Budget {
         name: loaded.name.to_string(),
         covers,
@@ -197,6 +198,14 @@ fn read(
     let compiled = CompiledBudget {
         reserved,
         overrides: Arc::new(overrides),
+
+        missing_dimension: match without_session {
+            WithoutSession::Skip => MissingDimension::SkipWithoutSession,
+            WithoutSession::Refuse if budget.enforcement != Enforcement::Shadow => {
+                MissingDimension::RefuseWithoutSession
+            }
+            WithoutSession::Share | WithoutSession::Refuse => MissingDimension::SharedBucket,
+        },
         reserves_in_full: *reservation == ReservationSpec::Full,
         refusal_status: refusal_status
             .and_then(|status| StatusCode::from_u16(status).ok())
@@ -204,6 +213,31 @@ fn read(
         ..with_defaults(loaded, budget, expression)
     };
     Ok(limit_to_tenant(context, loaded, compiled))
+}
+
+fn read_dimensions(
+    per: &[DimensionSpec],
+    sessions: Option<&SessionsSpec>,
+) -> Result<(Vec<Dimension>, WithoutSession), BudgetError> {
+    let mut per = covers::dimensions(per);
+    let Some(SessionsSpec { idle_timeout, without_session }) = sessions else {
+        return Ok((per, WithoutSession::Share));
+    };
+    let Some(session) = per.iter_mut().find(|dimension| matches!(dimension, Dimension::Session { .. }))
+    else {
+        let expected = "no `sessions` unless `per` has session".to_owned();
+        return Err(BudgetError { field: "sessions".into(), value: String::new(), expected });
+    };
+    if let Some(timeout) = idle_timeout {
+        let idle_ms = u64::try_from(timeout.to_duration().as_millis())
+            .ok()
+            .filter(|ms| (1_000..=31 * DAY_MS).contains(ms));
+        let (field, expected) = ("sessions.idleTimeout".into(), "from 1s to 744h".to_owned());
+        *session = Dimension::Session {
+            idle_ms: idle_ms.ok_or_else(|| BudgetError { field, value: timeout.to_string(), expected })?,
+        };
+    }
+    Ok((per, *without_session))
 }
 
 /// Limits a tenant's budget to the requests of its Consumers and routes.

@@ -5,6 +5,7 @@
 //! SecurityPolicy ───────▶ (security) ─▶ IssuerTable
 //! PriceList, built in ──▶ prices ─────▶ PriceTable ┐
 //! Budget ───────────────▶ budgets ─────────────────┤
+//! Capacity ─────────────▶ capacities ──────────────┤
 //! BackendTrafficPolicy ─▶ traffic ─────────────────┼─▶ BudgetTable
 //! QuotaPolicy ──────────▶ quotas ──────────────────┘
 //! ```
@@ -13,6 +14,7 @@ mod amount;
 mod budget_set;
 mod budgets;
 mod built_in;
+mod capacities;
 mod consumer_set;
 mod consumers;
 mod covers;
@@ -32,11 +34,12 @@ use std::sync::Arc;
 use super::index::Index;
 use crate::load::Loaded;
 use crate::problem::Problem;
-use crate::snapshot::{BudgetBuilder, CompiledBudget, Rule, Tier};
+use crate::snapshot::{Backend, BudgetBuilder, Capacity, CompiledBudget, Rule, Snapshot, Tier};
 
 pub use amount::read as read_amount;
 pub(super) use budget_set::BudgetSet;
 pub(super) use budgets::BudgetContext;
+pub(super) use capacities::{ConsumerCheck, check_rule_names, objectives, on_full};
 pub(super) use consumer_set::ConsumerSet;
 pub(super) use prices::compile as compile_prices;
 pub(super) use reach::{Reach, exact_models, matches_any_model};
@@ -50,16 +53,26 @@ pub(super) type Changes = BTreeMap<Arc<str>, Option<Arc<Loaded>>>;
 struct Context<'a, 'i> {
     index: &'i Index<'a>,
     rules: &'i [Arc<Rule>],
+    backends: &'i [Arc<Backend>],
 }
 
-/// Compiles the limits of BackendTrafficPolicies and QuotaPolicies.
+/// The limits that do not come from Budgets and Consumers.
+pub(super) struct Policies {
+    pub(super) budgets: Box<[Arc<CompiledBudget>]>,
+    pub(super) capacities: Arc<[Arc<Capacity>]>,
+    pub(super) checks: Vec<ConsumerCheck>,
+}
+
+/// Compiles the limits of BackendTrafficPolicies, QuotaPolicies and Capacities.
 pub(super) fn compile_policies(
     index: &Index<'_>,
-    rules: &[Arc<Rule>],
+    routing: &Snapshot,
     problems: &mut Vec<Problem>,
-) -> Box<[Arc<CompiledBudget>]> {
-    let (context, mut budgets) = (Context { index, rules }, BudgetBuilder::default());
+) -> Policies {
+    let context = Context { index, rules: routing.routes.rules(), backends: &routing.backends };
+    let (mut budgets, mut checks) = (BudgetBuilder::default(), Vec::new());
     traffic::compile(&context, &mut budgets, problems);
     quota_policies::compile(&context, &mut budgets, problems);
-    budgets.build(&Tier::Policy)
+    let capacities = capacities::compile(&context, (&mut budgets, &mut checks), problems);
+    Policies { budgets: budgets.build(&Tier::Policy), capacities, checks }
 }

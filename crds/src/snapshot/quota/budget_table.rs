@@ -6,7 +6,7 @@ use std::sync::Arc;
 use imbl::OrdMap;
 use imbl::ordmap::DiffItem;
 use tollgate_ratelimit::key::KeyTooLong;
-use tollgate_ratelimit::selector::Dimension;
+use tollgate_ratelimit::selector::{Dimension, RequestAttributes};
 
 use super::budget_index::BudgetIndex;
 use super::budgets::CompiledBudget;
@@ -23,9 +23,10 @@ pub struct BudgetTable {
     /// unknown.
     invalid: BudgetIndex,
     names: Arc<Names>,
-    /// How many budgets use request attributes, and how many the end user.
+    /// How many budgets use request attributes, the end user, and sessions.
     attribute_users: usize,
     end_user_users: usize,
+    session_users: usize,
     /// The model patterns of the valid budgets, and how often each occurs.
     model_patterns: OrdMap<String, usize>,
     #[cfg(test)]
@@ -61,18 +62,17 @@ impl BudgetTable {
         buffer: &mut String,
         mut visit: impl FnMut(&Arc<CompiledBudget>, Result<&str, KeyTooLong>),
     ) {
-        let address = AddressText::new(request.source);
-        let (label, header) = (|name: &str| request.label(name), |name: &str| request.header(name));
-        let attributes = to_limiter_attributes(request, self.names(request, &address), (&label, &header));
-        for budget in self.valid.candidates(request.rule.index, &attributes) {
-            #[cfg(test)]
-            self.checked_count.fetch_add(1, std::sync::atomic::Ordering::Relaxed);
-            if budget.covers(request, &attributes)
-                && let Some(key) = budget.key(&attributes, buffer)
-            {
-                visit(budget, key);
+        self.with_attributes(request, |attributes| {
+            for budget in self.valid.candidates(request.rule.index, attributes) {
+                #[cfg(test)]
+                self.checked_count.fetch_add(1, std::sync::atomic::Ordering::Relaxed);
+                if budget.covers(request, attributes)
+                    && let Some(key) = budget.key(attributes, buffer)
+                {
+                    visit(budget, key);
+                }
             }
-        }
+        });
     }
 
     /// Returns the resource name of an invalid budget that applies to the request.
@@ -80,11 +80,21 @@ impl BudgetTable {
         if self.invalid.is_empty() {
             return None;
         }
+        self.with_attributes(request, |attributes| {
+            let mut candidates = self.invalid.candidates(request.rule.index, attributes).into_iter();
+            candidates.find(|budget| budget.covers(request, attributes)).map(|budget| &*budget.resource)
+        })
+    }
+
+    /// Calls `read` with the request in the form that selectors match.
+    pub(super) fn with_attributes<T>(
+        &self,
+        request: &BudgetRequest<'_>,
+        read: impl FnOnce(&RequestAttributes<'_>) -> T,
+    ) -> T {
         let address = AddressText::new(request.source);
         let (label, header) = (|name: &str| request.label(name), |name: &str| request.header(name));
-        let attributes = to_limiter_attributes(request, self.names(request, &address), (&label, &header));
-        let mut candidates = self.invalid.candidates(request.rule.index, &attributes).into_iter();
-        candidates.find(|budget| budget.covers(request, &attributes)).map(|budget| &*budget.resource)
+        read(&to_limiter_attributes(request, self.names(request, &address), (&label, &header)))
     }
 
     /// Whether any budget depends on a request's headers, source address, method or path. If none does, requests with
@@ -96,6 +106,10 @@ impl BudgetTable {
     /// Whether any budget depends on the end user. If none does, the end user need not be read from the request.
     pub const fn uses_end_user(&self) -> bool {
         self.end_user_users > 0
+    }
+
+    pub(super) const fn uses_sessions(&self) -> bool {
+        self.session_users > 0
     }
 
     /// Returns the valid budgets, ordered by name.
@@ -145,6 +159,7 @@ impl BudgetTable {
             |budget: &CompiledBudget| budget.dimensions().any(|dimension| *dimension == Dimension::EndUser);
         for budget in old {
             self.attribute_users -= usize::from(budget.uses_request_attributes());
+            self.session_users -= usize::from(budget.budget.idle_ms().is_some());
             self.end_user_users -= usize::from(uses_end_user(budget));
             if budget.is_invalid {
                 self.invalid.remove(budget);
@@ -160,6 +175,7 @@ impl BudgetTable {
         }
         for budget in new {
             self.attribute_users += usize::from(budget.uses_request_attributes());
+            self.session_users += usize::from(budget.budget.idle_ms().is_some());
             self.end_user_users += usize::from(uses_end_user(budget));
             if budget.is_invalid {
                 self.invalid.insert(budget);

@@ -69,6 +69,10 @@ pub(crate) enum MissingDimension {
     SharedBucket,
     /// The budget does not apply, as with Envoy's distinct descriptors.
     Skip,
+    /// Like `SharedBucket`, but the budget does not apply to a request without a session.
+    SkipWithoutSession,
+    /// Like `SharedBucket`, but a request without a session is refused.
+    RefuseWithoutSession,
 }
 
 /// Collects the budgets of one [`Tier`].
@@ -80,6 +84,11 @@ pub(crate) struct BudgetBuilder {
 }
 
 impl CompiledBudget {
+    /// Whether a request without a session is refused.
+    pub fn requires_session(&self) -> bool {
+        self.missing_dimension == MissingDimension::RefuseWithoutSession
+    }
+
     /// Returns the budget with the given number of calendar window boundaries, starting at the window that contains
     /// `at`. Used to register or extend the budget in the ledger. Fails for an unknown time zone, which `compile` has
     /// already reported.
@@ -110,15 +119,18 @@ impl CompiledBudget {
     /// The end user counts as part of the client's identity, not as a request attribute.
     pub(super) fn uses_request_attributes(&self) -> bool {
         self.conditions.iter().any(Condition::uses_request_attributes)
-            || self
-                .dimensions()
-                .any(|dimension| matches!(dimension, Dimension::Header(_) | Dimension::Source))
+            || self.dimensions().any(|dimension| {
+                matches!(dimension, Dimension::Header(_) | Dimension::Source | Dimension::Session { .. })
+            })
     }
 
     pub(super) fn covers(&self, request: &BudgetRequest<'_>, attributes: &RequestAttributes<'_>) -> bool {
         let rule_matches =
             self.rules.as_ref().is_none_or(|rules| rules.binary_search(&request.rule.index).is_ok());
+        let is_skipped =
+            self.missing_dimension == MissingDimension::SkipWithoutSession && !request.has_session();
         rule_matches
+            && !is_skipped
             && self.budget.covers.matches(attributes)
             && self.conditions.iter().all(|condition| condition.matches(request))
     }
@@ -131,7 +143,9 @@ impl CompiledBudget {
     ) -> Option<Result<&'b str, KeyTooLong>> {
         match self.missing_dimension {
             MissingDimension::Skip => Key::write(&self.budget.per, attributes, buffer).transpose(),
-            MissingDimension::SharedBucket => {
+            MissingDimension::SharedBucket
+            | MissingDimension::SkipWithoutSession
+            | MissingDimension::RefuseWithoutSession => {
                 let (label, header) = (attributes.label, attributes.header);
                 let empty = Some("");
                 let attributes = RequestAttributes {
@@ -141,6 +155,7 @@ impl CompiledBudget {
                     consumer: attributes.consumer.or(empty),
                     source: attributes.source.or(empty),
                     end_user: attributes.end_user.or(empty),
+                    session: attributes.session.or(empty),
                     api_key: attributes.api_key.or(empty),
                     model: attributes.model.or(empty),
                     route: attributes.route.or(empty),

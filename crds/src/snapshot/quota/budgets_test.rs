@@ -123,6 +123,7 @@ fn covering(
     let mut headers = HeaderMap::new();
     headers.insert("x-project", "search".parse().unwrap());
     let request = BudgetRequest {
+        session: None,
         consumer,
         api_key: consumer.map(|_| "default/alice/laptop"),
         model: "gpt-4o",

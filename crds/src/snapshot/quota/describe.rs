@@ -24,11 +24,12 @@ impl Display for Quota {
         for issuer in self.issuers.all() {
             write_issuer(f, issuer)?;
         }
-        let mut budgets: Vec<_> = self.budgets.all().collect();
+        let mut budgets: Vec<_> = self.budgets.all().filter(|one| one.budget.is_listed()).collect();
         budgets.sort_by(|one, other| one.cmp_position(other));
         for budget in budgets {
             writeln!(f, "{budget}")?;
         }
+        self.capacities.iter().try_for_each(|capacity| writeln!(f, "{capacity}"))?;
         self.prices.rows().try_for_each(|row| writeln!(f, "{row}"))
     }
 }

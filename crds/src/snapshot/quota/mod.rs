@@ -14,6 +14,7 @@ mod allowed;
 mod budget_index;
 mod budget_table;
 mod budgets;
+mod capacity;
 mod condition;
 mod consumers;
 mod cors;
@@ -33,6 +34,7 @@ pub use access::{Access, ApiKeyAccess, ClaimHeader, Issuer, IssuerTable, Jwks, J
 pub use allowed::{Allowlist, Forbidden};
 pub use budget_table::BudgetTable;
 pub use budgets::{CompiledBudget, ReservationMode};
+pub use capacity::{Capacity, Claim, Objective, is_pool};
 pub use consumers::{Consumer, ConsumerTable, KeyRecord, KeyRejection};
 pub use cors::Cors;
 pub use ext_auth::{ExtAuth, ExtAuthProtocol};
@@ -40,9 +42,10 @@ pub use model::ModelFacts;
 pub use price::Price;
 pub use prices::PriceTable;
 pub(crate) use rank::{Position, Tier};
-pub use request::BudgetRequest;
+pub use request::{BudgetRequest, NO_SESSION};
 
 pub(crate) use budgets::{BudgetBuilder, MissingDimension};
+pub(crate) use capacity::short_name;
 pub(crate) use condition::{Condition, PathMatch};
 pub(crate) use consumers::{Digest, DuplicateCredential};
 pub(crate) use price::PriceOverride;
@@ -59,4 +62,7 @@ pub struct Quota {
     pub budgets: BudgetTable,
     /// The model prices.
     pub prices: Arc<PriceTable>,
+    /// The valid Capacities.
+    pub capacities: Arc<[Arc<Capacity>]>,
+    pub(crate) objectives: Arc<[Objective]>,
 }

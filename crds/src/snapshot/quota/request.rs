@@ -11,6 +11,9 @@ use tollgate_ratelimit::selector::RequestAttributes;
 use super::Consumer;
 use crate::snapshot::{Candidate, MODEL_HEADER, Rule};
 
+/// Stands for the session ID of a request that has none.
+pub const NO_SESSION: &str = "none";
+
 /// The max length of a formatted IP address, including an IPv4-mapped one.
 const MAX_ADDRESS_BYTES: usize = 48;
 
@@ -35,12 +38,19 @@ pub struct BudgetRequest<'a> {
     pub path: &'a str,
     /// The client's IP address.
     pub source: Option<IpAddr>,
+    /// The consumer and the ID of its session, joined by a slash.
+    pub session: Option<&'a str>,
 }
 
 impl<'a> BudgetRequest<'a> {
     /// Returns the model name that is sent to the upstream.
     pub fn upstream_model(&self) -> Cow<'a, str> {
         self.candidate.model(self.model)
+    }
+
+    /// Whether the request names a session.
+    pub fn has_session(&self) -> bool {
+        self.session.and_then(|session| session.rsplit_once('/')).is_some_and(|(_, id)| id != NO_SESSION)
     }
 
     /// Returns the first value of a header, if it is valid text.
@@ -79,7 +89,7 @@ pub(super) fn to_limiter_attributes<'f>(
         consumer: identity.map(|consumer| consumer.full_name.as_str()),
         source: names.source,
         end_user: identity.map(|consumer| consumer.end_user.as_ref().unwrap_or(&consumer.full_name).as_str()),
-        session: None,
+        session: request.session,
         api_key: request.api_key,
         model: Some(request.model),
         route: Some(names.route),

@@ -154,6 +154,7 @@ fn meets_budget(
     (rule, candidate, model): Target<'_>,
 ) -> bool {
     let request = BudgetRequest {
+        session: None,
         consumer: Some(consumer),
         api_key: key.map(|record| &*record.key),
         model,

@@ -35,7 +35,7 @@ const WRITE_INTERVAL: Duration = Duration::from_secs(1);
 pub struct Incident {
     /// When the request ended, in milliseconds since the Unix epoch.
     pub time_ms: u64,
-    /// `refused`, `cut` (the response was truncated) or `failed_over`.
+    /// `refused`, `cut` (the response was truncated), `failed_over` or `waited` (for provider capacity).
     pub kind: String,
     /// The reason code, as in the access log.
     pub reason: String,

@@ -69,7 +69,7 @@ pub(crate) fn with_end_user(config: &ActiveConfig, call: &Call, consumer: Consum
     if let Consumer::Authenticated(known) = &consumer
         && call.kind.endpoint().is_some()
         && known.trusted_for_end_users
-        && config.snapshot.quota.budgets.uses_end_user()
+        && config.snapshot.quota.uses_end_user()
         && let Some(name) = call.peek.end_user(&call.body)
     {
         let name =

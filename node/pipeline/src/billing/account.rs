@@ -2,7 +2,6 @@
 
 use std::sync::Arc;
 
-use tollgate_crds::BudgetRequest;
 use tollgate_runtime::clock;
 
 use crate::call::plan::Routed;
@@ -13,23 +12,14 @@ use crate::refusal::budget::{BudgetRefusal, Unavailable};
 /// Looks up the budgets and the price that currently apply to the request at `candidate`.
 pub(crate) fn account(routed: Routed<'_>, candidate: usize) -> Result<Arc<Account>, Refusal> {
     let Routed { gateway, plan, call } = routed;
-    let facts = BudgetRequest {
-        consumer: plan.caller.consumer.authenticated(),
-        api_key: plan.caller.api_key.as_deref(),
-        model: &call.peek.model,
-        rule: &plan.rule,
-        candidate: &plan.rule.candidates[candidate],
-        headers: &call.headers,
-        method: &call.method,
-        path: call.uri.path(),
-        source: Some(call.remote.address),
-    };
+    let facts = routed.budget_request(candidate);
     let hour = clock::unix_hour(clock::unix_ms());
     let region = gateway.history.is_detailed().then_some(&*gateway.member.node.member().region);
     let row = quota::RowContext { hour, region, is_model_call: call.kind.endpoint().is_some() };
     quota::account(&gateway.member, &plan.config, &facts, row).map_err(|error| {
         Refusal::Budget(match error {
             AllotmentError::KeyTooLong { budget } => BudgetRefusal::KeyTooLong { budget },
+            AllotmentError::NoSession { budget } => BudgetRefusal::NoSession { budget },
             AllotmentError::NotInLedger { budget } => {
                 BudgetRefusal::Unavailable { budget: Some(budget), cause: Unavailable::NotRegistered }
             }

@@ -26,6 +26,7 @@ use tollgate_crds::catalog::OnDisconnect;
 use tollgate_crds::{CompiledBudget, Price, ReservationMode, Rule};
 use tollgate_member::Member;
 use tollgate_ratelimit::budget::BucketName;
+use tollgate_ratelimit::capacity::Ending;
 use tollgate_ratelimit::time::{Span, Timestamp};
 use tollgate_ratelimit::unit::{Amount, Unit};
 use tollgate_ratelimit::{Certainty, Row};
@@ -40,6 +41,7 @@ use crate::call::choice::Tried;
 use crate::call::kind::Kind;
 use crate::call::plan::Routed;
 use crate::call::upstream_request::RequestOptions;
+use crate::capacity::Turn;
 use crate::pools::Permit;
 use crate::quota;
 use active::ActiveReservation;
@@ -56,6 +58,8 @@ pub(crate) struct Admission {
     pub(crate) slot: Option<Permit>,
     /// Boxed, because it is large and moves through every step.
     pub(crate) active: Option<Box<ActiveReservation>>,
+    /// The capacity that the current attempt has got.
+    pub(crate) turns: Vec<Turn>,
     /// The index of the candidate that the reservation is for.
     pub(crate) candidate: usize,
     /// Candidates to skip: those that a budget refused, and context window fallbacks.
@@ -102,6 +106,7 @@ impl Admission {
         Self {
             slot,
             active: None,
+            turns: Vec::new(),
             candidate: plan.pinned.unwrap_or(0),
             skipped: Tried::new(),
             attempt: AttemptState::NotStarted,
@@ -127,6 +132,11 @@ impl Admission {
             self.candidate = candidate;
         }
         is_kept
+    }
+
+    /// Releases the reservation before an attempt has started.
+    pub(crate) fn release_reservation(&mut self) {
+        self.end_attempt(FinalAttempt::No);
     }
 
     /// Records that the reserved length is a cap for the sake of the budget with this index.
@@ -170,6 +180,10 @@ impl Admission {
         if let Some(active) = &mut self.active {
             active.count_request_early(&mut self.prepaid);
         }
+        for turn in &mut self.turns {
+            turn.ending = Ending::Unknown;
+            self.active.as_ref().and_then(|active| active.cap).inspect(|cap| turn.set_max_output(*cap));
+        }
     }
 
     /// The usage of the response so far.
@@ -204,12 +218,22 @@ impl Admission {
             }
             (state, _) => state,
         };
+        self.end_turns(match state {
+            AttemptState::NotStarted => Ending::NotSent,
+            AttemptState::Rejected => Ending::Rejected,
+            AttemptState::Started { .. } => Ending::Unknown,
+        });
+    }
+
+    fn end_turns(&mut self, ending: Ending) {
+        self.turns.drain(..).for_each(|mut turn| turn.ending = ending);
     }
 
     /// Whether the reservation counts toward a concurrency limit, and so must last until the response ends.
     pub(crate) fn limits_concurrency(&self) -> bool {
         let mut shares = self.active.iter().flat_map(|active| active.account.shares.iter());
-        shares.any(|share| share.budget.reservation_mode == ReservationMode::Concurrency)
+        !self.turns.is_empty()
+            || shares.any(|share| share.budget.reservation_mode == ReservationMode::Concurrency)
     }
 
     /// Whether the upstream received the current attempt.
@@ -348,6 +372,8 @@ impl Admission {
         details: &UsageDetails,
         final_attempt: FinalAttempt,
     ) -> Option<(Row, Option<PendingWrite>)> {
+        let is_known = self.kind.endpoint().is_some() && counted.certainty != Certainty::Unknown;
+        self.end_turns(if is_known { Ending::Used(counted.usage) } else { Ending::Unknown });
         let ActiveReservation { reservation, account, features, .. } = *self.active.take()?;
         let bill = Bill::new(
             RuleCandidate { rule: &self.rule, candidate: self.candidate },

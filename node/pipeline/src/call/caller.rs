@@ -18,6 +18,8 @@ pub struct Caller {
     pub api_key: Option<Arc<str>>,
     /// The key's own allowlist, if it restricts the consumer's access further.
     allowed: Option<Arc<Allowlist>>,
+    /// The consumer and its agent session, if anything depends on sessions.
+    pub session: Option<Arc<str>>,
     /// The claims of the client's JWT, or null without one.
     pub claims: Value,
     /// The client's JWT, or empty without one.
@@ -47,7 +49,15 @@ impl Caller {
             None => (Consumer::Anonymous, None, None),
         };
         let api_key = api_key.filter(|key| !key.is_empty());
-        Self { consumer, api_key, allowed, claims: Value::Null, token: String::new(), original: None }
+        Self {
+            consumer,
+            api_key,
+            allowed,
+            session: None,
+            claims: Value::Null,
+            token: String::new(),
+            original: None,
+        }
     }
 
     /// Checks that the consumer and its key are both allowed to use `model` through `rule`.

@@ -49,6 +49,8 @@ pub enum Step {
     Slot,
     /// The call reserves from its budgets, and gets a ledger row.
     Budgets,
+    /// The call waits for its turn at the Capacities of its backend.
+    Capacity,
 }
 
 impl Kind {
@@ -114,6 +116,13 @@ impl Kind {
                 UploadPart => "the request that started the upload was counted",
                 McpMessage => "lists and handshakes cost nothing, and a client cannot connect without them",
                 Lookup => "it reaches no backend",
+            },
+            Step::Capacity => match self {
+                Model(endpoint) if endpoint.only_counts() => "token counting has rate limits of its own",
+                Model(_) | Http => return None,
+                BatchLine(_) | NewBatch => "batches have limits of their own, and the provider queues them",
+                Realtime => "the provider starts responses by itself, and a live conversation cannot wait",
+                ObjectWrite | ObjectRead | UploadPart | McpMessage | ToolCall | Lookup => "it runs no model",
             },
         })
     }

@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use tollgate_api::terms::BillingTerms;
 use tollgate_config::ActiveConfig;
-use tollgate_crds::{Access, MatchedHttpRule, Rule};
+use tollgate_crds::{Access, BudgetRequest, MatchedHttpRule, Rule};
 
 use super::Call;
 use super::caller::Caller;
@@ -51,6 +51,25 @@ pub(crate) struct Routed<'a> {
     pub(crate) gateway: &'a Gateway,
     pub(crate) plan: &'a Plan,
     pub(crate) call: &'a Call,
+}
+
+impl<'a> Routed<'a> {
+    /// The request as budgets and Capacities match it.
+    pub(crate) fn budget_request(self, candidate: usize) -> BudgetRequest<'a> {
+        let Self { plan, call, .. } = self;
+        BudgetRequest {
+            consumer: plan.caller.consumer.authenticated(),
+            api_key: plan.caller.api_key.as_deref(),
+            session: plan.caller.session.as_deref(),
+            model: &call.peek.model,
+            rule: &plan.rule,
+            candidate: &plan.rule.candidates[candidate],
+            headers: &call.headers,
+            method: &call.method,
+            path: call.uri.path(),
+            source: Some(call.remote.address),
+        }
+    }
 }
 
 /// A rule that matches a request.

@@ -61,6 +61,8 @@ pub(crate) struct ClientLink {
     pub(crate) early_headers: SetOnce<HeaderMap>,
     /// The current attempt must run to its end even if the client disconnects.
     pub(crate) needs_final_usage: AtomicBool,
+    /// The call waits for provider capacity.
+    pub(crate) is_queued: AtomicBool,
     /// The client has disconnected, so no further attempt is made.
     pub(crate) is_gone: AtomicBool,
 }

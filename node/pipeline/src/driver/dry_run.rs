@@ -19,6 +19,7 @@ use crate::admit::preview::{self, Unpaid};
 use crate::call::plan::Routed;
 use crate::call::{Call, Ingress};
 use crate::gateway::Gateway;
+use crate::queue::{self, Preview};
 use crate::refusal::Refusal;
 use crate::{headers, route};
 
@@ -28,6 +29,10 @@ pub struct DryRun {
     pub rule: Option<Arc<Rule>>,
     /// The consumer, and the name of its key.
     pub caller: Option<(Consumer, Option<Arc<str>>)>,
+    /// The consumer and its agent session.
+    pub session: Option<Arc<str>>,
+    /// For each of the rule's candidates, the Capacities that cover it.
+    pub capacities: Vec<Vec<Preview>>,
     /// The headers after authentication.
     pub headers: HeaderMap,
     /// The verdict of the budgets for each of the rule's candidates.
@@ -78,11 +83,13 @@ impl DryRun {
         let Identified { caller, matched } = &identified;
         self.rule = matched.as_ref().map(|matched| Arc::clone(matched.rule()));
         self.caller = Some((caller.consumer.clone(), caller.api_key.clone()));
+        self.session.clone_from(&caller.session);
         self.headers.clone_from(&call.headers);
         let Authorized(mut state) = ingress.plan(identified, call, context).await?;
         state.plan.is_dry_run = true;
         let routed @ Routed { plan, call, .. } = state.routed();
         for candidate in 0..plan.rule.candidates.len() {
+            self.capacities.push(queue::preview(routed, candidate)?);
             self.verdicts.push(preview::check(routed, candidate, token_count::count_input).await);
         }
 

@@ -14,7 +14,7 @@ use crate::call::plan::Matched;
 use crate::call::{Call, Ingress};
 use crate::inspect::{self, HeaderChanges};
 use crate::refusal::Refusal;
-use crate::route;
+use crate::{route, sessions};
 
 /// A client, and the rule that it was authenticated for.
 pub(super) struct Identified {
@@ -58,7 +58,28 @@ pub(super) async fn caller(
     context.api_key.clone_from(&caller.api_key);
     (caller.consumer, caller.original) =
         (authenticate::with_end_user(config, call, caller.consumer), original);
+    find_session(ingress, &mut caller, call).await;
+    context.session.clone_from(&caller.session);
     Ok(Identified { caller, matched })
+}
+
+/// Adds the caller's agent session, if anything depends on it.
+pub(super) async fn find_session(
+    Ingress { gateway, config, .. }: Ingress<'_>,
+    caller: &mut Caller,
+    call: &Call,
+) {
+    if config.snapshot.quota.uses_sessions() || gateway.history.sessions.is_some() {
+        caller.session = Some(
+            Box::pin(sessions::resolve(
+                &gateway.lineage,
+                &gateway.member,
+                caller.consumer.name(),
+                &call.headers,
+            ))
+            .await,
+        );
+    }
 }
 
 /// Finds the call's rule and applies its authentication.

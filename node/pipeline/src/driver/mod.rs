@@ -36,11 +36,12 @@ use crate::billing::{Admission, AttemptState};
 use crate::call::caller::Caller;
 use crate::call::plan::{Matched, Plan, Routed};
 use crate::call::{Call, CallContent, Ingress};
+use crate::capacity::PickerHeaders;
 use crate::gateway::Gateway;
 use crate::refusal::Refusal;
 use crate::relay::unmetered::Unmetered;
 use crate::relay::{ResponseBody, respond};
-use crate::{accept, admit, authorize, inspect, route};
+use crate::{accept, admit, authorize, inspect, queue, route};
 use identify::Identified;
 
 pub use batch::BatchCost;
@@ -208,6 +209,17 @@ impl Admitted {
     pub const fn candidate(&self) -> usize {
         self.admission.candidate
     }
+}
+
+/// Waits for the capacity of the reservation's candidate, and reserves again if the wait has released the reservation.
+async fn take_turn(
+    entry: queue::Entry<'_>,
+    admission: &mut Admission,
+    context: &mut RequestContext,
+) -> Result<Option<PickerHeaders>, Refusal> {
+    let picker_headers = queue::enter(entry, admission, context).await?;
+    admit::switch_candidate(admission, entry.routed, admission.candidate, token_count::count_input).await?;
+    Ok(picker_headers)
 }
 
 impl State {

@@ -3,7 +3,7 @@
 use std::sync::atomic::{AtomicU32, Ordering};
 use std::sync::{Arc, OnceLock};
 
-use http::Response;
+use http::{HeaderMap, Response};
 use tollgate_api::endpoint::Endpoint;
 use tollgate_api::exchange::{self, ClientStream, Mode};
 use tollgate_ratelimit::Certainty;
@@ -13,7 +13,7 @@ use tollgate_telemetry::dropped_fields;
 
 use super::attempts::{self, Exchange};
 use super::model_request::ModelRequest;
-use super::{Admitted, State, token_count};
+use super::{Admitted, State, take_turn, token_count};
 use crate::billing::Admission;
 use crate::billing::meter::MeteredUsage;
 use crate::call::kind::Kind;
@@ -23,7 +23,9 @@ use crate::call::upstream_request;
 use crate::jobs::background::Poller;
 use crate::objects::recorder::Recorder;
 use crate::objects::scope::Involvement;
+use crate::queue::Entry;
 use crate::refusal::Refusal;
+use crate::refusal::capacity::Reason;
 use crate::relay::forwarding::Forwarding;
 use crate::relay::respond::Relayed;
 use crate::relay::{ResponseBody, filter, respond, waiting};
@@ -125,13 +127,19 @@ impl Admitted {
 }
 
 impl<'a> ModelCall<'a> {
-    /// Moves the reservation to the candidate.
+    /// Moves the reservation to the candidate, and waits for its capacity.
     async fn begin_attempt(
         &mut self,
         failover: &Failover<'_>,
     ) -> Result<(ModelRequest<'a>, Tracking), Refusal> {
         let (Routed { plan, call, .. }, index) = (self.routed, failover.index);
         admit::switch_candidate(self.admission, self.routed, index, token_count::count_input).await?;
+        let mut picker_headers = None;
+        if !plan.config.snapshot.quota.capacities.is_empty() {
+            let entry =
+                Entry { routed: self.routed, client: failover.client, has_fallback: failover.has_untried() };
+            picker_headers = Box::pin(take_turn(entry, self.admission, self.context)).await?;
+        }
         self.context.begin_attempt(&plan.rule, index, &call.peek.model);
         self.admission.start_attempt();
         // A background response continues without the client, and can be polled only by its ID.
@@ -141,28 +149,15 @@ impl<'a> ModelCall<'a> {
             deadline: plan.rule.request_timeout.map(|timeout| self.context.started + timeout),
             upstream_request_id: OnceLock::new(),
             key_retries: AtomicU32::new(0),
+            picker_headers,
+            throttle: OnceLock::new(),
             was_sent: Arc::clone(&self.admission.was_sent),
         };
         Ok((ModelRequest::new(self.routed, index, &call.body, self.admission.request_options()), tracking))
     }
 
-    fn record_attempt(&mut self) {
-        if let Some((_, tracking)) = self.attempt.take() {
-            self.context.attempts += tracking.key_retries.into_inner();
-            self.context.upstream_request_id = tracking.upstream_request_id.into_inner();
-        }
-    }
-}
-
-impl Exchange for ModelCall<'_> {
-    type Output = ModelResponse;
-
     /// For a stream, waits for the first output.
-    async fn send(&mut self, failover: &Failover<'_>) -> Result<ModelResponse, AttemptError> {
-        if self.attempt.is_none() {
-            let begun = self.begin_attempt(failover).await;
-            self.attempt = Some(begun.map_err(|refusal| AttemptError::new(refusal, Cause::Backend))?);
-        }
+    async fn request(&mut self, failover: &Failover<'_>) -> Result<ModelResponse, AttemptError> {
         let (request, tracking) = self.attempt.as_mut().expect("the attempt has begun");
         let attempt = Attempt::new(failover, self.endpoint, self.context.request_id(), tracking);
         let target = upstream_request::target(attempt.candidate(), &attempt.model, request.options());
@@ -185,6 +180,57 @@ impl Exchange for ModelCall<'_> {
         dropped_fields::record(&attempt.candidate().backend.name, response.processor.dropped());
         self.record_attempt();
         self.has_output = true;
+        Ok(response)
+    }
+
+    /// Shows a response's rate limit headers to the queues that the attempt has passed.
+    fn observe(&self, headers: &HeaderMap) {
+        let plan = self.routed.plan;
+        for turn in &self.admission.turns {
+            let upstream = plan.config.upstream(&plan.rule.candidates[self.admission.candidate]);
+            let keys = upstream.and_then(|upstream| upstream.auth.keys.as_ref());
+            turn.observe(headers, keys.map_or(1, |keys| keys.numbers().count().max(1) as u64));
+        }
+    }
+
+    /// After a 429, the queues pause, and the request may wait in them again.
+    fn observe_failure(&mut self, mut error: AttemptError) -> AttemptError {
+        if let Refusal::Upstream { headers, .. } = &error.refusal {
+            self.observe(headers);
+        }
+        let throttle = self.attempt.as_ref().and_then(|(_, tracking)| tracking.throttle.get());
+        if let Some(throttle) = throttle.filter(|_| !self.admission.turns.is_empty() && error.spent.is_none())
+        {
+            self.admission.turns.iter_mut().for_each(|turn| turn.record_throttle(*throttle));
+            error.cause = Cause::Throttled;
+        }
+        error
+    }
+
+    fn record_attempt(&mut self) {
+        if let Some((_, tracking)) = self.attempt.take() {
+            self.context.attempts += tracking.key_retries.into_inner();
+            self.context.upstream_request_id = tracking.upstream_request_id.into_inner();
+        }
+    }
+}
+
+impl Exchange for ModelCall<'_> {
+    type Output = ModelResponse;
+
+    async fn send(&mut self, failover: &Failover<'_>) -> Result<ModelResponse, AttemptError> {
+        if self.attempt.is_none() {
+            self.attempt = Some(self.begin_attempt(failover).await.map_err(|refusal| {
+                let cause = if let Refusal::NoCapacity(lack) = &refusal {
+                    if lack.reason == Reason::Spilled { Cause::Spilled } else { Cause::Request }
+                } else {
+                    Cause::Backend
+                };
+                AttemptError::new(refusal, cause)
+            })?);
+        }
+        let response = self.request(failover).await.map_err(|error| self.observe_failure(error))?;
+        self.observe(&response.headers);
         Ok(response)
     }
 

@@ -63,7 +63,9 @@ pub(super) async fn caller(
         model: String::new(),
     })?;
     check_identity(config, &identity, call)?;
-    Ok(Identified { caller: Caller::new(Some(identity)), matched: rule })
+    let mut caller = Caller::new(Some(identity));
+    identify::find_session(ingress, &mut caller, call).await;
+    Ok(Identified { caller, matched: rule })
 }
 
 /// Fails if the key is revoked or expired, or if the route has a list of `clients` that lacks it.

@@ -7,15 +7,16 @@ use http::{HeaderMap, Request, Response, StatusCode};
 use http_body_util::Either;
 use hyper::body::Body as _;
 use tollgate_api::edit::Segments;
-use tollgate_crds::{Candidate, LoadBalancing, MatchedHttpRule};
+use tollgate_crds::{Candidate, LoadBalancing, MatchedHttpRule, is_pool};
 use tollgate_telemetry::context::RequestContext;
 use tollgate_upstream::body::UpstreamBody;
 use tollgate_upstream::selection::{EndpointSelection, InFlightGuard, SelectionError, UpstreamRequest};
 
 use super::watch::{Watch, Watched};
-use super::{Admitted, Authorized, State};
-use crate::call::response::PermitBody;
+use super::{Admitted, Authorized, State, take_turn};
+use crate::call::response::{ClientLink, PermitBody};
 use crate::headers::hop;
+use crate::queue::Entry;
 use crate::refusal::Refusal;
 use crate::relay::tunnel::Tunnel;
 use crate::relay::unmetered::{ProxiedBody, Revoked, Source, Unmetered};
@@ -41,6 +42,15 @@ impl Admitted {
         context: &mut RequestContext,
     ) -> Result<Response<Unmetered>, Refusal> {
         let rule = Arc::clone(&self.state.plan.rule);
+        if !self.state.plan.config.snapshot.quota.capacities.is_empty()
+            && is_pool(&rule.candidates[self.admission.candidate].backend)
+        {
+            self.state.read_body().await?;
+            let entry =
+                Entry { routed: self.state.routed(), client: &ClientLink::default(), has_fallback: false };
+            let picker_headers = Box::pin(take_turn(entry, &mut self.admission, context)).await?;
+            picker_headers.inspect(|own| own.write(&mut headers));
+        }
         context.begin_attempt(&rule, self.admission.candidate, "");
         let upgrade = self.state.call.upgrade.take();
         upgrade.as_ref().inspect(|upgrade| upgrade.write_headers(&mut headers));

@@ -161,6 +161,7 @@ spec:
     ) -> T {
         let (headers, rule) = (HeaderMap::new(), &rules[rule]);
         then(&BudgetRequest {
+            session: None,
             consumer,
             api_key,
             model,

@@ -76,6 +76,8 @@ impl Remaining {
 pub(crate) enum AllotmentError {
     /// The request's `per` values are too long for a bucket key.
     KeyTooLong { budget: String },
+    /// The budget requires a session, and the request names none.
+    NoSession { budget: String },
     /// The ledger does not have the budget, or not yet.
     NotInLedger { budget: String },
     /// The Budget is invalid, so its limit is unknown.
@@ -305,6 +307,9 @@ impl WorkerCache {
                 return;
             }
             let share = match key {
+                Ok(_) if compiled.requires_session() && !request.has_session() => {
+                    Err(AllotmentError::NoSession { budget: compiled.resource.clone() })
+                }
                 Ok(key) => {
                     share(Source { member, wallet }, Cached { budgets, count: allotments }, compiled, key)
                 }
@@ -352,8 +357,11 @@ fn share(
         .allotment(&bucket, &terms)
         .map_err(|WalletFull { max }| AllotmentError::TooManyBuckets { max })?;
     let share = Share { budget, allotment, cache: Arc::default() };
-    cached_budget.allotments.insert(key, share.clone());
-    *count += 1;
+    // A cached allotment would outlast its session.
+    if compiled.budget.idle_ms().is_none() {
+        cached_budget.allotments.insert(key, share.clone());
+        *count += 1;
+    }
     Ok(share)
 }
 

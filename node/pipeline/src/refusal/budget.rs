@@ -36,6 +36,8 @@ pub enum BudgetRefusal {
     ExpressionFailed { budget: String },
     /// The request's values for the budget's `per` keys are too long to name a bucket.
     KeyTooLong { budget: String },
+    /// The budget requires a session, and the request names none.
+    NoSession { budget: String },
     /// The budget's configuration is invalid, so its limit is unknown.
     InvalidBudget { budget: String },
 }
@@ -111,6 +113,7 @@ impl BudgetRefusal {
             Self::UnboundedTool { .. } => "unbounded_tool",
             Self::ExpressionFailed { .. } => "uncountable",
             Self::KeyTooLong { .. } => "key_too_long",
+            Self::NoSession { .. } => "no_session",
             Self::InvalidBudget { .. } => "budget_unread",
         }
     }
@@ -126,6 +129,7 @@ impl BudgetRefusal {
             | Self::UnboundedTool { .. }
             | Self::ExpressionFailed { .. }
             | Self::KeyTooLong { .. }
+            | Self::NoSession { .. }
             | Self::InvalidBudget { .. } => None,
         }
     }
@@ -150,7 +154,7 @@ impl BudgetRefusal {
             Self::ExpressionFailed { .. } | Self::InvalidBudget { .. } => {
                 (StatusCode::INTERNAL_SERVER_ERROR, ErrorKind::Internal)
             }
-            Self::KeyTooLong { .. } | Self::UnboundedTool { .. } => {
+            Self::KeyTooLong { .. } | Self::NoSession { .. } | Self::UnboundedTool { .. } => {
                 (StatusCode::BAD_REQUEST, ErrorKind::InvalidRequest)
             }
         }
@@ -167,6 +171,7 @@ impl BudgetRefusal {
             | Self::UnboundedTool { budget }
             | Self::ExpressionFailed { budget }
             | Self::KeyTooLong { budget }
+            | Self::NoSession { budget }
             | Self::InvalidBudget { budget } => Some(budget),
         }
     }
@@ -180,6 +185,7 @@ impl BudgetRefusal {
             | Self::UnboundedTool { .. }
             | Self::ExpressionFailed { .. }
             | Self::KeyTooLong { .. }
+            | Self::NoSession { .. }
             | Self::InvalidBudget { .. } => None,
         }
     }
@@ -222,6 +228,12 @@ impl fmt::Display for BudgetRefusal {
             ),
             Self::ExpressionFailed { budget } => {
                 write!(f, "the cost expression of {budget} failed for this request; see the gateway's log")
+            }
+            Self::NoSession { budget } => {
+                write!(
+                    f,
+                    "{budget} requires a session; send the ID of this agent run in the header agent-session-id"
+                )
             }
             Self::KeyTooLong { budget } => {
                 write!(f, "this request's values for the `per` keys of {budget} are too long")

@@ -6,6 +6,7 @@
 pub mod budget;
 
 pub(crate) mod budget_state;
+pub mod capacity;
 
 use std::time::{Duration, Instant};
 
@@ -107,6 +108,8 @@ pub enum Refusal {
     Budget(BudgetRefusal),
     #[error("{0}")]
     Full(Full),
+    #[error("{0}")]
+    NoCapacity(Box<capacity::NoCapacity>),
     #[error("backend {backend} could not be reached: {reason}")]
     Unreachable { backend: String, reason: &'static str },
     #[error("backend {backend} could not be reached: {reason}")]
@@ -268,6 +271,7 @@ impl Refusal {
             Self::Budget(refusal) => refusal.name(),
             Self::Full(Full { resource: Resource::Memory, .. }) => "no_room",
             Self::Full(_) => "busy",
+            Self::NoCapacity(_) => "no_capacity",
             Self::Unreachable { .. } | Self::McpUnreachable { .. } => "unreachable",
             Self::CredentialRejected { .. } => "credential_not_taken",
             Self::NoEndpoint { .. } => "no_endpoint",
@@ -348,6 +352,9 @@ impl Refusal {
             Self::Mcp(rpc_error) => (rpc_error.status, Kind::InvalidRequest, Never),
             Self::Full(_) | Self::JwksUnavailable { .. } => {
                 (Code::SERVICE_UNAVAILABLE, Kind::Overloaded, After(Duration::from_secs(1)))
+            }
+            Self::NoCapacity(refusal) => {
+                (Code::TOO_MANY_REQUESTS, Kind::RateLimited, After(refusal.retry_after))
             }
             Self::NoEndpoint { .. } => (Code::SERVICE_UNAVAILABLE, Kind::Overloaded, ByStatus),
             Self::Budget(refusal) => {

@@ -6,6 +6,7 @@
 
 use std::pin::Pin;
 use std::sync::Arc;
+use std::sync::atomic::Ordering;
 use std::task::{Context, Poll};
 use std::time::Duration;
 
@@ -49,7 +50,7 @@ pub(crate) async fn respond(
             return response;
         }
         headers = early_headers.wait() => headers.clone(),
-        () = tokio::time::sleep(MAX_HEADER_DELAY), if may_send_headers_early => HeaderMap::new(),
+        () = header_delay(|| may_send_headers_early || client.is_queued.load(Ordering::Relaxed)) => HeaderMap::new(),
     };
     headers.insert(header::CONTENT_TYPE, HeaderValue::from_static(stream.content_type()));
     let waiting = Waiting {
@@ -61,6 +62,14 @@ pub(crate) async fn respond(
     let mut response = Response::new(ResponseBody::Waiting(Box::new(waiting)));
     *response.headers_mut() = headers;
     Ok(response)
+}
+
+/// Returns when the headers are due, if they may be sent by then.
+async fn header_delay(may_send: impl Fn() -> bool) {
+    tokio::time::sleep(MAX_HEADER_DELAY).await;
+    if !may_send() {
+        std::future::pending::<()>().await;
+    }
 }
 
 impl Waiting {

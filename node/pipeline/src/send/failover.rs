@@ -60,6 +60,11 @@ impl<'a> Failover<'a> {
         self.retries.has_more(self.max_retries()) && self.choose(&self.tried).is_some()
     }
 
+    /// Whether a candidate is left that has not been tried.
+    pub(crate) fn has_untried(&self) -> bool {
+        self.choose(&self.tried).is_some()
+    }
+
     /// Whether the rule has context window fallbacks that are not in use yet.
     pub(crate) fn has_context_fallback(&self) -> bool {
         !self.retries.needs_larger_context

@@ -14,6 +14,7 @@ use super::auth::UpstreamCall;
 use super::error::{AttemptError, AttemptProgress};
 use super::{Attempt, milliseconds};
 use crate::call::kind::Kind;
+use crate::capacity::Throttle;
 use crate::headers;
 use crate::retry::Cause;
 
@@ -56,7 +57,7 @@ impl Attempt<'_> {
         let breaker = &call.endpoint.breaker;
         let cause = match status.as_u16() {
             _ if let Some(cause) = self.record_rejection(call, status, retry_after) => cause,
-            429 => return self.record_rate_limit(breaker, call.credential.key(), retry_after),
+            429 => return self.record_throttle(breaker, call.credential.key(), retry_after),
             503 | 529 => return self.record_overload(breaker),
             // Not Implemented and HTTP Version Not Supported: retrying the same backend cannot help.
             501 | 505 => return Cause::Backend,
@@ -95,7 +96,7 @@ impl Attempt<'_> {
                 Cause::Backend
             }
             ErrorKind::QuotaExhausted if error.is_account_limit() => self.record_account_limit(breaker, key),
-            ErrorKind::RateLimited | ErrorKind::QuotaExhausted => self.record_rate_limit(breaker, key, None),
+            ErrorKind::RateLimited | ErrorKind::QuotaExhausted => self.record_throttle(breaker, key, None),
             ErrorKind::Overloaded => self.record_overload(breaker),
             ErrorKind::Timeout | ErrorKind::Upstream | ErrorKind::Internal => self.record_failure(breaker),
         };
@@ -128,6 +129,20 @@ impl Attempt<'_> {
         };
         key.record_account_limit(now_ms);
         if keys.all_paused(self.health_name(), now_ms) { Cause::Backend } else { Cause::Key }
+    }
+
+    /// Records a rate limit that waiting can overcome.
+    fn record_throttle(
+        &self,
+        breaker: &Breaker,
+        key: Option<&KeyGuard>,
+        retry_after: Option<Duration>,
+    ) -> Cause {
+        let cause = self.record_rate_limit(breaker, key, retry_after);
+        if cause == Cause::Backend {
+            self.tracking.throttle.get_or_init(|| Throttle(retry_after));
+        }
+        cause
     }
 
     fn record_rate_limit(

@@ -38,6 +38,7 @@ use crate::call::Call;
 use crate::call::plan::{Plan, Routed};
 use crate::call::response::{ModelResponse, PermitBody, ResponseGuards};
 use crate::call::upstream_request::{OutgoingRequest, PreparedRequest};
+use crate::capacity::{PickerHeaders, Throttle};
 use crate::retry::{Cause, Remedy};
 use auth::{Credential, UpstreamCall};
 use error::AttemptError;
@@ -63,6 +64,9 @@ pub(crate) struct Tracking {
     /// The number of extra requests made with other API keys.
     pub(crate) key_retries: AtomicU32,
     pub(crate) was_sent: Arc<AtomicBool>,
+    pub(crate) picker_headers: Option<PickerHeaders>,
+    /// Set when the account has reached its rate limit, with all its keys.
+    pub(crate) throttle: OnceLock<Throttle>,
 }
 
 /// A request, and the addresses of its backend that have not been tried.
@@ -105,6 +109,7 @@ impl<'a> Attempt<'a> {
         mut prepared: PreparedRequest,
     ) -> Result<Addressed<'u>, AttemptError> {
         let PreparedRequest { path, headers, body, .. } = &mut prepared;
+        self.tracking.picker_headers.as_ref().inspect(|own| own.write(headers));
         let request = UpstreamRequest { model: &self.model, method: &Method::POST, path, headers, body };
         let selection = EndpointSelection::select(upstream, self.gateway.elapsed_ms(), request).await;
         let selection = selection.map_err(|error| self.selection_error(error, &prepared.response_context))?;

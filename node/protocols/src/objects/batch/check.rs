@@ -100,10 +100,7 @@ impl<'a> Checker<'a> {
             &self.models[known.unwrap_or(self.models.len() - 1)];
         let is_trusted =
             line.caller().consumer.authenticated().is_some_and(|known| known.trusted_for_end_users);
-        if is_trusted
-            && self.ingress.config.snapshot.quota.budgets.uses_end_user()
-            && end_user != *first_end_user
-        {
+        if is_trusted && self.ingress.config.snapshot.quota.uses_end_user() && end_user != *first_end_user {
             return Err(invalid(
                 "a budget counts per end user, so a batch must name one end user for each model",
             ));

@@ -1,0 +1,299 @@
+//! Compiles Capacities and InferenceObjectives. An invalid Capacity is reported and limits nothing, because the provider
+//! enforces its limits anyway.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use tollgate_ratelimit::capacity::{Class, Meter, Settings, Source};
+use tollgate_ratelimit::selector::{BudgetSelector, Dimension, Matcher, matches};
+use tollgate_ratelimit::unit::Unit;
+
+use super::budgets::with_defaults;
+use super::consumer_set::is_consumer_attribute;
+use super::{ConsumerSet, Context, amount, covers};
+use crate::compile::annotations::choice;
+use crate::compile::index::{Entry, Index};
+use crate::load::Loaded;
+use crate::problem::{FieldError, Problem, excerpt};
+use crate::resources::{
+    AmountText, CapacityClass, CapacityDimension, CapacityLimits, CapacityMatch, CapacitySpec,
+    GatewayDuration, InferenceObjectiveSpec, OnFull, PoolReference, RouteRule,
+};
+use crate::snapshot::{
+    Backend, BudgetBuilder, Capacity, CompiledBudget, Objective, ResourceName, short_name,
+};
+
+const ON_FULL: &str = "tollgate.dev/on-capacity-full";
+const DEFAULT_MAX_WAIT: Duration = Duration::from_secs(30);
+const MAX_WAIT: Duration = Duration::from_mins(10);
+const BURST: (Duration, Duration) = (Duration::from_secs(1), Duration::from_mins(1));
+const DEFAULT_QUEUE_BYTES: u64 = 64 << 20;
+
+/// A value that a class matches, and the problem to report while no Consumer has it.
+pub(in crate::compile) struct ConsumerCheck(Dimension, String, Problem);
+
+/// The valid Capacities, in the order in which a request passes them.
+pub(super) fn compile(
+    context: &Context<'_, '_>,
+    (budgets, checks): (&mut BudgetBuilder, &mut Vec<ConsumerCheck>),
+    problems: &mut Vec<Problem>,
+) -> Arc<[Arc<Capacity>]> {
+    let mut all = Vec::new();
+    for entry @ Entry { loaded, .. } in context.index.capacities.iter() {
+        match read(context, entry, problems) {
+            Ok(capacity) => {
+                for budget in
+                    Source::ALL.into_iter().filter_map(|one| one.budget(&capacity.name, &capacity.settings))
+                {
+                    budgets.add(CompiledBudget {
+                        rules: Some([].into()),
+                        ..with_defaults(loaded, budget, None)
+                    });
+                }
+                checks.extend(consumer_checks(context.index, loaded, &capacity));
+                all.push(Arc::new(capacity));
+            }
+            Err((field, value, expected)) => {
+                problems.push(loaded.problem(&format!("spec.{field}"), excerpt(&value), expected));
+            }
+        }
+    }
+    all.sort_by(|one, other| one.name.cmp(&other.name));
+    all.into()
+}
+
+pub(in crate::compile) fn objectives(index: &Index<'_>) -> Arc<[Objective]> {
+    let objective = |Entry { loaded, spec }: Entry<'_, InferenceObjectiveSpec>| {
+        let InferenceObjectiveSpec { priority, pool_ref: PoolReference { group: _, kind: _, name } } = spec;
+        let pool = ResourceName::new(&*loaded.name.namespace, &**name);
+        Objective { name: loaded.name.name.as_str().into(), priority: priority.unwrap_or(0), pool }
+    };
+    index.objectives.iter().map(objective).collect()
+}
+
+/// Reads a rule's choice from `tollgate.dev/on-capacity-full.RULE`, or else that of its route.
+pub(in crate::compile) fn on_full(
+    route: &Loaded,
+    rule: Option<&str>,
+    problems: &mut Vec<Problem>,
+) -> Option<OnFull> {
+    let mut names = rule.map(|rule| format!("{ON_FULL}.{rule}")).into_iter().chain([ON_FULL.to_owned()]);
+    let name = names.find(|name| route.metadata().annotations.contains_key(name))?;
+    let mut found = Vec::new();
+    let value = choice(route, &name, &[("wait", OnFull::Wait), ("spill", OnFull::Spill)], &mut found);
+    for problem in found {
+        crate::problem::report_once(problems, problem);
+    }
+    Some(value)
+}
+
+/// Reports the annotations for rules that the route lacks.
+pub(in crate::compile) fn check_rule_names(route: &Loaded, rules: &[RouteRule], problems: &mut Vec<Problem>) {
+    let has_rule = |name: &str| rules.iter().any(|rule| rule.name.as_deref() == Some(name));
+    for name in route.metadata().annotations.keys() {
+        let suffix = name.strip_prefix(ON_FULL).filter(|suffix| !suffix.is_empty());
+        if suffix.is_some_and(|suffix| suffix.strip_prefix('.').is_none_or(|rule| !has_rule(rule))) {
+            let expected = format!("{ON_FULL}, alone or followed by a dot and the name of a rule");
+            problems.push(route.not_honoured(&format!("metadata.annotations[{name}]"), expected));
+        }
+    }
+}
+
+impl ConsumerCheck {
+    pub(in crate::compile) fn problem(&self, consumers: &ConsumerSet) -> Option<&Problem> {
+        (!consumers.has_match(&self.0, &self.1)).then_some(&self.2)
+    }
+}
+
+fn read(
+    context: &Context<'_, '_>,
+    entry: Entry<'_, CapacitySpec>,
+    problems: &mut Vec<Problem>,
+) -> Result<Capacity, FieldError> {
+    let Entry { loaded, spec } = entry;
+    let CapacitySpec {
+        covers,
+        per,
+        limits,
+        token_counting,
+        burst,
+        shared_by,
+        max_wait,
+        max_queue_size,
+        on_full,
+        classes,
+    } = spec;
+    let backends = backends(context, loaded, covers, problems);
+    let (per_minute, concurrency) = read_limits(limits)?;
+    let max_bytes = max_queue_size.as_ref().map_or(Ok(DEFAULT_QUEUE_BYTES), |size| {
+        size.bytes().ok_or_else(|| invalid("maxQueueSize", size, "a size such as 64Mi"))
+    })?;
+    let mut settings = Settings {
+        per_minute,
+        concurrency,
+        burst_ms: 0,
+        max_bytes: usize::try_from(max_bytes).unwrap_or(usize::MAX),
+        classes: read_classes(context.index, loaded, classes)?,
+    };
+    let selector = |class: &CapacityClass| {
+        let matchers = covers::matchers(context.index, loaded, &class.covers);
+        (BudgetSelector { matchers }, class.objective.as_deref().map(Arc::from))
+    };
+    let is_per = |dimension| settings.is_learned() || per.contains(&dimension);
+    let capacity = Capacity {
+        name: loaded.name.to_string().into(),
+        max_wait: read_duration("maxWait", max_wait.as_ref(), (Duration::ZERO, MAX_WAIT))?
+            .unwrap_or(DEFAULT_MAX_WAIT),
+        on_full: *on_full,
+        per: (is_per(CapacityDimension::Backend), is_per(CapacityDimension::Model)),
+        backends: backends.iter().map(|backend| backend.name.clone()).collect(),
+        models: covers.models.iter().map(|model| model.to_string()).collect(),
+        counting: *token_counting,
+        shared_by: shared_by
+            .as_ref()
+            .and_then(|one| covers::parse_dimension(&one.0))
+            .unwrap_or(Dimension::Consumer),
+        selectors: classes.iter().map(selector).collect(),
+        settings: Arc::new(settings.clone()),
+    };
+    let default_ms = backends.iter().map(|backend| capacity.counting(backend, "").default_burst_ms()).min();
+    let burst_ms = read_duration("burst", burst.as_ref(), BURST)?
+        .and_then(|burst| u64::try_from(burst.as_millis()).ok());
+    settings.burst_ms = burst_ms.or(default_ms).unwrap_or(1_000);
+    Ok(Capacity { settings: Arc::new(settings), ..capacity })
+}
+
+/// The backends that match. Reports the patterns that match nothing, because a typo would limit nothing.
+fn backends(
+    context: &Context<'_, '_>,
+    loaded: &Loaded,
+    covers: &CapacityMatch,
+    problems: &mut Vec<Problem>,
+) -> Vec<Arc<Backend>> {
+    let (CapacityMatch { backends, models }, namespace) = (covers, &loaded.name.namespace);
+    let is_own = |backend: &Backend| !context.index.is_tenant(loaded) || backend.name.namespace == *namespace;
+    let mut found = Vec::new();
+    for (i, pattern) in backends.iter().enumerate() {
+        let full = covers::qualified(namespace, pattern);
+        let is_match = |backend: &&Arc<Backend>| {
+            is_own(backend) && short_name(&backend.name).is_some_and(|name| matches(&full, &name.to_string()))
+        };
+        let before = found.len();
+        found.extend(context.backends.iter().filter(is_match).cloned());
+        if found.len() == before {
+            let expected = "a valid AIServiceBackend, or an InferencePool that a route uses (this pattern matches nothing)";
+            problems.push(loaded.problem(&format!("spec.match.backends[{i}]"), excerpt(pattern), expected));
+        }
+    }
+    let candidates =
+        || context.rules.iter().flat_map(|rule| rule.candidates.iter().map(move |one| (rule, one)));
+    let candidates =
+        || candidates().filter(|(_, one)| found.iter().any(|backend| backend.name == one.backend.name));
+    for (i, pattern) in models.iter().enumerate().filter(|_| candidates().next().is_some()) {
+        let is_served = candidates().any(|(rule, candidate)| {
+            rule.any_model || rule.models.iter().any(|model| matches(pattern, &candidate.model(model)))
+        });
+        if !is_served {
+            let expected = "a model name that a route sends to these backends (this pattern matches nothing)";
+            problems.push(loaded.problem(&format!("spec.match.models[{i}]"), excerpt(pattern), expected));
+        }
+    }
+    found
+}
+
+type Limits = ([Option<u64>; Meter::ALL.len()], Option<u64>);
+
+fn read_limits(limits: &CapacityLimits) -> Result<Limits, FieldError> {
+    let CapacityLimits {
+        requests_per_minute,
+        tokens_per_minute,
+        input_tokens_per_minute,
+        output_tokens_per_minute,
+        concurrency,
+    } = limits;
+    let read = |name: &str, text: Option<&AmountText>| {
+        let positive = |limit| if limit > 0 { Ok(limit) } else { Err("at least 1".to_owned()) };
+        let read = |text: &AmountText| {
+            let limit = amount::read(text, &Unit::Requests).and_then(positive);
+            limit.map_err(|expected| invalid(&format!("limits.{name}"), text, &expected))
+        };
+        text.map(read).transpose()
+    };
+    let texts = [requests_per_minute, tokens_per_minute, input_tokens_per_minute, output_tokens_per_minute];
+    let mut per_minute = [None; Meter::ALL.len()];
+    for meter in Meter::ALL {
+        per_minute[meter as usize] = read(meter.name(), texts[meter as usize].as_ref())?;
+    }
+    Ok((per_minute, read("concurrency", concurrency.as_ref())?))
+}
+
+fn read_classes(
+    index: &Index<'_>,
+    loaded: &Loaded,
+    specs: &[CapacityClass],
+) -> Result<Vec<Class>, FieldError> {
+    let (mut classes, mut total_percent) = (Vec::new(), 0);
+    for (i, CapacityClass { name, covers: _, priority, objective, weight, min_share_percent }) in
+        specs.iter().enumerate()
+    {
+        let (path, percent) = (format!("classes[{i}]"), min_share_percent.unwrap_or(0));
+        total_percent += u32::from(percent);
+        if total_percent > 100 {
+            let expected = "minimum shares whose sum is at most 100";
+            return Err(invalid(&format!("{path}.minSharePercent"), &percent.to_string(), expected));
+        }
+        let priority = match objective {
+            None => *priority,
+            Some(name) => {
+                let found = index.objectives.find(&ResourceName::new(&*loaded.name.namespace, &**name));
+                let expected = "an InferenceObjective of llm-d.ai in this namespace, and no `priority`";
+                let found = found.filter(|_| priority.is_none());
+                found.ok_or_else(|| invalid(&format!("{path}.objective"), name, expected))?.spec.priority
+            }
+        };
+        classes.push(Class {
+            name: name.as_deref().unwrap_or(&path).into(),
+            priority: priority.unwrap_or(0),
+            weight: weight.unwrap_or(1),
+            min_share: f64::from(percent) / 100.0,
+        });
+    }
+    classes.push(Class { name: "default".into(), priority: 0, weight: 1, min_share: 0.0 });
+    Ok(classes)
+}
+
+fn read_duration(
+    field: &str,
+    text: Option<&GatewayDuration>,
+    (min, max): (Duration, Duration),
+) -> Result<Option<Duration>, FieldError> {
+    match text {
+        Some(text) if !(min..=max).contains(&text.to_duration()) => {
+            Err(invalid(field, text, &format!("from {}s to {}s", min.as_secs(), max.as_secs())))
+        }
+        valid => Ok(valid.map(GatewayDuration::to_duration)),
+    }
+}
+
+/// A class that matches nobody is a warning, because its team may come later.
+fn consumer_checks(index: &Index<'_>, loaded: &Loaded, capacity: &Capacity) -> Vec<ConsumerCheck> {
+    let has_sign_in = index.sign_ins.iter().next().is_some();
+    let mut checks = Vec::new();
+    for (i, (selector, _)) in capacity.selectors.iter().enumerate() {
+        for Matcher { dimension, patterns } in &selector.matchers {
+            let is_claim = has_sign_in
+                && matches!(dimension, Dimension::Organization | Dimension::Team | Dimension::User);
+            for pattern in patterns.iter().filter(|_| is_consumer_attribute(dimension) && !is_claim) {
+                let expected =
+                    format!("a value that a Consumer has (no {dimension} matches {})", excerpt(pattern));
+                let problem = loaded.not_honoured(&format!("spec.classes[{i}].match"), expected);
+                checks.push(ConsumerCheck(dimension.clone(), pattern.clone(), problem));
+            }
+        }
+    }
+    checks
+}
+
+fn invalid(field: &str, value: &str, expected: &str) -> FieldError {
+    (field.to_owned(), value.to_owned(), expected.to_owned())
+}

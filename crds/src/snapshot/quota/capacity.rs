@@ -1,0 +1,200 @@
+//! Compiled Capacities, and the place that a request has in them.
+
+use std::fmt;
+use std::sync::Arc;
+use std::time::Duration;
+
+use tollgate_api::endpoint::Schema;
+use tollgate_ratelimit::capacity::{Counting, Flow, Meter, Settings};
+use tollgate_ratelimit::selector::{BudgetSelector, Dimension, matches};
+
+use super::{BudgetRequest, Quota};
+use crate::resources::{OnFull, TokenCounting};
+use crate::snapshot::{Backend, LoadBalancing, ResourceName};
+
+/// The prefix of an InferencePool's backend name.
+const POOL_PREFIX: &str = "inferencepool/";
+
+/// A valid Capacity.
+#[derive(Debug)]
+pub struct Capacity {
+    /// As `namespace/name`.
+    pub name: Arc<str>,
+    /// Its limits and classes. The last class is for requests that match no other.
+    pub settings: Arc<Settings>,
+    /// How long a request may wait.
+    pub max_wait: Duration,
+    /// Applies unless the rule has its own setting.
+    pub on_full: OnFull,
+    /// Whether each backend, and each model, has a queue of its own.
+    pub per: (bool, bool),
+    pub(crate) backends: Vec<ResourceName>,
+    pub(crate) models: Vec<String>,
+    pub(crate) counting: Option<TokenCounting>,
+    pub(crate) shared_by: Dimension,
+    /// For each class but the last, its requests and its InferenceObjective.
+    pub(crate) selectors: Vec<(BudgetSelector, Option<Arc<str>>)>,
+}
+
+/// An InferenceObjective.
+#[derive(Debug)]
+pub struct Objective {
+    /// Its name, in the namespace of its pool.
+    pub name: Arc<str>,
+    /// Its priority.
+    pub priority: i32,
+    pub(crate) pool: ResourceName,
+}
+
+/// A request's place in one Capacity.
+#[derive(Debug)]
+pub struct Claim<'a> {
+    /// The Capacity.
+    pub capacity: &'a Arc<Capacity>,
+    /// The request's class and owner.
+    pub flow: Flow,
+    /// How its backend counts tokens.
+    pub counting: Counting,
+    /// The InferenceObjective of its class.
+    pub objective: Option<&'a Arc<str>>,
+}
+
+impl Quota {
+    /// The request's place in each Capacity that covers it.
+    pub fn claims(&self, request: &BudgetRequest<'_>) -> Vec<Claim<'_>> {
+        let (backend, model) = (&*request.candidate.backend, request.upstream_model());
+        let covering = self.capacities.iter().filter(|capacity| capacity.covers(backend, &model));
+        let claims = covering.map(|capacity| {
+            self.budgets.with_attributes(request, |attributes| {
+                let selectors = &capacity.selectors;
+                let class = selectors.iter().position(|(selector, _)| selector.matches(attributes));
+                let owner = attributes.value(&capacity.shared_by).or(attributes.consumer).unwrap_or_default();
+                let owner = &owner[..owner.floor_char_boundary(tollgate_ratelimit::key::MAX_KEY_BYTES)];
+                Claim {
+                    capacity,
+                    flow: Flow { class: class.unwrap_or(selectors.len()), owner: owner.into() },
+                    counting: capacity.counting(backend, &model),
+                    objective: class.and_then(|class| selectors[class].1.as_ref()),
+                }
+            })
+        });
+        claims.collect()
+    }
+
+    /// Finds an InferenceObjective of the backend's pool.
+    pub fn objective(&self, backend: &Backend, name: &str) -> Option<&Objective> {
+        let pool = short_name(&backend.name).filter(|_| is_pool(backend))?;
+        self.objectives.iter().find(|objective| *objective.name == *name && objective.pool == pool)
+    }
+
+    /// Whether the end user must be read from requests.
+    pub fn uses_end_user(&self) -> bool {
+        self.budgets.uses_end_user() || self.capacities.iter().any(|one| one.uses(&Dimension::EndUser))
+    }
+
+    /// Whether the session must be read from requests.
+    pub fn uses_sessions(&self) -> bool {
+        let session = Dimension::Session { idle_ms: 0 };
+        self.budgets.uses_sessions() || self.capacities.iter().any(|one| one.uses(&session))
+    }
+}
+
+impl Capacity {
+    fn covers(&self, backend: &Backend, model: &str) -> bool {
+        self.backends.contains(&backend.name)
+            && (self.models.is_empty() || self.models.iter().any(|pattern| matches(pattern, model)))
+    }
+
+    fn uses(&self, dimension: &Dimension) -> bool {
+        let matchers = self.selectors.iter().flat_map(|(selector, _)| &selector.matchers);
+        matchers.map(|matcher| &matcher.dimension).chain([&self.shared_by]).any(|one| one.is_same(dimension))
+    }
+
+    pub(crate) fn counting(&self, backend: &Backend, model: &str) -> Counting {
+        let Settings { per_minute, concurrency, .. } = &*self.settings;
+        let has_only_slots = concurrency.is_some() && per_minute.iter().all(Option::is_none);
+        let default = match backend.schema {
+            _ if has_only_slots || backend.load_balancing != LoadBalancing::RoundRobin => {
+                TokenCounting::Usage
+            }
+            Schema::OpenAi => TokenCounting::OpenAi,
+            Schema::AzureOpenAi => TokenCounting::Azure,
+            Schema::Anthropic | Schema::GcpAnthropic => TokenCounting::Anthropic,
+            Schema::AwsBedrock | Schema::AwsAnthropic | Schema::AwsOpenAi => TokenCounting::Bedrock,
+            Schema::GcpVertexAi => TokenCounting::Gemini,
+            Schema::Cohere | Schema::TypeSafe => TokenCounting::Usage,
+        };
+        match self.counting.unwrap_or(default) {
+            TokenCounting::OpenAi => Counting::OpenAi,
+            TokenCounting::Azure => Counting::Azure,
+            TokenCounting::AzureProvisioned => Counting::AzureProvisioned,
+            // Anthropic counts the cache reads of this model.
+            TokenCounting::Anthropic if model.contains("3-5-haiku") => Counting::Usage,
+            TokenCounting::Anthropic => Counting::Anthropic,
+            TokenCounting::Bedrock => Counting::Bedrock { output_rate: burndown_rate(model) },
+            TokenCounting::Gemini => Counting::Gemini,
+            TokenCounting::Usage => Counting::Usage,
+        }
+    }
+}
+
+impl fmt::Display for Capacity {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let (settings, backends) = (&*self.settings, self.backends.iter().map(ToString::to_string));
+        write!(f, "capacity {}: {}", self.name, backends.collect::<Vec<_>>().join(", "))?;
+        self.models.iter().try_for_each(|model| write!(f, ", model {model}"))?;
+        let limits = Meter::ALL.map(Meter::name).into_iter().zip(settings.per_minute);
+        for (name, limit) in limits.chain([("concurrency", settings.concurrency)]) {
+            limit.map_or(Ok(()), |limit| write!(f, "; {name} {limit}"))?;
+        }
+        let learned = if settings.is_learned() { "; learned limits" } else { "" };
+        write!(f, "{learned}; burst {} ms; shared by {}", settings.burst_ms, self.shared_by)?;
+        settings
+            .classes
+            .iter()
+            .try_for_each(|one| write!(f, "; {}: priority {}, weight {}", one.name, one.priority, one.weight))
+    }
+}
+
+/// Whether the backend is an InferencePool.
+pub fn is_pool(backend: &Backend) -> bool {
+    backend.name.name.starts_with(POOL_PREFIX)
+}
+
+/// The name of the AIServiceBackend or InferencePool. `None` for the other backends of HTTPRoutes and MCPRoutes.
+pub(crate) fn short_name(backend: &ResourceName) -> Option<ResourceName> {
+    let name =
+        backend.name.strip_prefix(POOL_PREFIX).map_or(Some(&*backend.name), |pool| pool.split(':').next())?;
+    (!name.contains('/')).then(|| ResourceName::new(&*backend.namespace, name))
+}
+
+/// How many times Bedrock counts an output token.
+/// <https://docs.aws.amazon.com/bedrock/latest/userguide/quotas-token-burndown.html>
+fn burndown_rate(model: &str) -> u8 {
+    let model = model.to_ascii_lowercase().replace('.', "-");
+    let has = |names: &[&str]| names.iter().any(|name| model.contains(name));
+    match () {
+        () if has(&["sonnet-5", "opus-5", "fable-5", "gpt-5-6"]) => 10,
+        () if has(&["claude"]) && has(&["-4-8"]) => 15,
+        () if has(&["claude"]) => 5,
+        () => 1,
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn burndown_rates_follow_the_model() {
+        let rows = [
+            ("us.anthropic.claude-sonnet-4-5-20250929-v1:0", 5),
+            ("anthropic.claude-3-5-sonnet-20241022-v2:0", 5),
+            ("global.anthropic.claude-opus-4-8", 15),
+            ("anthropic.claude-opus-5-5", 10),
+            ("openai.gpt-5.6", 10),
+            ("amazon.nova-pro-v1:0", 1),
+        ];
+        assert_eq!(rows.map(|(model, _)| (model, burndown_rate(model))), rows);
+    }
+}

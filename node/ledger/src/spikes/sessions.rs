@@ -1,0 +1,83 @@
+//! The sessions that have spent the most on this node in the current hour.
+
+use std::collections::HashMap;
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+
+use tollgate_ratelimit::unit::Amount;
+use tollgate_runtime::clock;
+
+use super::Subject;
+
+/// When there are this many sessions, the cheaper half is dropped.
+const MAX_SESSIONS: usize = 10_000;
+/// The sessions that a node reports for one subject.
+const MAX_REPORTED: usize = 50;
+
+/// Who has sent a request. Unknown names are empty.
+#[derive(Clone, Copy)]
+pub struct Spender<'a> {
+    /// The consumer and the session's ID.
+    pub session: &'a Arc<str>,
+    /// The team, the user and the consumer.
+    pub names: [&'a str; 3],
+}
+
+type Sessions = HashMap<Arc<str>, (Vec<Subject>, Amount)>;
+
+/// The hour, and the subjects and the spend of each session.
+#[derive(Default)]
+pub struct SessionSpend(Mutex<(u32, Sessions)>);
+
+impl SessionSpend {
+    /// Adds the cost of a request.
+    pub fn record(&self, Spender { session, names }: Spender<'_>, cost: Amount) {
+        let sessions = &mut self.current().1;
+        if sessions.len() >= MAX_SESSIONS {
+            let mut amounts: Vec<Amount> = sessions.values().map(|(_, spent)| *spent).collect();
+            let median = *amounts.select_nth_unstable(MAX_SESSIONS / 2).1;
+            sessions.retain(|_, (_, spent)| *spent > median);
+        }
+        let (_, spent) =
+            sessions.entry(Arc::clone(session)).or_insert_with(|| (Subject::all(names).collect(), 0));
+        *spent = spent.saturating_add(cost);
+    }
+
+    /// The largest sessions of a subject.
+    pub fn of(&self, subject: &Subject) -> Vec<(String, Amount)> {
+        let current = self.current();
+        let own = current.1.iter().filter(|(_, (subjects, _))| subjects.contains(subject));
+        largest(own.map(|(session, (_, spent))| (session.to_string(), *spent)).collect(), MAX_REPORTED)
+    }
+
+    fn current(&self) -> MutexGuard<'_, (u32, Sessions)> {
+        let (mut current, hour) =
+            (self.0.lock().unwrap_or_else(PoisonError::into_inner), clock::unix_hour(clock::unix_ms()));
+        if current.0 != hour {
+            *current = (hour, Sessions::new());
+        }
+        current
+    }
+}
+
+pub(super) fn largest(mut sessions: Vec<(String, Amount)>, count: usize) -> Vec<(String, Amount)> {
+    sessions.sort_by(|one, other| other.1.cmp(&one.1).then_with(|| one.0.cmp(&other.0)));
+    sessions.truncate(count);
+    sessions
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn an_expensive_session_outlasts_many_cheap_ones() {
+        let table = SessionSpend::default();
+        let record =
+            |id: &str, cost| table.record(Spender { session: &id.into(), names: ["t", "", "c"] }, cost);
+        record("runaway", 1_000);
+        (0..100_000).for_each(|number| record(&number.to_string(), 1 + number % 7));
+        assert!(table.current().1.len() <= MAX_SESSIONS);
+        assert_eq!(table.of(&Subject::Team("t".to_owned()))[0], ("runaway".to_owned(), 1_000));
+        assert_eq!(table.of(&Subject::User("c".to_owned())), []);
+    }
+}

@@ -1,0 +1,88 @@
+//! The headers about capacity: a provider's rate limits, a client's priority, and those for an endpoint picker.
+
+use std::sync::Arc;
+
+use http::{HeaderMap, HeaderName, HeaderValue};
+use tollgate_api::error::Malformed;
+use tollgate_crds::{Backend, Quota};
+use tollgate_ratelimit::capacity::{Counting, Meter, RateLimitStatus};
+
+use crate::refusal::Refusal;
+
+/// Lowers a request's priority.
+const PRIORITY: &str = "x-tollgate-priority";
+/// The headers of llm-d, and their former names in the Gateway API Inference Extension.
+const OBJECTIVE: [&str; 2] = ["x-llm-d-inference-objective", "x-gateway-inference-objective"];
+const FAIRNESS_ID: [&str; 2] = ["x-llm-d-inference-fairness-id", "x-gateway-inference-fairness-id"];
+
+/// The headers for each meter's limit and remainder. Anthropic's `tokens` headers repeat its tightest limit.
+/// <https://platform.openai.com/docs/guides/rate-limits> <https://docs.claude.com/en/api/rate-limits>
+#[rustfmt::skip]
+const RATE_LIMITS: [(Meter, &str, &str); 5] = [
+    (Meter::Requests,     "x-ratelimit-limit-requests",              "x-ratelimit-remaining-requests"),
+    (Meter::Tokens,       "x-ratelimit-limit-tokens",                "x-ratelimit-remaining-tokens"),
+    (Meter::Requests,     "anthropic-ratelimit-requests-limit",      "anthropic-ratelimit-requests-remaining"),
+    (Meter::InputTokens,  "anthropic-ratelimit-input-tokens-limit",  "anthropic-ratelimit-input-tokens-remaining"),
+    (Meter::OutputTokens, "anthropic-ratelimit-output-tokens-limit", "anthropic-ratelimit-output-tokens-remaining"),
+];
+/// Azure's time to the end of its window, in seconds.
+const AZURE_RESET: &str = "x-ratelimit-reset-tokens";
+
+/// What a pool's endpoint picker learns about the caller. It replaces what the client has sent.
+#[derive(Debug)]
+pub(crate) struct PickerHeaders {
+    pub(crate) objective: Option<Arc<str>>,
+    pub(crate) fairness_id: Arc<str>,
+}
+
+impl PickerHeaders {
+    pub(crate) fn write(&self, headers: &mut HeaderMap) {
+        for (names, value) in [(OBJECTIVE, self.objective.as_ref()), (FAIRNESS_ID, Some(&self.fairness_id))] {
+            for name in names.map(HeaderName::from_static) {
+                match value
+                    .filter(|value| !value.is_empty())
+                    .and_then(|value| HeaderValue::from_str(value).ok())
+                {
+                    Some(value) => headers.insert(name, value),
+                    None => headers.remove(name),
+                };
+            }
+        }
+    }
+}
+
+/// The priority and the InferenceObjective of a request, given those of its class. Headers can only lower them.
+pub(crate) fn requested_priority(
+    headers: &HeaderMap,
+    (quota, backend): (&Quota, &Backend),
+    (priority, objective): (i32, Option<&Arc<str>>),
+) -> Result<(i32, Option<Arc<str>>), Refusal> {
+    let named =
+        OBJECTIVE.iter().find_map(|name| quota.objective(backend, headers.get(*name)?.to_str().ok()?));
+    let (mut priority, objective) = match named.filter(|named| named.priority <= priority) {
+        Some(named) => (named.priority, Some(&named.name)),
+        None => (priority, objective),
+    };
+    for value in headers.get_all(PRIORITY) {
+        let invalid = || {
+            Refusal::Malformed(Malformed::at(PRIORITY, format!("the header {PRIORITY} must be an integer")))
+        };
+        priority =
+            priority.min(value.to_str().ok().and_then(|text| text.trim().parse().ok()).ok_or_else(invalid)?);
+    }
+    Ok((priority, objective.cloned()))
+}
+
+/// The rate limits that a response states. Each of the backend's `keys` is assumed to have limits of its own.
+pub(super) fn rate_limits(
+    headers: &HeaderMap,
+    counting: Counting,
+    keys: u64,
+) -> impl Iterator<Item = (Meter, RateLimitStatus)> {
+    let number = |name: &str| headers.get(name)?.to_str().ok()?.trim().parse::<u64>().ok();
+    RATE_LIMITS.into_iter().filter_map(move |(meter, limit, remaining)| {
+        let amounts = [number(limit)?, number(remaining)?].map(|amount| amount.saturating_mul(keys));
+        let reset_ms = number(AZURE_RESET).map(|seconds| seconds.saturating_mul(1_000));
+        Some((meter, RateLimitStatus::new(counting, meter, amounts.into(), reset_ms)))
+    })
+}

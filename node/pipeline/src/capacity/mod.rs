@@ -1,0 +1,91 @@
+//! Connects this node's queues for provider capacity (`tollgate_ratelimit::capacity`) to its requests, its wallet and
+//! the other nodes. A queue is created by its first request, and dropped when it is idle.
+
+mod headers;
+pub mod reports;
+mod shared_queue;
+mod turn;
+
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+
+use hashbrown::HashMap;
+use ring::digest::{SHA256, digest};
+use tokio::sync::Notify;
+use tollgate_config::Config;
+use tollgate_crds::{Candidate, Claim};
+use tollgate_member::Member;
+
+pub(crate) use headers::{PickerHeaders, requested_priority};
+pub(crate) use shared_queue::{SharedQueue, Waiting};
+pub(crate) use turn::{Throttle, Turn};
+
+/// Clients choose model names, so beyond this many queues, new models share one per backend.
+const MAX_QUEUES: usize = 4_096;
+
+/// Identifies a queue on all nodes.
+pub(crate) type QueueId = u64;
+
+/// The queues of this node.
+pub struct Queues {
+    member: Arc<Member>,
+    config: Config,
+    by_id: Mutex<HashMap<QueueId, Arc<SharedQueue>>>,
+    /// Signals that a queue has a request.
+    used: Notify,
+}
+
+impl Queues {
+    pub(crate) fn new(member: Arc<Member>, config: Config) -> Arc<Self> {
+        Arc::new(Self { member, config, by_id: Mutex::default(), used: Notify::new() })
+    }
+
+    /// The queue for a request, which is created if necessary.
+    pub(crate) fn open(
+        self: &Arc<Self>,
+        claim: &Claim<'_>,
+        candidate: &Candidate,
+        model: &str,
+    ) -> Arc<SharedQueue> {
+        let (mut id, mut by_id) = (queue_id(&self.member, claim, candidate, model), self.lock());
+        if by_id.len() >= MAX_QUEUES && !by_id.contains_key(&id) {
+            id = queue_id(&self.member, claim, candidate, "");
+        }
+        let queue = by_id.entry(id).or_insert_with(|| SharedQueue::start(id, claim.capacity, self));
+        self.used.notify_one();
+        Arc::clone(queue)
+    }
+
+    /// The queue for a request, if this node has it.
+    pub(crate) fn find(
+        &self,
+        claim: &Claim<'_>,
+        candidate: &Candidate,
+        model: &str,
+    ) -> Option<Arc<SharedQueue>> {
+        self.lock().get(&queue_id(&self.member, claim, candidate, model)).cloned()
+    }
+
+    fn lock(&self) -> MutexGuard<'_, HashMap<QueueId, Arc<SharedQueue>>> {
+        self.by_id.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+}
+
+fn queue_id(
+    member: &Member,
+    Claim { capacity, .. }: &Claim<'_>,
+    candidate: &Candidate,
+    model: &str,
+) -> QueueId {
+    let ((per_backend, per_model), backend) = (capacity.per, &candidate.backend);
+    // Each region has its own pods for a pool, and all models of a pool saturate together.
+    let is_local = tollgate_crds::is_pool(backend) && capacity.settings.is_learned();
+    let parts: [&str; 5] = [
+        &capacity.name,
+        if per_backend { &backend.name.namespace } else { "" },
+        if per_backend { &backend.name.name } else { "" },
+        if per_model && !is_local { model } else { "" },
+        if is_local { &member.node.member().region } else { "" },
+    ];
+    let hash = digest(&SHA256, parts.join("\n").as_bytes());
+    u64::from_be_bytes(*hash.as_ref().first_chunk().expect("a digest has 32 bytes"))
+}

@@ -1,0 +1,259 @@
+//! One queue as requests share it, with the task that polls it and the draws on the node's wallet.
+
+use std::collections::BTreeMap;
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::time::{Duration, Instant};
+
+use futures_util::FutureExt as _;
+use tokio::sync::{Notify, oneshot};
+use tollgate_cluster::wallet::{NodeWallet, clock};
+use tollgate_config::Config;
+use tollgate_crds::Capacity;
+use tollgate_member::Member;
+use tollgate_ratelimit::budget::{BucketName, BudgetId, Key};
+use tollgate_ratelimit::capacity::{
+    Draw, DrawResult, Event, Meter, Queue, Request, Settings, Source, Supply, Ticket,
+};
+use tollgate_ratelimit::wallet::{Allotment, Part, RefusalReason, Refused, Terms, WalletReservation};
+use tollgate_upstream::PoolGauge;
+
+use super::{QueueId, Queues, Turn};
+
+/// The interval at which a busy queue is polled.
+const POLL_INTERVAL: Duration = Duration::from_millis(10);
+/// An unused queue is dropped after the first time, or after the second if it has learned a limit.
+const IDLE_TIMEOUT: (Duration, Duration) = (Duration::from_mins(1), Duration::from_mins(30));
+const UNREACHABLE: Refused = Refused { part: 0, reason: RefusalReason::NoBucket { budget: BudgetId(0) } };
+
+/// A queue and its waiting requests.
+pub(crate) struct SharedQueue {
+    id: QueueId,
+    member: Arc<Member>,
+    config: Config,
+    state: Mutex<State>,
+    is_busy: Notify,
+}
+
+struct State {
+    queue: Queue,
+    capacity: Arc<Capacity>,
+    pool: Option<PoolGauge>,
+    /// Dropping a sender tells its request that it was evicted.
+    waiting: BTreeMap<Ticket, oneshot::Sender<Turn>>,
+    /// By meter, or `None` for the slots.
+    allotments: Vec<(Option<Meter>, Arc<Allotment>)>,
+    is_drawing_slot: bool,
+    used_at: Instant,
+}
+
+/// A request's place in a queue. Dropping it leaves the queue.
+pub(crate) struct Waiting {
+    queue: Arc<SharedQueue>,
+    ticket: Ticket,
+    pub(crate) turn: oneshot::Receiver<Turn>,
+}
+
+impl SharedQueue {
+    pub(super) fn start(id: QueueId, capacity: &Arc<Capacity>, queues: &Arc<Queues>) -> Arc<Self> {
+        let state = State {
+            queue: Queue::new(Arc::clone(&capacity.settings), clock::now()),
+            capacity: Arc::clone(capacity),
+            pool: None,
+            waiting: BTreeMap::new(),
+            allotments: Vec::new(),
+            is_drawing_slot: false,
+            used_at: Instant::now(),
+        };
+        let (member, config) = (Arc::clone(&queues.member), queues.config.clone());
+        let queue = Arc::new(Self { id, member, config, state: Mutex::new(state), is_busy: Notify::new() });
+        tokio::spawn(Arc::clone(&queue).run(Arc::clone(queues)));
+        queue
+    }
+
+    /// Adds a request. If there is capacity for it, its turn is ready at once.
+    pub(crate) fn enqueue(self: &Arc<Self>, pool: Option<PoolGauge>, request: Request) -> Waiting {
+        let ((sender, turn), mut state) = (oneshot::channel(), self.lock());
+        (state.pool, state.used_at) = (pool, Instant::now());
+        self.reconfigure(&mut state);
+        let ticket = state.queue.enqueue(request, clock::now());
+        state.waiting.insert(ticket, sender);
+        self.poll(state, None);
+        Waiting { queue: Arc::clone(self), ticket, turn }
+    }
+
+    /// Changes the queue, and admits what that allows.
+    pub(super) fn update(self: &Arc<Self>, change: impl FnOnce(&mut Queue)) {
+        let mut state = self.lock();
+        change(&mut state.queue);
+        self.poll(state, None);
+    }
+
+    /// Runs something that cannot let a request go.
+    pub(crate) fn with<T>(&self, run: impl FnOnce(&mut Queue) -> T) -> T {
+        run(&mut self.lock().queue)
+    }
+
+    /// The time since a request last entered the queue or waited in it.
+    pub(super) fn idle_for(&self) -> Duration {
+        let state = self.lock();
+        if state.waiting.is_empty() { state.used_at.elapsed() } else { Duration::ZERO }
+    }
+
+    async fn run(self: Arc<Self>, queues: Arc<Queues>) {
+        loop {
+            if self.with(|queue| queue.is_busy()) {
+                tokio::time::sleep(POLL_INTERVAL).await;
+                let mut state = self.lock();
+                self.reconfigure(&mut state);
+                self.poll(state, None);
+            } else if tokio::time::timeout(IDLE_TIMEOUT.0, self.is_busy.notified()).await.is_err() {
+                let timeout =
+                    if self.with(|queue| queue.has_learned()) { IDLE_TIMEOUT.1 } else { IDLE_TIMEOUT.0 };
+                let mut by_id = queues.lock();
+                // Only the table and this task refer to a queue without requests.
+                if Arc::strong_count(&self) == 2 && self.idle_for() >= timeout {
+                    by_id.remove(&self.id);
+                    return;
+                }
+            }
+        }
+    }
+
+    /// Applies the latest version of the Capacity. If it is gone or invalid, the waiting requests are let through.
+    fn reconfigure(&self, state: &mut State) {
+        let config = self.config.latest();
+        match config.snapshot.quota.capacities.iter().find(|latest| latest.name == state.capacity.name) {
+            Some(latest) if Arc::ptr_eq(latest, &state.capacity) => {}
+            Some(latest) => {
+                state.queue.configure(Arc::clone(&latest.settings));
+                state.capacity = Arc::clone(latest);
+            }
+            None => {
+                let settings = Settings::clone(&state.capacity.settings);
+                state.queue.configure(Arc::new(Settings {
+                    per_minute: Default::default(),
+                    concurrency: None,
+                    ..settings
+                }));
+                state.pool = None;
+            }
+        }
+    }
+
+    fn poll(self: &Arc<Self>, mut state: MutexGuard<'_, State>, mut slot: Option<WalletReservation>) {
+        let wallet = self.member.wallet.global();
+        let (latency_ms, mut admitted) = (wallet.map_or(0, |wallet| millis(wallet.latency())), Vec::new());
+        loop {
+            let headroom = state.pool.as_ref().and_then(PoolGauge::headroom);
+            for event in
+                state.queue.poll(Supply { slots: slot.is_some().into(), headroom, latency_ms }, clock::now())
+            {
+                match event {
+                    Event::Admit(ticket, admission) => {
+                        let turn = Turn::new(Arc::clone(self), admission, slot.take());
+                        admitted.push((state.waiting.remove(&ticket), turn));
+                    }
+                    Event::Evict(ticket) => _ = state.waiting.remove(&ticket),
+                    Event::Draw(draw) => _ = tokio::spawn(Arc::clone(self).repay(draw, latency_ms)),
+                }
+            }
+            // A slot that the wallet has already needs no task.
+            let may_take = slot.take().is_none() && state.queue.lacks_slot();
+            let allotment = may_take.then(|| self.allotment(&mut state, None)).flatten();
+            let take = |(wallet, allotment): (&NodeWallet, &Arc<Allotment>)| {
+                wallet.lease(Part { allotment, amount: 1 }, 0).now_or_never()?.ok()
+            };
+            slot = wallet.zip(allotment.as_ref()).and_then(take);
+            if slot.is_none() {
+                break;
+            }
+        }
+        if state.queue.wants_slot() && !std::mem::replace(&mut state.is_drawing_slot, true) {
+            tokio::spawn(Arc::clone(self).draw_slot(latency_ms));
+        }
+        if state.queue.is_busy() {
+            self.is_busy.notify_one();
+        }
+        drop(state); // A turn that nobody receives ends, and that takes the lock.
+        for (sender, turn) in admitted {
+            if let Some(sender) = sender {
+                let _client_may_be_gone = sender.send(turn);
+            }
+        }
+    }
+
+    async fn repay(self: Arc<Self>, draw: Draw, latency_ms: u64) {
+        let result = self.lease(Some(draw.meter), draw.amount, latency_ms).await;
+        let outcome = DrawResult::of(&result);
+        if let Ok(reservation) = result {
+            drop(reservation.spend(&[]));
+        }
+        self.update(|queue| queue.end_draw(draw, outcome, clock::now()));
+    }
+
+    async fn draw_slot(self: Arc<Self>, latency_ms: u64) {
+        let result = self.lease(None, 1, latency_ms).await;
+        if result.is_err() {
+            self.update(|queue| queue.end_slot_draw(DrawResult::of(&result), clock::now()));
+            tokio::time::sleep(POLL_INTERVAL).await; // The wallet would repeat its denial at once.
+        }
+        let mut state = self.lock();
+        state.is_drawing_slot = false;
+        state.queue.end_slot_draw(DrawResult::of(&result), clock::now());
+        self.poll(state, result.ok());
+    }
+
+    /// Leases from the global ledger. A regional group would keep a part of the bucket for its own nodes.
+    async fn lease(
+        &self,
+        meter: Option<Meter>,
+        amount: u64,
+        latency_ms: u64,
+    ) -> Result<WalletReservation, Refused> {
+        let allotment = {
+            let mut state = self.lock();
+            state.allotments.retain(|(known, _)| *known != meter); // The budget may have changed.
+            self.allotment(&mut state, meter)
+        };
+        let (wallet, allotment) = self.member.wallet.global().zip(allotment.as_ref()).ok_or(UNREACHABLE)?;
+        wallet.lease(Part { allotment, amount }, Draw::timeout_ms(latency_ms)).await
+    }
+
+    fn allotment(&self, state: &mut State, meter: Option<Meter>) -> Option<Arc<Allotment>> {
+        if let Some((_, allotment)) = state.allotments.iter().find(|(known, _)| *known == meter) {
+            return Some(Arc::clone(allotment));
+        }
+        let name = meter.map_or(Source::Slots, Meter::source).budget_name(&state.capacity.name);
+        let (budget, terms) = self.member.node.replica().with_state(|replicated| {
+            replicated.quota().budget(&name).map(|(id, budget)| (id, Terms::of(budget)))
+        })?;
+        let key = Key(format!("{:016x}-{}", self.id, meter.map_or("slots", Meter::name)).into());
+        let allotment = self.member.wallet.global()?.allotment(&BucketName { budget, key }, &terms).ok()?;
+        state.allotments.push((meter, Arc::clone(&allotment)));
+        Some(allotment)
+    }
+
+    fn lock(&self) -> MutexGuard<'_, State> {
+        self.state.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+}
+
+impl Waiting {
+    /// The turn, if the request need not wait. Otherwise `turn` can still be awaited, even if the request was evicted.
+    pub(crate) fn take_turn(&mut self) -> Option<Turn> {
+        if self.turn.is_empty() { None } else { self.turn.try_recv().ok() }
+    }
+}
+
+impl Drop for Waiting {
+    fn drop(&mut self) {
+        let mut state = self.queue.lock();
+        if state.waiting.remove(&self.ticket).is_some() {
+            state.queue.cancel(self.ticket);
+        }
+    }
+}
+
+pub(super) fn millis(duration: Duration) -> u64 {
+    u64::try_from(duration.as_millis()).unwrap_or(u64::MAX)
+}

@@ -1,0 +1,67 @@
+//! The capacity that one attempt has got. It is corrected and released when the attempt ends.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use http::HeaderMap;
+use tollgate_cluster::wallet::clock;
+use tollgate_ratelimit::capacity::{Admission, Ending};
+use tollgate_ratelimit::wallet::WalletReservation;
+
+use super::shared_queue::millis;
+use super::{SharedQueue, headers};
+
+/// An admission from one queue. It ends on drop.
+pub(crate) struct Turn {
+    queue: Arc<SharedQueue>,
+    admission: Option<Admission>,
+    slot: Option<WalletReservation>,
+    /// How it ends if it is dropped now.
+    pub(crate) ending: Ending,
+    throttle: Option<Throttle>,
+}
+
+/// A 429, with the wait that it states.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct Throttle(pub(crate) Option<Duration>);
+
+impl Turn {
+    pub(super) const fn new(
+        queue: Arc<SharedQueue>,
+        admission: Admission,
+        slot: Option<WalletReservation>,
+    ) -> Self {
+        Self { queue, admission: Some(admission), slot, ending: Ending::NotSent, throttle: None }
+    }
+
+    /// Records the output cap that a budget has added or lowered.
+    pub(crate) fn set_max_output(&mut self, tokens: u64) {
+        self.admission.iter_mut().for_each(|admission| admission.set_max_output(tokens));
+    }
+
+    /// Learns from the headers of a response. They describe one of the backend's `keys`.
+    pub(crate) fn observe(&self, response: &HeaderMap, keys: u64) {
+        let Some(admission) = &self.admission else { return };
+        for (meter, status) in headers::rate_limits(response, admission.counting(), keys) {
+            self.queue.with(|queue| queue.record_status(admission, meter, status, clock::now()));
+        }
+    }
+
+    pub(crate) const fn record_throttle(&mut self, throttle: Throttle) {
+        self.throttle = Some(throttle);
+    }
+}
+
+impl Drop for Turn {
+    fn drop(&mut self) {
+        self.slot = None;
+        let Some(admission) = self.admission.take() else { return };
+        // Without a runtime, the node is stopping.
+        if tokio::runtime::Handle::try_current().is_ok() {
+            self.queue.update(|queue| {
+                queue.finish(admission, self.ending, clock::now());
+                self.throttle.inspect(|Throttle(wait)| queue.record_throttle(wait.map(millis), clock::now()));
+            });
+        }
+    }
+}
