@@ -13,6 +13,8 @@ use server::Server;
 use tollgate_harness::manifest::{GATEWAY, route};
 use tollgate_harness::{Gateway, TestRequest, until};
 
+use crate::capacity::{capacity, enqueue, spawn, until_waiting};
+
 /// A pool of one pod with a port for each server.
 fn pool(ports: &[u16], picker: &str) -> String {
     let ports: Vec<String> = ports.iter().map(|port| format!("{{number: {port}}}")).collect();
@@ -145,4 +147,45 @@ async fn failure_mode_applies_when_the_picker_is_down() {
         gateway.send(&TestRequest::chat("m")).await.expect(status);
         assert_eq!(server.chats().len(), served, "{more}");
     }
+}
+
+#[tokio::test]
+async fn a_saturated_pool_serves_its_objectives_in_order() {
+    let server = Server::start().await;
+    let objective = |name, priority| {
+        format!(
+            "---\napiVersion: llm-d.ai/v1alpha2\nkind: InferenceObjective\nmetadata: {{name: {name}}}\nspec: {{priority: {priority}, poolRef: {{name: models}}}}\n"
+        )
+    };
+    let capacity = capacity("classes: [{match: {headers: [{name: x-tier, value: gold}]}, objective: gold}]")
+        .replace("[main]", "[models]");
+    let manifest =
+        [GATEWAY, &pool(&[server.port], ""), &objective("gold", 5), &objective("idle", -1), &capacity];
+    let gateway = Gateway::start(&manifest.concat()).await;
+    server.set_queue_length(20);
+    let first = until("a request that waits", async || {
+        let mut sent = spawn(&gateway, TestRequest::chat("m").with("user", "first"));
+        tokio::select! {
+            _served = &mut sent => None,
+            () = until_waiting(&gateway, 1) => Some(sent),
+        }
+    });
+    let (mut waiting, name) = (vec![first.await], "x-llm-d-inference-objective");
+    server.chats();
+    for (user, header) in
+        [("lowered", (name, "idle")), ("raised", (name, "gold")), ("gold", ("x-tier", "gold"))]
+    {
+        waiting.push(
+            enqueue(&gateway, TestRequest::chat("m").with("user", user).header(header.0, header.1)).await,
+        );
+    }
+    server.set_queue_length(4); // Room for one.
+    for sent in waiting {
+        sent.await.unwrap().expect(200);
+    }
+    let chats = server.chats();
+    let objectives = chats.iter().map(|(headers, _)| headers.get(name).map(|value| value.to_str().unwrap()));
+    let order: Vec<_> =
+        chats.iter().map(|(_, body)| body["user"].as_str().unwrap()).zip(objectives).collect();
+    assert_eq!(order, [("gold", Some("gold")), ("first", None), ("raised", None), ("lowered", Some("idle"))]);
 }

@@ -159,6 +159,23 @@ spec:
 ---
 apiVersion: apiextensions.k8s.io/v1
 kind: CustomResourceDefinition
+metadata: {name: inferenceobjectives.llm-d.ai}
+spec:
+  group: llm-d.ai
+  names: {kind: InferenceObjective, plural: inferenceobjectives, singular: inferenceobjective}
+  scope: Namespaced
+  versions:
+  - name: v1alpha2
+    served: true
+    storage: true
+    schema:
+      openAPIV3Schema:
+        type: object
+        properties:
+          spec: {type: object, x-kubernetes-preserve-unknown-fields: true}
+---
+apiVersion: apiextensions.k8s.io/v1
+kind: CustomResourceDefinition
 metadata:
   name: inferencepools.inference.networking.k8s.io
   annotations: {api-approved.kubernetes.io: "unapproved, a test's own"}

@@ -5,6 +5,7 @@ mod explain;
 mod monitoring;
 mod pseudonymize;
 mod retention;
+mod spikes;
 mod volumes;
 mod warnings;
 

@@ -5,7 +5,7 @@ use tollgate_harness::client::{Event, StreamingResponse};
 use tollgate_harness::{Gateway, TestRequest, TestResponse, WAIT_TIMEOUT};
 
 use super::entry::{Batch, Entry, Read, Write};
-use super::policy::NOTE_HEADER;
+use super::policy::{NOTE_HEADER, SESSION_HEADER};
 use super::requests::{self, Call, Content};
 use crate::every_route::socket::{Refused, Socket};
 use crate::every_route::upstream::Upstream;
@@ -78,8 +78,13 @@ impl<'a> Caller<'a> {
         if let Call::Event { path, .. } = requests::call(self.entry, &self.id, &Content::new(""))
             && self.socket.is_none()
         {
-            self.socket =
-                Some(Socket::open(self.gateway, &signed(&self.name, TestRequest::get(path))).await?);
+            self.socket = Some(
+                Socket::open(
+                    self.gateway,
+                    &signed(&self.name, TestRequest::get(path).header(SESSION_HEADER, "run")),
+                )
+                .await?,
+            );
         }
         Ok(())
     }
@@ -126,7 +131,7 @@ impl<'a> Caller<'a> {
             if entry == Entry::UploadPart {
                 request
             } else {
-                signed(&name, request.header(NOTE_HEADER, note))
+                signed(&name, request.header(NOTE_HEADER, note).header(SESSION_HEADER, "run"))
             }
         };
         match call {
@@ -146,8 +151,7 @@ impl<'a> Caller<'a> {
                 self.socket.as_mut().unwrap().exchange(&event, until).await?;
             }
             Call::Explain => {
-                let body =
-                    json!({"model": "gpt-test", "key": format!("sk-{name}"), "headers": {NOTE_HEADER: note}});
+                let body = json!({"model": "gpt-test", "key": format!("sk-{name}"), "headers": {NOTE_HEADER: note, SESSION_HEADER: "run"}});
                 let verdict = gateway.admin.send(&post("/v1/explain", &body)).await.expect(200).json();
                 if !verdict["refused"].is_null() {
                     let status = serde_json::from_value(verdict["status"].clone()).unwrap();

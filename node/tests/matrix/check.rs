@@ -6,7 +6,7 @@ use tollgate_harness::{Gateway, TestResponse, until};
 
 use super::caller::{Caller, TESTED_KEY};
 use super::entry::Entry;
-use super::policy::Policy;
+use super::policy::{Policy, SESSION_HEADER};
 use super::requests::Content;
 use super::table::{Expectation, expectation};
 use crate::every_route::socket::Refused;
@@ -48,7 +48,11 @@ pub(super) async fn during(caller: &mut Caller<'_>, policy: Policy) {
             served(caller.call(&plain).await);
             verify(expected, &[403], caller.call(&Content::new(DENIED)).await);
         }
-        Policy::RequestBudget | Policy::RateLimit | Policy::TokenBudget | Policy::CostBudget => {
+        Policy::RequestBudget
+        | Policy::RateLimit
+        | Policy::TokenBudget
+        | Policy::CostBudget
+        | Policy::SessionBudget => {
             served(caller.connect().await);
             exhaust(caller, "").await;
             // A batch cannot be created without lines, so its exemption shows only where they have one too.
@@ -66,6 +70,7 @@ pub(super) async fn during(caller: &mut Caller<'_>, policy: Policy) {
             verify(expected, &[429], caller.call(&Content::new("").of_user(&spent)).await);
         }
         Policy::Concurrency => verify(expected, &[429], beside_a_running_request(caller).await),
+        Policy::Capacity => verify(expected, &[429], caller.call(&plain).await),
         Policy::Memory => {
             served(caller.call(&plain).await);
             verify(expected, &[413, 503], caller.call(&Content::new(&"a".repeat(LARGE_BYTES))).await);
@@ -154,7 +159,7 @@ fn verify(expected: Expectation, statuses: &[u16], outcome: Result<(), Refused>)
 /// Sends chat requests for the end user `user` until one is refused.
 async fn exhaust(caller: &Caller<'_>, user: &str) {
     let chat = post("/v1/chat/completions", &Content::new(EXPENSIVE).of_user(user).chat());
-    let chat = signed(&caller.name, chat);
+    let chat = signed(&caller.name, chat.header(SESSION_HEADER, "run"));
     until("the budget to be exhausted", async || {
         (caller.gateway.send(&chat).await.status == 429).then_some(())
     })
@@ -173,7 +178,7 @@ async fn beside_a_running_request(caller: &mut Caller<'_>) -> Result<(), Refused
 }
 
 /// Sends a chat request of about `bytes` to which the upstream never responds. The error is the gateway's refusal.
-async fn hold<'a>(
+pub(super) async fn hold<'a>(
     gateway: &'a Gateway,
     upstream: &Upstream,
     name: &str,

@@ -58,6 +58,8 @@ async fn column(policy: Policy) -> Vec<String> {
     reload(&gateway, &(policy.add_to(&routes, service.address) + &consumers)).await;
     let _running = if policy == Policy::Memory {
         check::fill_memory(&gateway, &upstream, LATECOMER).await
+    } else if policy == Policy::Capacity {
+        vec![check::hold(&gateway, &upstream, LATECOMER, 0).await.unwrap()]
     } else {
         Vec::new()
     };

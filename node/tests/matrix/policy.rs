@@ -26,6 +26,9 @@ pub(super) enum Policy {
     TokenBudget,
     CostBudget,
     EndUserBudget,
+    /// A budget per session that refuses calls without one.
+    SessionBudget,
+    Capacity,
     /// `limitedTo.requestsAtOnce`
     Concurrency,
     /// `--body-memory`
@@ -36,10 +39,11 @@ pub(super) enum Policy {
 
 /// The header that carries a call's content to the authorization service if the call has no body.
 pub(super) const NOTE_HEADER: &str = "x-note";
+pub(super) const SESSION_HEADER: &str = "agent-session-id";
 
 impl Policy {
     pub(super) fn all() -> Vec<Self> {
-        let steps = [Step::ModelLimit, Step::ObjectIds, Step::Slot, Step::Budgets];
+        let steps = [Step::ModelLimit, Step::ObjectIds, Step::Slot, Step::Budgets, Step::Capacity];
         let access = Access {
             policy: String::new(),
             jwt: None,
@@ -63,12 +67,14 @@ impl Policy {
             Step::ModelLimit => vec![Self::ModelLimit],
             // These have no column: `objects` and `isolation` test the owners of IDs, and `--max-running`.
             Step::ObjectIds | Step::Slot => Vec::new(),
+            Step::Capacity => vec![Self::Capacity],
             Step::Budgets => vec![
                 Self::RequestBudget,
                 Self::RateLimit,
                 Self::TokenBudget,
                 Self::CostBudget,
                 Self::EndUserBudget,
+                Self::SessionBudget,
                 Self::Concurrency,
                 Self::Ledger,
             ],
@@ -108,6 +114,8 @@ impl Policy {
             | Self::RateLimit
             | Self::TokenBudget
             | Self::CostBudget
+            | Self::SessionBudget
+            | Self::Capacity
             | Self::Memory
             | Self::Ledger
             | Self::AccessLog => "",
@@ -129,6 +137,17 @@ impl Policy {
             Self::EndUserBudget => {
                 // Enough for the two batches of a cell.
                 budget(&format!("per: [endUser], unit: requests, limit: {}, {lifetime}", 2 * BATCH_LINES))
+            }
+            Self::SessionBudget => budget(&format!(
+                "per: [session], sessions: {{withoutSession: Refuse}}, {requests}, {lifetime}"
+            )),
+            Self::Capacity => {
+                routes.to_owned()
+                    + &resource(
+                        "Capacity",
+                        "all",
+                        "match: {backends: ['*']}, limits: {concurrency: 1}, maxWait: 0s",
+                    )
             }
             Self::ExtAuth => with_ext_auth(routes) + &backend("auth", service),
             Self::Revocation

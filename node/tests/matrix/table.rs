@@ -28,7 +28,10 @@ pub(super) fn expectation(entry: Entry, policy: Policy) -> Expectation {
         Policy::ModelLimit => model_limit(entry),
         Policy::RouteLimit | Policy::BackendLimit => route_limit(entry),
         Policy::ExtAuth => ext_auth(entry),
-        Policy::RequestBudget | Policy::TokenBudget | Policy::CostBudget => budget(entry),
+        Policy::RequestBudget | Policy::TokenBudget | Policy::CostBudget | Policy::SessionBudget => {
+            budget(entry)
+        }
+        Policy::Capacity => capacity(entry),
         Policy::RateLimit => rate_limit(entry),
         Policy::EndUserBudget => end_user_budget(entry),
         Policy::Concurrency => concurrency(entry),
@@ -146,6 +149,20 @@ fn concurrency(entry: Entry) -> Expectation {
         | RealtimeAudio | RealtimeEvent | BatchCreation | BatchLine(_) | Upload | UploadPart | ObjectWrite(_)
         | ObjectRead(_) | HttpRequest | HttpStream | TunnelHandshake | TunnelBytes | McpMessage | McpStream
         | ToolCall | McpBatch | ModelList | KeyInfo => rate_limit(entry),
+    }
+}
+
+#[rustfmt::skip]
+fn capacity(entry: Entry) -> Expectation {
+    match entry {
+        Model(endpoint) if endpoint.only_counts() => Exempt("token counting has rate limits of its own"),
+        Model(_) | Cloud(_) | ResponsesTurn => Applies,
+        BatchCreation | BatchLine(_) => Exempt("the provider queues batches, with limits of their own"),
+        RealtimeHandshake | RealtimeResponse | RealtimeAudio | RealtimeEvent => Exempt("a live conversation cannot wait"),
+        HttpRequest | HttpStream | TunnelHandshake | TunnelBytes => Exempt("only a route to a pool has a Capacity"),
+        DryRun => Exempt("it reports the queue"),
+        ResponsesHandshake | WarmUp | Upload | UploadPart | ObjectWrite(_) | ObjectRead(_) | McpMessage | McpStream
+        | ToolCall | McpBatch | ModelList | KeyInfo => Exempt("it runs no model"),
     }
 }
 

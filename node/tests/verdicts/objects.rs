@@ -16,6 +16,7 @@ pub(crate) fn all() -> Vec<(&'static str, &'static str, Vec<Value>)> {
     all.push(("quotapolicies", "v1alpha1", quotas()));
     all.push(("consumers", "v1alpha1", consumers()));
     all.push(("budgets", "v1alpha1", budgets()));
+    all.push(("capacities", "v1alpha1", capacities()));
     all.push(("pricelists", "v1alpha1", prices()));
     all
 }
@@ -231,6 +232,16 @@ fn consumers() -> Vec<Value> {
             {"name": "laptop", "secretRef": {"name": "s", "key": "k"}, "notAfter": "2027-01-01T00:00:00Z"},
             {"name": "server", "hash": hash},
         ],
+    })]
+}
+
+fn capacities() -> Vec<Value> {
+    let class =
+        json!({"name": "chat", "match": {"team": "t"}, "priority": -1, "weight": 3, "minSharePercent": 10});
+    vec![json!({
+        "match": {"backends": ["b"], "models": ["m"]}, "per": ["model"], "tokenCounting": "Azure", "burst": "5s",
+        "limits": {"requestsPerMinute": 10, "tokensPerMinute": "2M"}, "sharedBy": "team", "maxWait": "30s",
+        "maxQueueSize": "1Mi", "onFull": "Spill", "classes": [class, {"objective": "gold"}],
     })]
 }
 

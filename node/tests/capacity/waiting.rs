@@ -1,0 +1,121 @@
+//! What happens to a request while it waits, and how its wait ends.
+
+use std::time::Duration;
+
+use futures_util::future::join_all;
+use tollgate_harness::manifest::openai;
+use tollgate_harness::{Gateway, Simulator, TestRequest, until};
+
+use super::{ONE_SLOT, capacity, chat, enqueue, hold, manifest, metric, of, served, start, until_waiting};
+
+#[tokio::test]
+async fn a_waiting_request_holds_no_budget_and_needs_it_at_its_turn() {
+    let simulator = Simulator::start(&[]).await;
+    let budget = "---\nkind: Budget\nmetadata: {name: two}\n\
+        spec: {match: {team: batch}, unit: requests, limit: 2, window: {lifetime: true}}\n";
+    let gateway = Gateway::start(&(manifest(&simulator) + &capacity(ONE_SLOT) + budget)).await;
+    let (slot, mut waiting) = (hold(&gateway).await, Vec::new());
+    for _ in 0..4 {
+        waiting.push(enqueue(&gateway, chat("batch")).await);
+    }
+    drop(slot);
+    let statuses: Vec<_> = join_all(waiting).await.into_iter().map(|sent| sent.unwrap().status).collect();
+    assert_eq!(statuses, [200, 200, 429, 429]);
+    gateway.send(&chat("chat")).await.expect(200);
+}
+
+#[tokio::test]
+async fn a_request_leaves_with_its_client() {
+    let (gateway, simulator) = start(ONE_SLOT).await;
+    let slot = hold(&gateway).await;
+    for request in [chat("batch"), chat("batch").streamed()] {
+        enqueue(&gateway, request).await.abort();
+        until_waiting(&gateway, 0).await;
+    }
+    assert_eq!(metric(&gateway, "requests_total", "outcome=\"cancelled\"").await, 2);
+    drop(slot);
+    gateway.send(&chat("chat")).await.expect(200);
+    assert_eq!(served(&simulator).await, ["chat"]);
+    let requests =
+        async || gateway.admin_json("/v1/ledger?group_by=model").await["rows"][0]["requests"].as_u64();
+    assert_eq!(until("the ledger", async || requests().await.filter(|count| *count >= 2)).await, 2);
+}
+
+#[tokio::test]
+async fn a_full_queue_refuses_its_last_request() {
+    let (gateway, _simulator) = start(&format!("{ONE_SLOT}, maxQueueSize: 32Ki")).await;
+    let slot = hold(&gateway).await;
+    let (first, second) = (enqueue(&gateway, chat("batch")).await, enqueue(&gateway, chat("batch")).await);
+    let refused = gateway.send(&chat("batch")).await.expect(429);
+    assert!(refused.text().contains("its queue is full") && refused.header("retry-after").is_some());
+    let urgent = super::spawn(&gateway, chat("chat"));
+    second.await.unwrap().expect(429);
+    drop(slot);
+    urgent.await.unwrap().expect(200);
+    first.await.unwrap().expect(200);
+}
+
+#[tokio::test]
+async fn a_wait_ends_with_a_true_retry_after() {
+    let (gateway, _simulator) = start("limits: {requestsPerMinute: 10}, maxWait: 1s").await;
+    gateway.send(&chat("batch")).await.expect(200);
+    let refused = gateway.send(&of("batch", TestRequest::messages("m"))).await.expect(429);
+    assert_eq!(refused.json()["error"]["type"], "rate_limit_error");
+    assert!(refused.text().contains("Capacity default/main is used up (requestsPerMinute)"), "{refused:?}");
+    let seconds: u64 = refused.header("retry-after").unwrap().parse().unwrap();
+    assert!((1..=6).contains(&seconds), "one request takes 6 s: {seconds}");
+    assert_eq!(gateway.logged(&refused).await["end"], "no_capacity");
+    tokio::time::sleep(Duration::from_secs(seconds)).await;
+    gateway.send(&chat("batch")).await.expect(200);
+}
+
+#[tokio::test]
+async fn a_waiting_stream_gets_keep_alives() {
+    let (gateway, _simulator) = start(&format!("{ONE_SLOT}, maxWait: 5m")).await;
+    let slot = hold(&gateway).await;
+    let mut stream = gateway.client.open(&chat("batch").streamed()).await;
+    assert!(stream.next_chunk().await.unwrap().unwrap().starts_with(b":"));
+    drop(slot);
+    assert!(stream.rest().await.expect(200).text().ends_with("data: [DONE]\n\n"));
+}
+
+#[tokio::test]
+async fn a_rule_waits_or_spills_over() {
+    let (main, spare) = (Simulator::start(&[]).await, Simulator::start(&[]).await);
+    let rule = |name: &str| {
+        let backends = "{name: main}, {name: spare, priority: 1}";
+        tollgate_harness::manifest::rule(name, backends, &format!("name: {name}"))
+    };
+    let route = tollgate_harness::manifest::route("both", "", &(rule("spills") + &rule("waits")));
+    let route = route
+        .replace("{name: both}", "{name: both, annotations: {tollgate.dev/on-capacity-full.waits: wait}}");
+    let spills = capacity(&format!("{ONE_SLOT}, onFull: Spill"));
+    let gateway =
+        Gateway::start(&(manifest(&main) + &openai("spare", &spare.address()) + &route + &spills)).await;
+    let to = |model: &str| chat("batch").with("model", model);
+    gateway.send(&to("spills")).await.expect(200);
+    assert_eq!((main.request_count("spills").await, spare.requests().await.len()), (1, 0));
+
+    let slot = hold(&gateway).await;
+    let spilled = gateway.send(&to("spills")).await.expect(200);
+    assert_eq!(gateway.logged(&spilled).await["backend"], "default/spare");
+    // The model `m` has no other backend.
+    let waiting = [enqueue(&gateway, to("waits")).await, enqueue(&gateway, to("m")).await];
+    drop(slot);
+    for response in join_all(waiting).await {
+        response.unwrap().expect(200);
+    }
+    assert_eq!(spare.requests().await.len(), 1);
+}
+
+#[tokio::test]
+async fn a_removed_or_raised_limit_frees_the_waiting_requests() {
+    for later in [capacity("limits: {concurrency: 2}"), String::new()] {
+        let (gateway, simulator) = start(&format!("{ONE_SLOT}, maxWait: 5m")).await;
+        let _slot = hold(&gateway).await;
+        let waiting = enqueue(&gateway, chat("batch")).await;
+        std::fs::write(gateway.file(), manifest(&simulator) + &later).unwrap();
+        until("the response", async || waiting.is_finished().then_some(())).await;
+        waiting.await.unwrap().expect(200);
+    }
+}
