@@ -475,11 +475,11 @@ spec:
                 maxItems: 1000
                 type: array
               per:
-                description: "The dimensions that split the budget into separate buckets: organization, team, user, consumer, endUser, apiKey, model, route, backend, header:NAME or label:NAME. If empty, all requests share one bucket. At most 8."
+                description: "The dimensions that split the budget into separate buckets: organization, team, user, consumer, endUser, apiKey, session, model, route, backend, header:NAME or label:NAME. If empty, all requests share one bucket. At most 8."
                 items:
                   description: A dimension that splits a budget into buckets.
                   maxLength: 264
-                  pattern: "^(organization|team|user|consumer|endUser|apiKey|model|route|backend|header:[A-Za-z0-9!#$%&'*+\\-.^_\\x60|~]+|label:[!-~]+)$"
+                  pattern: "^(organization|team|user|consumer|endUser|apiKey|session|model|route|backend|header:[A-Za-z0-9!#$%&'*+\\-.^_\\x60|~]+|label:[!-~]+)$"
                   type: string
                 maxItems: 8
                 type: array
@@ -503,6 +503,22 @@ spec:
                   x-kubernetes-int-or-string: true
                 description: "The part of each bucket that only one region may spend, keyed by region name (the --region flag of the nodes). The amounts have the same format as `limit`, and their sum must not exceed `limit`. Not supported for rolling windows. At most 64 regions."
                 maxProperties: 64
+                type: object
+              sessions:
+                description: "Settings for `per: [session]`."
+                properties:
+                  idleTimeout:
+                    description: "A session's spend is forgotten when it has been idle for this long, from 1s to 744h. Defaults to 1h."
+                    pattern: "^([0-9]{1,5}(h|m|s|ms)){1,4}$"
+                    type: string
+                  withoutSession:
+                    default: Share
+                    description: What happens to a request that names no session. Defaults to Share.
+                    enum:
+                    - Share
+                    - Skip
+                    - Refuse
+                    type: string
                 type: object
               unit:
                 description: "The unit to count: requests, inputTokens, outputTokens, totalTokens, cachedInputTokens, reasoningTokens, cost, or {cel: expression}. An expression has the same variables as an AIGatewayRoute's llmRequestCosts."
@@ -581,6 +597,324 @@ spec:
             - unit
             - limit
             - window
+            type: object
+          status:
+            description: "The status of the resource, set by the gateway."
+            properties:
+              conditions:
+                description: "The conditions of the resource, with the latest one last."
+                items:
+                  description: "One aspect of the resource's current state."
+                  properties:
+                    lastTransitionTime:
+                      description: When the status last changed.
+                      format: date-time
+                      type: string
+                    message:
+                      description: A human-readable explanation.
+                      maxLength: 32768
+                      type: string
+                    observedGeneration:
+                      description: The generation that the condition is based on.
+                      format: int64
+                      minimum: 0
+                      type: integer
+                    reason:
+                      description: A machine-readable reason.
+                      maxLength: 1024
+                      minLength: 1
+                      pattern: "^[A-Za-z]([A-Za-z0-9_,:]*[A-Za-z0-9_])?$"
+                      type: string
+                    status:
+                      description: Status of the condition.
+                      enum:
+                      - "True"
+                      - "False"
+                      - Unknown
+                      type: string
+                    type:
+                      description: "Type of the condition: Accepted or NotAccepted."
+                      maxLength: 316
+                      pattern: "^([a-z0-9]([-a-z0-9]*[a-z0-9])?(\\.[a-z0-9]([-a-z0-9]*[a-z0-9])?)*/)?(([A-Za-z0-9][-A-Za-z0-9_.]*)?[A-Za-z0-9])$"
+                      type: string
+                  required:
+                  - lastTransitionTime
+                  - message
+                  - reason
+                  - status
+                  - type
+                  type: object
+                type: array
+            type: object
+        required:
+        - spec
+        type: object
+    served: true
+    storage: true
+    subresources:
+      status: {}
+---
+apiVersion: apiextensions.k8s.io/v1
+kind: CustomResourceDefinition
+metadata:
+  name: capacities.tollgate.dev
+spec:
+  group: tollgate.dev
+  names:
+    kind: Capacity
+    listKind: CapacityList
+    plural: capacities
+    singular: capacity
+  scope: Namespaced
+  versions:
+  - additionalPrinterColumns:
+    - description: Type of the latest condition.
+      jsonPath: ".status.conditions[-1:].type"
+      name: Status
+      type: string
+    name: v1alpha1
+    schema:
+      openAPIV3Schema:
+        description: "Shares the rate limits of a provider account, or the slots of model servers, among all nodes. When they are short, requests wait and are served by priority and weight."
+        properties:
+          apiVersion:
+            description: API group and version of this object.
+            type: string
+          kind:
+            description: Kind of this object.
+            type: string
+          metadata:
+            type: object
+          spec:
+            description: "Shares the rate limits of a provider account, or the slots of model servers, among all nodes. When they are short, requests wait and are served by priority and weight."
+            properties:
+              burst:
+                description: "The tokens of this much time may be sent at once, from 1s to 1m. Defaults to 30s, or to 2s if a backend counts like Azure or Gemini."
+                pattern: "^([0-9]{1,5}(h|m|s|ms)){1,4}$"
+                type: string
+              classes:
+                description: A request belongs to the first class that matches. Other requests have priority 0 and weight 1. At most 32.
+                items:
+                  description: A class of requests.
+                  properties:
+                    match:
+                      description: "Selects the requests, as in a Budget. Defaults to all."
+                      properties:
+                        backends:
+                          description: "The selected AIServiceBackend must match one of these, in the same format as `routes`. At most 256."
+                          items:
+                            maxLength: 256
+                            minLength: 1
+                            type: string
+                          maxItems: 256
+                          type: array
+                        consumer:
+                          description: "The Consumer, as `namespace/name`, or as a name in the Budget's namespace."
+                          maxLength: 256
+                          minLength: 1
+                          type: string
+                        endUser:
+                          description: "The end user named in a request from a Consumer with trustedForEndUsers. For other Consumers, the Consumer's name is used as the end user."
+                          maxLength: 256
+                          minLength: 1
+                          type: string
+                        headers:
+                          description: Request headers that must all match. At most 16.
+                          items:
+                            description: A header condition.
+                            properties:
+                              name:
+                                description: Name of the header.
+                                maxLength: 256
+                                minLength: 1
+                                pattern: "^[A-Za-z0-9!#$%&'*+\\-.^_\\x60|~]+$"
+                                type: string
+                              value:
+                                description: "The value to match. `*` matches any sequence of characters."
+                                maxLength: 256
+                                minLength: 1
+                                type: string
+                            required:
+                            - name
+                            - value
+                            type: object
+                          maxItems: 16
+                          type: array
+                          x-kubernetes-list-map-keys:
+                          - name
+                          x-kubernetes-list-type: map
+                        labels:
+                          additionalProperties:
+                            maxLength: 256
+                            minLength: 1
+                            type: string
+                          description: Labels that the consumer must have. At most 8.
+                          maxProperties: 8
+                          type: object
+                        models:
+                          description: The requested model must match one of these. At most 256.
+                          items:
+                            maxLength: 256
+                            minLength: 1
+                            type: string
+                          maxItems: 256
+                          type: array
+                        organization:
+                          description: "The consumer's organization."
+                          maxLength: 256
+                          minLength: 1
+                          type: string
+                        routes:
+                          description: "The selected AIGatewayRoute must match one of these, given as `namespace/name` or as a name in the Budget's namespace. At most 256."
+                          items:
+                            maxLength: 256
+                            minLength: 1
+                            type: string
+                          maxItems: 256
+                          type: array
+                        team:
+                          description: "The consumer's team."
+                          maxLength: 256
+                          minLength: 1
+                          type: string
+                        user:
+                          description: "The consumer's user."
+                          maxLength: 256
+                          minLength: 1
+                          type: string
+                      type: object
+                    minSharePercent:
+                      description: "The part of the capacity that the class gets whatever its priority, if it has requests. The sum of all classes must not exceed 100."
+                      format: int64
+                      maximum: 100
+                      minimum: 0
+                      type: integer
+                    name:
+                      description: "The name in logs and metrics. Defaults to its position, such as `classes[0]`."
+                      maxLength: 128
+                      minLength: 1
+                      type: string
+                    objective:
+                      description: "An InferenceObjective in the Capacity's namespace, whose priority applies instead of `priority`."
+                      maxLength: 253
+                      minLength: 1
+                      type: string
+                    priority:
+                      description: Higher priorities go first. Defaults to 0.
+                      format: int32
+                      type: integer
+                    weight:
+                      description: "The share of each team, or whatever `sharedBy` names, relative to others of the same priority. Defaults to 1."
+                      format: int64
+                      maximum: 1000000
+                      minimum: 1
+                      type: integer
+                  type: object
+                maxItems: 32
+                type: array
+              limits:
+                description: "The limits. If there are none, they are learned from the provider's headers and 429 responses, or from the metrics of a pool."
+                properties:
+                  concurrency:
+                    description: Requests in flight.
+                    x-kubernetes-int-or-string: true
+                    x-kubernetes-validations:
+                    - message: must be a non-negative integer or a non-empty string
+                      rule: "string(self) != '' && !string(self).startsWith('-')"
+                  inputTokensPerMinute:
+                    description: "Input tokens per minute, for a provider that limits them separately."
+                    x-kubernetes-int-or-string: true
+                    x-kubernetes-validations:
+                    - message: must be a non-negative integer or a non-empty string
+                      rule: "string(self) != '' && !string(self).startsWith('-')"
+                  outputTokensPerMinute:
+                    description: "Output tokens per minute, for a provider that limits them separately."
+                    x-kubernetes-int-or-string: true
+                    x-kubernetes-validations:
+                    - message: must be a non-negative integer or a non-empty string
+                      rule: "string(self) != '' && !string(self).startsWith('-')"
+                  requestsPerMinute:
+                    description: Requests per minute.
+                    x-kubernetes-int-or-string: true
+                    x-kubernetes-validations:
+                    - message: must be a non-negative integer or a non-empty string
+                      rule: "string(self) != '' && !string(self).startsWith('-')"
+                  tokensPerMinute:
+                    description: "Tokens per minute, as the provider counts them."
+                    x-kubernetes-int-or-string: true
+                    x-kubernetes-validations:
+                    - message: must be a non-negative integer or a non-empty string
+                      rule: "string(self) != '' && !string(self).startsWith('-')"
+                type: object
+              match:
+                description: The backends and models that share the limits.
+                properties:
+                  backends:
+                    description: "AIServiceBackends or InferencePools, as `namespace/name` or as a name in the Capacity's namespace. From 1 to 256."
+                    items:
+                      maxLength: 256
+                      minLength: 1
+                      type: string
+                    maxItems: 256
+                    minItems: 1
+                    type: array
+                  models:
+                    description: The model names that are sent to the backend. Defaults to all. At most 256.
+                    items:
+                      maxLength: 256
+                      minLength: 1
+                      type: string
+                    maxItems: 256
+                    type: array
+                required:
+                - backends
+                type: object
+              maxQueueSize:
+                description: "The max size of the requests that wait on one node, each counted with at least 16Ki. Defaults to 64Mi."
+                x-kubernetes-int-or-string: true
+                x-kubernetes-validations:
+                - message: must be an integer with an optional unit such as Mi or M
+                  rule: "type(self) == string ? self.matches(r\"^[1-9][0-9]*([EPTGMK]i|[EPTGMk])?$\") : type(self) == int"
+              maxWait:
+                description: "How long a request may wait, up to 10m. Defaults to 30s."
+                pattern: "^([0-9]{1,5}(h|m|s|ms)){1,4}$"
+                type: string
+              onFull:
+                default: Wait
+                description: What a request does if it cannot be sent now. The annotation tollgate.dev/on-capacity-full of a route overrides it. Defaults to Wait.
+                enum:
+                - Wait
+                - Spill
+                type: string
+              per:
+                description: "Gives each backend, each model or each pair of them limits of its own. Learned limits are always per pair."
+                items:
+                  description: "What a Capacity's limits are divided by."
+                  enum:
+                  - backend
+                  - model
+                  type: string
+                maxItems: 2
+                type: array
+                x-kubernetes-list-type: set
+              sharedBy:
+                description: "Who gets equal shares within a class: any dimension of a Budget's `per`. Defaults to consumer, which also applies to requests that lack the value."
+                maxLength: 264
+                pattern: "^(organization|team|user|consumer|endUser|apiKey|session|model|route|backend|header:[A-Za-z0-9!#$%&'*+\\-.^_\\x60|~]+|label:[!-~]+)$"
+                type: string
+              tokenCounting:
+                description: "How the provider counts tokens. Defaults to the rule of the backend's schema, or to Usage for a pool and for a Capacity that limits only concurrency."
+                enum:
+                - OpenAI
+                - Azure
+                - AzureProvisioned
+                - Anthropic
+                - Bedrock
+                - Gemini
+                - Usage
+                type: string
+            required:
+            - match
             type: object
           status:
             description: "The status of the resource, set by the gateway."
