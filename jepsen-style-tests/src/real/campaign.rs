@@ -12,7 +12,7 @@ use super::machine::{self, Signals};
 use super::network::signal;
 use super::options::{Options, USAGE};
 use super::schedule::FaultKind;
-use super::{relay, single};
+use super::{capacity, relay, single};
 
 /// The first argument of the packet relay process.
 pub(super) const RELAY: &str = "relay";
@@ -31,6 +31,9 @@ pub fn main(args: &[String]) -> ExitCode {
         {
             let nodes = nodes.parse().map_err(|_| "expected the number of nodes")?;
             return relay::run(nodes).await.map(|()| 0);
+        }
+        if args.first().is_some_and(|arg| arg == capacity::COMMAND) {
+            return capacity::main(args).await;
         }
         let options = Options::parse(args).map_err(|message| format!("{message}\n{USAGE}"))?;
         match single::outer_pid() {

@@ -47,13 +47,23 @@ pub(super) struct RequestSpec<'a> {
     pub(super) content_type: &'static str,
     pub(super) body: String,
     pub(super) speed: Speed,
+    /// What the simulated provider is to do.
+    pub(super) script: Option<String>,
 }
 
 impl<'a> RequestSpec<'a> {
     /// A GET request for the admin API.
     pub(super) fn admin(path: &'a str) -> Self {
         let (token, content_type) = (ADMIN_TOKEN, "application/yaml");
-        Self { method: "GET", path, token, content_type, body: String::new(), speed: Speed::Fast }
+        Self {
+            method: "GET",
+            path,
+            token,
+            content_type,
+            body: String::new(),
+            speed: Speed::Fast,
+            script: None,
+        }
     }
 }
 
@@ -80,7 +90,10 @@ pub(super) async fn send(
 async fn exchange(to: SocketAddr, spec: &RequestSpec<'_>) -> Option<HttpResponse> {
     let stream = TcpStream::connect(to).await.ok()?;
     let (mut sender, connection) = http1::handshake(TokioIo::new(stream)).await.ok()?;
-    let request = Request::builder()
+    let request = spec
+        .script
+        .iter()
+        .fold(Request::builder(), |request, script| request.header("x-simulate", script))
         .method(spec.method)
         .uri(spec.path)
         .header("host", to.to_string())

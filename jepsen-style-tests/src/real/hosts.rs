@@ -100,20 +100,9 @@ pub(super) async fn reported_leader(index: usize) -> Option<(u64, usize)> {
 }
 
 impl Testbed {
-    pub(super) fn start_provider(&self) -> Result<Child, String> {
+    pub(super) fn start_provider(&self, more: &[&str]) -> Result<Child, String> {
         let listen = provider_address().to_string();
-        // Slow enough that faults hit in-flight requests.
-        let args = [
-            "simulate-provider",
-            "--listen",
-            &listen,
-            "--no-auth",
-            "--accounts",
-            "--latency",
-            "20ms",
-            "--rate",
-            "500",
-        ];
+        let args = [&["simulate-provider", "--listen", &listen, "--no-auth", "--accounts"], more].concat();
         self.start(Host::Provider, "provider", &self.binary, &args)
     }
 

@@ -41,7 +41,7 @@ pub(super) fn guest() -> String {
     consumer("guest", "ample")
 }
 
-fn gateway(provider: &str) -> String {
+pub(super) fn gateway(provider: &str) -> String {
     format!(
         "apiVersion: gateway.networking.k8s.io/v1
 kind: GatewayClass
@@ -99,7 +99,7 @@ spec: {{match: {{{selector}}}, unit: totalTokens, {fields}}}
 }
 
 /// A consumer with the key `key-of-NAME`.
-fn consumer(name: &str, organization: &str) -> String {
+pub(super) fn consumer(name: &str, organization: &str) -> String {
     format!(
         "---
 apiVersion: v1

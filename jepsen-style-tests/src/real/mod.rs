@@ -5,13 +5,14 @@
 //! command: one run, or many in parallel                            (campaign, options, machine)
 //! outer process: creates the hosts, runs the inner one, cleans up  (single, network)
 //!    inner process, on the clients' host:
-//!      start    provider and nodes                                 (run, hosts, fleet, manifest, regions)
+//!      start    provider and nodes                                 (run, startup, hosts, fleet, manifest, regions)
 //!      run      clients, operator, pollers  ─┐                     (load, client)
 //!               faults                      ─┴ history             (schedule, faults, relay, disk)
 //!      check    properties of the history, and the report          (properties, report)
 //! ```
 
 pub mod campaign;
+mod capacity;
 mod client;
 mod disk;
 mod faults;
@@ -30,3 +31,4 @@ mod report;
 mod run;
 pub mod schedule;
 mod single;
+mod startup;

@@ -3,39 +3,37 @@
 use std::collections::BTreeMap;
 use std::fs::File;
 use std::io::{BufRead as _, BufReader};
-use std::process::Stdio;
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
 use futures_util::future::try_join_all;
 use serde_json::Value;
-use tokio::process::{Child, Command};
+use tokio::process::Child;
 use tokio::task::JoinSet;
 use tokio::time::{Instant, sleep};
 
-use super::campaign::RELAY;
 use super::client::{ADMIN_TOKEN, PROVIDER_KEY};
 use super::disk::{self, Disk};
 use super::faults::{self, Clock};
-use super::fleet::{Fleet, is_ready};
+use super::fleet::Fleet;
 use super::history::{Budget, History, LedgerUsage, ReadKind, RequestOutcome, SwitchTarget};
 use super::hosts::{Testbed, admin_json, elements, provider_address};
 use super::load::chats::{self, Client, PROMPT};
 use super::load::{INITIAL_LIMIT, Run, batches, footprint, operator, pollers};
 use super::properties::{batches_are_booked, ledger_accuracy};
 use super::schedule::{FaultKind, Plan, schedule};
+use super::startup::{start_nodes, wait_for};
 use super::{manifest, regions};
 
-/// The timeout of each step of cluster startup.
-const START_TIMEOUT: Duration = Duration::from_mins(1);
+/// Slow enough that faults hit in-flight requests.
+const PROVIDER_SPEED: [&str; 4] = ["--latency", "20ms", "--rate", "500"];
 /// The time allowed for all usage to reach the ledger after the clients stop.
 const SETTLE_TIMEOUT: Duration = Duration::from_secs(30);
 /// The number of consecutive polls, one second apart, in which the ledger must be correct.
 const STABLE_POLLS: u32 = 4;
-const POLL_INTERVAL: Duration = Duration::from_millis(200);
 
 /// Starts the cluster, runs the workload and the faults, and returns the history.
 pub(super) async fn run(testbed: &Testbed, plan: &Plan) -> Result<History, String> {
-    let _provider = testbed.start_provider()?;
+    let _provider = testbed.start_provider(&PROVIDER_SPEED)?;
     let (fleet, _relay) = start(testbed, plan).await?;
     let clock = Clock::start();
     let run = Run { clock, nodes: testbed.nodes, end_ms: plan.seconds * 1_000, seed: plan.seed };
@@ -109,29 +107,9 @@ async fn start(testbed: &Testbed, plan: &Plan) -> Result<(Fleet, Child), String>
         disks =
             (0..testbed.nodes).map(|index| Disk::create(&testbed.disk(index))).collect::<Result<_, _>>()?;
     }
-    let mut relay = start_relay(testbed)?;
-    let relay_input = relay.stdin.take().ok_or("the relay has no standard input")?;
-    let mut fleet = Fleet::new(testbed.clone(), disks, relay_input);
-    for index in 0..testbed.nodes {
-        fleet.reset_link(index).await?;
-    }
-    fleet.add()?;
-    wait_for("the first node to be ready", async || is_ready(0).await).await?;
-    let token = testbed.data(0).join("join-token");
-    std::fs::copy(&token, testbed.join_token_file())
-        .map_err(|error| format!("{}: {error}", token.display()))?;
     let resources = manifest::all(&provider_address().to_string(), INITIAL_LIMIT);
-    operator::change(0, "PUT", resources + &manifest::batches(batches::limit(plan.seconds * 1_000))).await?;
-    for index in 1..testbed.nodes {
-        fleet.add()?;
-        wait_for("a joining node to be ready", async || is_ready(index).await).await?;
-    }
-    let voters = if testbed.nodes < 3 { 1 } else { 3 };
-    wait_for("the expected number of voters", async || {
-        let nodes = admin_json(0, "/v1/nodes").await;
-        elements(&nodes).filter(|node| node["role"] == "voter").count() == voters
-    })
-    .await?;
+    let resources = resources + &manifest::batches(batches::limit(plan.seconds * 1_000));
+    let (fleet, relay) = start_nodes(testbed, disks, resources).await?;
     try_join_all((0..testbed.nodes).map(warm_up)).await?;
     wait_for_groups(testbed).await?;
     let groups = &regions::NAMES[..regions::group_count(testbed.nodes, testbed.distance_ms)];
@@ -160,29 +138,6 @@ async fn warm_up(index: usize) -> Result<(), String> {
 
 async fn wait_for_groups(testbed: &Testbed) -> Result<(), String> {
     wait_for("the regional groups to open", async || testbed.nodes_without_group().await.is_empty()).await
-}
-
-fn start_relay(testbed: &Testbed) -> Result<Child, String> {
-    let [program, prefix @ ..] = testbed.network.exec_on_switch();
-    let this = std::env::current_exe().map_err(|error| error.to_string())?;
-    let mut command = Command::new(program);
-    command.args(prefix).arg(this).args([RELAY, &testbed.nodes.to_string()]);
-    command.stdin(Stdio::piped()).kill_on_drop(true);
-    command.spawn().map_err(|error| format!("cannot start the relay: {error}"))
-}
-
-async fn wait_for(what: &str, condition: impl AsyncFn() -> bool) -> Result<(), String> {
-    let deadline = Instant::now() + START_TIMEOUT;
-    while !condition().await {
-        if Instant::now() > deadline {
-            return Err(format!(
-                "timed out after {} s waiting for {what}; see the logs",
-                START_TIMEOUT.as_secs()
-            ));
-        }
-        sleep(POLL_INTERVAL).await;
-    }
-    Ok(())
 }
 
 /// Polls the provider and the ledger until they agree or the timeout expires, then reads each node's limit.

@@ -1,6 +1,7 @@
 //! Runs one seed. The outer process creates the hosts, re-executes itself on the clients' host, and removes the hosts
 //! whatever the result, so a run that panics or is interrupted leaves nothing behind.
 
+use std::ffi::OsString;
 use std::path::Path;
 use std::sync::Arc;
 
@@ -28,14 +29,20 @@ pub(super) async fn run_outer(options: &Options, plan: &Plan, out: &Path) -> Res
     if let (Some(binary), Some(_)) = (&options.binary, &options.planted) {
         machine::require_planted_faults(binary)?;
     }
+    let args = options.to_args(plan).into_iter().map(OsString::from).chain(["--out".into(), out.into()]);
+    run_on_new_hosts(plan.nodes, args.collect()).await
+}
+
+/// Creates the hosts, and runs this program with `args` on that of the clients.
+pub(super) async fn run_on_new_hosts(nodes: usize, args: Vec<OsString>) -> Result<u8, String> {
     // From here on, a signal ends the run but lets this process clean up first.
     let mut signals = Signals::new()?;
     let pid = std::process::id().to_string();
-    let hosts = Network::new(&pid, plan.nodes).create()?;
+    let hosts = Network::new(&pid, nodes).create()?;
     let [program, prefix @ ..] = hosts.0.exec_on(Host::Clients);
     let this = std::env::current_exe().map_err(|error| error.to_string())?;
     let mut command = tokio::process::Command::new(program);
-    command.args(prefix).arg(this).args(options.to_args(plan)).arg("--out").arg(out).env(OUTER_PID_VAR, &pid);
+    command.args(prefix).arg(this).args(args).env(OUTER_PID_VAR, &pid);
     let mut inner = command.spawn().map_err(|error| error.to_string())?;
     tokio::select! {
         status = inner.wait() => {

@@ -51,6 +51,7 @@ async fn create(node: usize) -> Option<()> {
             content_type,
             body,
             speed: Speed::Fast,
+            script: None,
         };
         client::send(client_address(node), &spec, TIMEOUT).await.filter(|response| response.status == 200)
     };

@@ -119,8 +119,15 @@ pub(in crate::real) async fn send_plain(
 
 async fn send(node: usize, key: &str, body: String, speed: Speed, timeout: Duration) -> RequestOutcome {
     let (token, path) = (format!("key-of-{key}"), "/v1/chat/completions");
-    let spec =
-        RequestSpec { method: "POST", path, token: &token, content_type: "application/json", body, speed };
+    let spec = RequestSpec {
+        method: "POST",
+        path,
+        token: &token,
+        content_type: "application/json",
+        body,
+        speed,
+        script: None,
+    };
     let Some(response) = client::send(client_address(node), &spec, timeout).await else {
         return RequestOutcome::Lost;
     };

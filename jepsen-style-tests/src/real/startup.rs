@@ -1,0 +1,71 @@
+//! Starts the nodes of a run, and waits until they form a cluster.
+
+use std::process::Stdio;
+use std::time::Duration;
+
+use tokio::process::{Child, Command};
+use tokio::time::{Instant, sleep};
+
+use super::campaign::RELAY;
+use super::disk::Disk;
+use super::fleet::{Fleet, is_ready};
+use super::hosts::{Testbed, admin_json, elements};
+use super::load::operator;
+
+/// The timeout of each step.
+const START_TIMEOUT: Duration = Duration::from_mins(1);
+const POLL_INTERVAL: Duration = Duration::from_millis(200);
+
+/// Returns the nodes, which have these resources, and the relay.
+pub(super) async fn start_nodes(
+    testbed: &Testbed,
+    disks: Vec<Disk>,
+    resources: String,
+) -> Result<(Fleet, Child), String> {
+    let mut relay = start_relay(testbed)?;
+    let relay_input = relay.stdin.take().ok_or("the relay has no standard input")?;
+    let mut fleet = Fleet::new(testbed.clone(), disks, relay_input);
+    for index in 0..testbed.nodes {
+        fleet.reset_link(index).await?;
+    }
+    fleet.add()?;
+    wait_for("the first node to be ready", async || is_ready(0).await).await?;
+    let token = testbed.data(0).join("join-token");
+    std::fs::copy(&token, testbed.join_token_file())
+        .map_err(|error| format!("{}: {error}", token.display()))?;
+    operator::change(0, "PUT", resources).await?;
+    for index in 1..testbed.nodes {
+        fleet.add()?;
+        wait_for("a joining node to be ready", async || is_ready(index).await).await?;
+    }
+    let voters = if testbed.nodes < 3 { 1 } else { 3 };
+    wait_for("the expected number of voters", async || {
+        let nodes = admin_json(0, "/v1/nodes").await;
+        elements(&nodes).filter(|node| node["role"] == "voter").count() == voters
+    })
+    .await?;
+    Ok((fleet, relay))
+}
+
+fn start_relay(testbed: &Testbed) -> Result<Child, String> {
+    let [program, prefix @ ..] = testbed.network.exec_on_switch();
+    let this = std::env::current_exe().map_err(|error| error.to_string())?;
+    let mut command = Command::new(program);
+    command.args(prefix).arg(this).args([RELAY, &testbed.nodes.to_string()]);
+    command.stdin(Stdio::piped()).kill_on_drop(true);
+    command.spawn().map_err(|error| format!("cannot start the relay: {error}"))
+}
+
+pub(super) async fn wait_for(what: &str, condition: impl AsyncFn() -> bool) -> Result<(), String> {
+    let deadline = Instant::now() + START_TIMEOUT;
+    while !condition().await {
+        if Instant::now() > deadline {
+            return Err(format!(
+                "timed out after {} s waiting for {what}; see the logs",
+                START_TIMEOUT.as_secs()
+            ));
+        }
+        sleep(POLL_INTERVAL).await;
+    }
+    Ok(())
+}
