@@ -9,7 +9,7 @@ use crate::time::NodeTime;
 pub(super) struct Waiter {
     pub(super) request: Request,
     pub(super) since: NodeTime,
-    /// How long the provider's capacity is taken by this request.
+    /// How long the provider's rate is taken by this request.
     pub(super) cost_ms: f64,
 }
 
@@ -56,6 +56,25 @@ impl Lines {
 
     pub(super) fn waiter(&self, ticket: Ticket) -> Option<&Waiter> {
         self.waiters.get(&ticket)
+    }
+
+    pub(super) fn newest(&self) -> Option<(Ticket, &Waiter)> {
+        self.waiters.last_key_value().map(|(ticket, waiter)| (*ticket, waiter))
+    }
+
+    pub(super) fn oldest(&self) -> Option<&Waiter> {
+        self.waiters.values().next()
+    }
+
+    pub(super) fn set_costs(&mut self, cost_ms: impl Fn(&Request) -> f64) {
+        for line in self.by_flow.values_mut() {
+            line.cost_ms = 0.0;
+            for ticket in &line.tickets {
+                let Some(waiter) = self.waiters.get_mut(ticket) else { continue };
+                waiter.cost_ms = cost_ms(&waiter.request);
+                line.cost_ms += waiter.cost_ms;
+            }
+        }
     }
 
     pub(super) fn has_line(&self, request: &Request) -> bool {

@@ -25,6 +25,8 @@ pub struct Report {
     /// Its largest debt.
     pub(super) debt_ms: f64,
     pub(super) running: u64,
+    /// How long its requests run on average.
+    pub(super) duration_ms: f64,
     /// What the provider has set aside for its running requests.
     pub(super) reserved_tokens: f64,
     /// The tokens that it has sent within the last minute.

@@ -17,6 +17,8 @@ struct Rig {
     /// Those of the admitted requests, in order.
     served: Vec<(usize, u64)>,
     evicted: Vec<Ticket>,
+    /// The size of new requests.
+    bytes: usize,
     /// What each meter has drawn from a bucket that began empty, or `None` if the ledger is unreachable.
     drawn: Option<[Amount; Meter::ALL.len()]>,
 }
@@ -42,7 +44,7 @@ impl Rig {
         let (settings, now) = (Arc::new(settings), NodeTime(0));
         let (waiting, served, evicted) = Default::default();
         let queue = Queue::new(Arc::clone(&settings), now);
-        Self { queue, settings, now, waiting, served, evicted, drawn: Some([0; 4]) }
+        Self { queue, settings, now, waiting, served, evicted, bytes: 1, drawn: Some([0; 4]) }
     }
 
     fn add(&mut self, class: usize, count: usize, tokens: u64) -> Vec<Ticket> {
@@ -51,7 +53,7 @@ impl Rig {
             priority: self.settings.classes[class].priority,
             counting: Counting::OpenAi,
             size: Size { input: tokens, max_output: None },
-            bytes: 1,
+            bytes: self.bytes,
         };
         let tickets: Vec<_> = (0..count).map(|_| self.queue.enqueue(request.clone(), self.now)).collect();
         self.waiting.extend(tickets.iter().map(|ticket| (*ticket, (class, tokens))));
@@ -174,10 +176,7 @@ fn the_estimated_wait_is_the_real_one() {
     rig.add(0, 20, 500);
     rig.run(1_000);
     let status = rig.queue.status(0, 60_000);
-    assert_eq!(
-        (status.ahead, status.obstacle),
-        (rig.waiting.len() - rig.evicted.len(), Some(Obstacle::Rate(Meter::Tokens)))
-    );
+    assert_eq!((status.ahead, status.obstacle), (rig.waiting.len(), Some(Obstacle::Rate(Meter::Tokens))));
     assert_eq!(rig.queue.status(10, 60_000).ahead, 0);
     rig.add(0, 1, 1);
     rig.run(status.clears_in_ms - 1_000);
@@ -224,4 +223,64 @@ fn a_node_yields_to_a_higher_priority_elsewhere_until_the_report_expires() {
     assert_eq!(other.run(1_900), [0, 0]);
     assert_eq!(other.queue.status(0, 1).behind.map(|flow| flow.class), Some(1));
     assert_eq!(other.run(300), [1, 0]);
+}
+
+#[test]
+fn a_priority_that_exceeds_the_limit_is_never_locked_out() {
+    for (meter, per_minute, most) in [(Meter::Requests, 300, 12), (Meter::Tokens, 30_000, 21)] {
+        let mut rig = Rig::new(Settings { burst_ms: 30_000, ..limited(meter, per_minute) });
+        rig.add(0, 1_000, 100);
+        let mut second = || (0..20).map(|_| (rig.add(1, 1, 100), rig.run(50)[1] / 100).1).sum::<u64>();
+        let by_second: Vec<u64> = (0..90).map(|_| second()).collect();
+        assert!(by_second[1..].iter().all(|count| (2..=most).contains(count)), "{meter:?}: {by_second:?}");
+        assert!(by_second.iter().sum::<u64>() <= 90 * 5, "{meter:?}: the overdraft is repaid");
+    }
+}
+
+#[test]
+fn a_request_that_exceeds_the_queue_evicts_no_other() {
+    let mut rig = Rig::new(Settings { max_bytes: 5, ..settings(&[(0, 1, 0.0), (1, 1, 0.0)]) });
+    rig.add(0, 1, 1);
+    let running = rig.step().remove(0);
+    rig.add(0, 3, 1);
+    rig.bytes = 6;
+    let large = rig.add(1, 1, 1);
+    rig.step();
+    assert_eq!(rig.evicted, large);
+    rig.queue.finish(running, Ending::Unknown, rig.now);
+    assert_eq!(rig.run(100), [3, 0]);
+
+    rig.add(0, 1, 1);
+    let running = rig.step().remove(0);
+    rig.add(1, 1, 1);
+    rig.step();
+    rig.queue.finish(running, Ending::Unknown, rig.now);
+    assert_eq!(rig.run(100), [0, 1], "alone, it may wait");
+}
+
+#[test]
+fn a_debt_follows_a_change_of_the_limit() {
+    // A slot is assumed to take as long as the requests have waited.
+    for (later, estimate_ms) in
+        [(limited(Meter::Requests, 6_000), 30..=60), (settings(&[(0, 1, 0.0)]), 3_000..=3_000)]
+    {
+        let mut rig = Rig::new(limited(Meter::Requests, 2));
+        rig.add(0, 4, 1);
+        assert_eq!(rig.run(1_000)[0], 1);
+        rig.queue.configure(Arc::new(later));
+        assert!(estimate_ms.contains(&rig.queue.status(0, 60_000).clears_in_ms));
+        assert_eq!(rig.run(200)[0], 3);
+    }
+}
+
+#[test]
+fn the_wait_for_a_slot_follows_the_duration_of_requests() {
+    let mut rig = Rig::new(settings(&[(0, 1, 0.0)]));
+    rig.add(0, 4, 1);
+    let running = rig.step().remove(0);
+    rig.run(4_000);
+    assert!(rig.queue.status(0, 60_000).clears_in_ms >= 16_000, "before any request has ended");
+    rig.queue.finish(running, Ending::Unknown, rig.now);
+    rig.step();
+    assert_eq!(rig.queue.status(0, 60_000).clears_in_ms, 12_000, "one runs and two wait");
 }

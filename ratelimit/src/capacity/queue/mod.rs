@@ -68,6 +68,8 @@ pub struct Queue {
     typical: Typical,
     /// Kept for a while after the requests have left, because those that spill over never wait.
     blocked: Option<Blocked>,
+    /// The priority of the requests that last got the full overdraft, and when.
+    outranked: Option<(i32, NodeTime)>,
     running: u64,
     /// See [`Queue::end_slot_draw`].
     is_unreachable: bool,
@@ -104,6 +106,7 @@ impl Queue {
             peers: Peers::default(),
             typical: Typical::default(),
             blocked: None,
+            outranked: None,
             running: 0,
             is_unreachable: false,
             unused_since: None,
@@ -115,9 +118,18 @@ impl Queue {
         }
     }
 
-    /// Applies new settings. Waiting requests keep their places.
+    /// Applies new settings. Waiting requests keep their places, and debts keep their amounts.
     pub fn configure(&mut self, settings: Arc<Settings>) {
+        let before = Meter::ALL.map(|meter| self.cost_ms(meter, 1.0));
         self.settings = settings;
+        for (meter, before_ms) in Meter::ALL.into_iter().zip(before).filter(|(_, ms)| *ms > 0.0) {
+            let (factor, balance) =
+                (self.cost_ms(meter, 1.0) / before_ms, &mut self.balances[meter as usize]);
+            balance.add(balance.ms * (factor - 1.0));
+        }
+        let mut lines = std::mem::take(&mut self.lines);
+        lines.set_costs(|request| self.predict_ms(request));
+        self.lines = lines;
     }
 
     /// Adds a request. Call [`Queue::poll`] next.
@@ -128,10 +140,7 @@ impl Queue {
         {
             self.service.lift(&request.flow, lowest, &self.settings);
         }
-        let amounts = self.predict(&request);
-        let of_slot = self.settings.concurrency.map_or(0.0, |slots| self.duration_ms / real(slots));
-        let costs = Meter::ALL.map(|meter| self.cost_ms(meter, amounts[meter as usize]));
-        self.lines.push(Waiter { request, since: now, cost_ms: costs.into_iter().fold(of_slot, f64::max) })
+        self.lines.push(Waiter { cost_ms: self.predict_ms(&request), request, since: now })
     }
 
     /// Removes a request whose client has left, or that has waited too long.
@@ -182,6 +191,10 @@ impl Queue {
             admission;
         self.running -= 1;
         self.reserved_tokens = (self.reserved_tokens - reserved_tokens).max(0.0);
+        if matches!(ending, Ending::Unknown | Ending::Used(_)) {
+            let weight = if self.duration_ms > 0.0 { SMOOTHING } else { 1.0 };
+            self.duration_ms += (real(now.since(at)) - self.duration_ms) * weight;
+        }
         let counted = match ending {
             Ending::NotSent => Amounts::default(),
             // Some providers count a failed request by its estimate.
@@ -189,7 +202,6 @@ impl Queue {
             Ending::Unknown => charged,
             Ending::Used(usage) => {
                 self.typical.record(size, usage.into());
-                self.duration_ms += (real(now.since(at)) - self.duration_ms) * SMOOTHING;
                 counting.count(size, usage.into())
             }
         };
@@ -230,6 +242,7 @@ impl Queue {
             backlog: self.backlog(),
             debt_ms: self.debt_ms(),
             running: self.running,
+            duration_ms: self.duration_ms,
             reserved_tokens: self.reserved_tokens,
             volume: self.volume.last_minute(now),
             counters: self.service.counters(),
@@ -266,6 +279,11 @@ impl Queue {
 
     fn predict(&self, request: &Request) -> Amounts {
         request.counting.count(request.size, self.typical.predict(request.size))
+    }
+
+    fn predict_ms(&self, request: &Request) -> f64 {
+        let amounts = self.predict(request);
+        Meter::ALL.map(|meter| self.cost_ms(meter, amounts[meter as usize])).into_iter().fold(0.0, f64::max)
     }
 
     fn charge(&mut self, amounts: Amounts) {

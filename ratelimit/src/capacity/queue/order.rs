@@ -8,8 +8,11 @@ use crate::time::NodeTime;
 
 /// Any request may be admitted up to this debt, plus the time that two leases take to arrive.
 const OVERDRAFT_MS: f64 = 200.0;
-/// A request that outranks waiting ones may be admitted up to this debt, or half the burst if that is more.
+/// A request that outranks waiting ones may be admitted up to this debt in tokens, or half the burst if that is more. In
+/// requests, it gets one burst.
 const PRIORITY_OVERDRAFT_MS: f64 = 5_000.0;
+/// A priority that goes on to build up a backlog repays its overdraft with this part of the rate, and keeps the rest.
+const REPAYMENT: f64 = 0.25;
 /// A node whose debt exceeds the ordinary overdraft by this much is repaid before others admit their backlog.
 const OVERDRAWN_MS: f64 = 500.0;
 /// A request that has waited longer is part of a backlog, and gets only the ordinary overdraft.
@@ -107,6 +110,13 @@ impl Queue {
         let last = self.ranks().map(|(rank, _)| rank).max_by(lowest)?;
         let waiter = self.lines.waiter(ticket)?;
         let Some(obstacle) = self.obstacle(waiter, (first, last), supply) else {
+            if self.outranks(waiter, (first, last)) {
+                let earlier = self.outranked.filter(|(_, at)| self.now.since(*at) <= BLOCKED_TTL_MS.1);
+                self.outranked = Some((
+                    earlier.map_or(first.priority, |(priority, _)| priority.min(first.priority)),
+                    self.now,
+                ));
+            }
             // A request that has left must not hold back other nodes.
             self.blocked
                 .iter_mut()
@@ -125,8 +135,13 @@ impl Queue {
         None
     }
 
-    /// The newest request of the largest line among those that rank last.
+    /// The newest request of the largest line among those that rank last. One that is larger than the queue evicts no
+    /// other, but may wait alone.
     pub(super) fn first_to_evict(&self) -> Option<Ticket> {
+        let (newest, waiter) = self.lines.newest().filter(|_| self.lines.len() > 1)?;
+        if waiter.request.bytes > self.settings.max_bytes {
+            return Some(newest);
+        }
         let tier = |priority, flow| (self.service.rank(flow, priority, &self.settings).is_starved, priority);
         let lines = self.lines.iter();
         let (_, _, line) =
@@ -166,28 +181,44 @@ impl Queue {
             .filter(|blocked| !blocked.is_served && self.now.since(blocked.at) <= BLOCKED_TTL_MS.0)
     }
 
+    /// Whether a new request passes a lower priority that waits on any node.
+    fn outranks(&self, waiter: &Waiter, (rank, last): (Rank, Rank)) -> bool {
+        self.now.since(waiter.since) <= BACKLOG_MS
+            && self.lasts().chain([last]).any(|other| other.priority < rank.priority)
+    }
+
     fn obstacle(&self, waiter: &Waiter, (rank, last): (Rank, Rank), supply: Supply) -> Option<Obstacle> {
         let is_backlog = self.now.since(waiter.since) > BACKLOG_MS;
         let ordinary_ms = OVERDRAFT_MS + 2.0 * real(supply.latency_ms);
-        let full_ms = PRIORITY_OVERDRAFT_MS.max(real(self.settings.burst_ms) / 2.0);
+        let full_ms = |meter| match self.settings.burst_ms(meter) {
+            burst_ms if meter == Meter::Requests => real(burst_ms),
+            burst_ms => PRIORITY_OVERDRAFT_MS.max(real(burst_ms) / 2.0),
+        };
         let behind = || self.lasts().chain([last]).filter(|other| !is_backlog && rank.leads(other));
-        let extra_ms = if behind().any(|other| other.priority < rank.priority) {
-            full_ms
+        let part = if self.outranks(waiter, (rank, last)) {
+            1.0
         } else if rank.is_starved || behind().next().is_some() {
-            full_ms / 2.0
+            0.5
         } else {
             0.0
         };
+        let borrowed = self.outranked.filter(|(priority, _)| rank.priority >= *priority || rank.is_starved);
+        let extra_ms = |meter| {
+            let unpaid_ms =
+                borrowed.map_or(0.0, |(_, at)| full_ms(meter) - REPAYMENT * real(self.now.since(at)));
+            unpaid_ms.max(part * full_ms(meter))
+        };
+        let has_extra = extra_ms(Meter::Tokens) > 0.0;
         let goes_first = |other: &Rank| other.leads(&rank) || other.is_starved && is_backlog;
         let is_overdrawn = |debt_ms: f64| debt_ms > self.debt_ms().max(ordinary_ms + OVERDRAWN_MS);
         let yields = self.peers.reports().any(|report| {
             !rank.is_starved && report.first.as_ref().is_some_and(|(first, _)| goes_first(first))
-                || extra_ms == 0.0 && is_overdrawn(report.debt_ms)
+                || !has_extra && is_overdrawn(report.debt_ms)
         });
-        let is_short = |meter: &Meter| self.balances[*meter as usize].ms < -(ordinary_ms + extra_ms);
+        let is_short = |meter: &Meter| self.balances[*meter as usize].ms < -(ordinary_ms + extra_ms(*meter));
         let reserved =
             self.peers.reports().map(|report| report.reserved_tokens).sum::<f64>() + self.reserved_tokens;
-        let may_reserve = if extra_ms > 0.0 { 1.5 * MAX_RESERVED } else { MAX_RESERVED };
+        let may_reserve = if has_extra { 1.5 * MAX_RESERVED } else { MAX_RESERVED };
         if self.provider.pause_ms > 0 {
             Some(Obstacle::Throttled)
         } else if let Some(meter) = Meter::ALL.into_iter().find(is_short) {

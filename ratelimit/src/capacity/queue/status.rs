@@ -31,8 +31,15 @@ impl Queue {
         let debt_ms = self.debt_ms() + reports().map(|report| report.debt_ms).sum::<f64>();
         let usable = Meter::ALL.map(|meter| self.provider.usable(meter)).into_iter().fold(1.0, f64::min);
         let obstacle = self.first_blocked().map(|blocked| blocked.obstacle);
-        let running_ms = if obstacle == Some(Obstacle::Concurrency) { self.duration_ms } else { 0.0 };
-        let wait_ms = (backlog_ms / usable).min(real(max_wait_ms)) + debt_ms / usable + running_ms;
+        // Until a request has ended, the longest wait is all that is known about durations.
+        let known_ms = reports().map(|report| report.duration_ms).fold(self.duration_ms, f64::max);
+        let waited_ms = self.lines.oldest().map_or(0, |oldest| self.now.since(oldest.since));
+        let duration_ms = if known_ms > 0.0 { known_ms } else { real(waited_ms) };
+        let of_slots_ms =
+            self.settings.concurrency.map_or(0.0, |slots| real(ahead as u64) * duration_ms / real(slots));
+        let running_ms = if obstacle == Some(Obstacle::Concurrency) { duration_ms } else { 0.0 };
+        let wait_ms =
+            (backlog_ms / usable).max(of_slots_ms).min(real(max_wait_ms)) + debt_ms / usable + running_ms;
         let firsts = reports().filter_map(|report| report.first.as_ref().map(|(rank, flow)| (rank, flow)));
         let firsts = firsts.chain(self.first_blocked().map(|blocked| (&blocked.first, &blocked.flow)));
         let first =
