@@ -236,21 +236,6 @@ impl Ledger {
         }
     }
 
-    /// Closes the bucket of a session if no node has leased it since its check was scheduled. Its debt ends with it.
-    pub(super) fn close_if_idle(&mut self, slot: u32) -> bool {
-        let bucket = &self.buckets[slot];
-        let is_session = self.budget_by_id(bucket.budget).is_some_and(|rule| rule.idle_ms().is_some());
-        let is_idle = is_session
-            && bucket.minted.is_none()
-            && self.now < bucket.window.end
-            && self.borrower().is_none();
-        if is_idle {
-            self.overruns.remove(&slot);
-            self.close(slot);
-        }
-        is_idle
-    }
-
     pub(super) fn close(&mut self, slot: u32) {
         let debt = self.debt(slot);
         self.cancel_check(slot);

@@ -1,6 +1,9 @@
 //! Time-driven maintenance: closes windows, marks unresponsive sessions as fenced, carries debts forward and rolls up
 //! old rows. It never frees an amount that a node may have spent.
 
+use std::cell::OnceCell;
+use std::collections::BTreeSet;
+
 use super::Ledger;
 use super::lease::NONE;
 use super::limits::MAX_CLOSED_PER_TICK;
@@ -17,8 +20,9 @@ impl Ledger {
         self.fence_silent();
         self.expire_lost_groups();
         self.jobs.expire(self.now);
+        let with_jobs = OnceCell::new();
         for slot in self.take_due() {
-            self.close_or_wait(slot, notifications);
+            self.close_or_wait(slot, &with_jobs, notifications);
         }
         self.rows.roll_up(self.now.day(), Retention::default());
         Outcome::Done
@@ -44,11 +48,37 @@ impl Ledger {
         due
     }
 
-    fn close_or_wait(&mut self, slot: u32, notifications: &mut Vec<LeaseNotification>) {
+    /// Closes the bucket of a session if no node has leased it since its check was scheduled, and no job will settle into
+    /// it. Its debt ends with it. `with_jobs` caches the buckets that jobs have reserved from.
+    fn close_if_idle(&mut self, slot: u32, with_jobs: &OnceCell<BTreeSet<u32>>) -> bool {
+        let bucket = &self.buckets[slot];
+        let is_session = self.budget_by_id(bucket.budget).is_some_and(|rule| rule.idle_ms().is_some());
+        let reserved = || {
+            let parts = self.jobs.open.values().flat_map(|job| &job.parts);
+            parts.filter_map(|part| self.find(&part.bucket, part.start)).collect()
+        };
+        let is_idle = is_session
+            && bucket.minted.is_none()
+            && self.now < bucket.window.end
+            && self.borrower().is_none()
+            && !with_jobs.get_or_init(reserved).contains(&slot);
+        if is_idle {
+            self.overruns.remove(&slot);
+            self.close(slot);
+        }
+        is_idle
+    }
+
+    fn close_or_wait(
+        &mut self,
+        slot: u32,
+        with_jobs: &OnceCell<BTreeSet<u32>>,
+        notifications: &mut Vec<LeaseNotification>,
+    ) {
         let now = self.now;
         let Some(bucket) = self.buckets.get(slot) else { return };
         if bucket.first_lease == NONE {
-            if !self.close_if_idle(slot) {
+            if !self.close_if_idle(slot, with_jobs) {
                 self.close_if_over(slot);
             }
             return;
