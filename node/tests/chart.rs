@@ -156,6 +156,7 @@ fn the_role_covers_exactly_the_watched_kinds() {
             "Namespace",
             "ReferenceGrant",
             "EnvoyProxy",
+            "InferenceObjective",
         ]
         .contains(&kind.kind)
     };

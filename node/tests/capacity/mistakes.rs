@@ -1,6 +1,7 @@
 //! A mistake in a Capacity is reported, and limits nothing.
 
-use tollgate_harness::{Gateway, Process, Simulator, until};
+use tollgate_harness::gateway::Settings;
+use tollgate_harness::{Gateway, Process, Simulator, TestRequest, until};
 
 use super::{capacity, chat, hold, manifest};
 
@@ -16,6 +17,7 @@ async fn a_mistake_is_reported_and_limits_nothing() {
         (with("sharedBy: teams"), "spec.sharedBy"),
         (with("classes: [{weight: 0}]"), "spec.classes[0].weight"),
         (with("classes: [{minSharePercent: 60}, {minSharePercent: 60}]"), "spec.classes[1].minSharePercent"),
+        (with("classes: [{name: one}, {name: one}]"), "spec.classes[1].name"),
         (with("classes: [{objective: gold}]"), "spec.classes[0].objective"),
         (with("").replace("[main]", "[mian]"), "spec.match.backends[0]"),
         (with("").replace("[main]", "[main], models: [n]"), "spec.match.models[0]"),
@@ -31,4 +33,32 @@ async fn a_mistake_is_reported_and_limits_nothing() {
         let _second_slot = hold(&gateway).await;
         gateway.send(&chat("batch")).await.expect(200);
     }
+}
+
+#[tokio::test]
+async fn a_capacity_can_be_applied_to_the_default_routes() {
+    let simulator = Simulator::start(&[]).await;
+    let variables =
+        &[("OPENAI_API_KEY", "any"), ("OPENAI_BASE_URL", &*format!("http://{}/v1", simulator.address()))];
+    let gateway = Gateway::with(Settings { variables, ..Settings::default() }).await;
+    let (file, admin) = (gateway.folder.path().join("capacity.yaml"), gateway.admin.address.to_string());
+    let apply = async |backend| {
+        std::fs::write(
+            &file,
+            capacity("limits: {requestsPerMinute: 1}, maxWait: 0s").replace("[main]", backend),
+        )
+        .unwrap();
+        let (code, output) =
+            Process::run(&["apply", "-f", file.to_str().unwrap(), "--admin", &admin], &[]).await;
+        assert_eq!(code, 0, "{output}");
+    };
+    apply("[openai]").await;
+    until("a refusal", async || {
+        (gateway.send(&TestRequest::chat("gpt-5")).await.status == 429).then_some(())
+    })
+    .await;
+    apply("[opnai]").await;
+    let is_reported =
+        async || gateway.admin_json("/v1/status").await.to_string().contains("spec.match.backends[0]");
+    until("the problem", async || is_reported().await.then_some(())).await;
 }

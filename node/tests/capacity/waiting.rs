@@ -119,3 +119,21 @@ async fn a_removed_or_raised_limit_frees_the_waiting_requests() {
         waiting.await.unwrap().expect(200);
     }
 }
+
+#[tokio::test]
+async fn a_request_that_waits_for_a_rate_holds_no_slot() {
+    let simulator = Simulator::start(&[]).await;
+    let slow = tollgate_harness::manifest::route(
+        "slow",
+        "",
+        &tollgate_harness::manifest::rule("slow", "{name: main}", ""),
+    );
+    let rate = capacity("limits: {requestsPerMinute: 1}, maxWait: 5m").replace("name: main", "name: rate");
+    let rate = rate.replace("[main]", "[main], models: [slow]");
+    let slots = capacity("limits: {concurrency: 1}, maxWait: 10s");
+    let gateway = Gateway::start(&(manifest(&simulator) + &slow + &slots + &rate)).await;
+    let request = chat("batch").with("model", "slow");
+    gateway.send(&request).await.expect(200);
+    let _waiting = enqueue(&gateway, request).await;
+    gateway.send(&chat("chat")).await.expect(200);
+}

@@ -58,7 +58,8 @@ pub(super) fn compile(
             }
         }
     }
-    all.sort_by(|one, other| one.name.cmp(&other.name));
+    // A request keeps a slot while it waits at a later Capacity, so slots come last, and the scarcest of them first.
+    all.sort_by_key(|capacity| (capacity.settings.concurrency, Arc::clone(&capacity.name)));
     all.into()
 }
 
@@ -180,7 +181,8 @@ fn backends(
         };
         let before = found.len();
         found.extend(context.backends.iter().filter(is_match).cloned());
-        if found.len() == before {
+        // Without routes, each node generates its backends from its environment, and reports the pattern then.
+        if found.len() == before && !context.rules.is_empty() {
             let expected = "a valid AIServiceBackend, or an InferencePool that a route uses (this pattern matches nothing)";
             problems.push(loaded.problem(&format!("spec.match.backends[{i}]"), excerpt(pattern), expected));
         }
@@ -251,6 +253,11 @@ fn read_classes(
                 found.ok_or_else(|| invalid(&format!("{path}.objective"), name, expected))?.spec.priority
             }
         };
+        if let Some(name) =
+            name.as_deref().filter(|name| classes.iter().any(|other: &Class| *other.name == **name))
+        {
+            return Err(invalid(&format!("{path}.name"), name, "a name that no other class has"));
+        }
         classes.push(Class {
             name: name.as_deref().unwrap_or(&path).into(),
             priority: priority.unwrap_or(0),
