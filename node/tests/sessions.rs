@@ -2,7 +2,7 @@
 
 use tollgate_harness::cluster::Cluster;
 use tollgate_harness::manifest::{GATEWAY, openai, route, rule};
-use tollgate_harness::{Gateway, Simulator, TestRequest, until};
+use tollgate_harness::{Gateway, Process, Simulator, TestRequest, until};
 
 /// Each session may send two requests.
 fn manifest(simulator: &Simulator, sessions: &str) -> String {
@@ -78,4 +78,24 @@ async fn an_idle_session_expires() {
     until("its end", async || (keys().await == "[]").then_some(())).await;
     gateway.send(&request).await.expect(200);
     gateway.ledger_row("m", 3).await;
+}
+
+#[tokio::test]
+async fn an_operator_names_a_session_with_its_consumer() {
+    let simulator = Simulator::start(&[]).await;
+    let gateway = Gateway::start(&manifest(&simulator, "")).await;
+    let (admin, request) = (gateway.admin.address.to_string(), chat("ada", &[("agent-session-id", "one")]));
+    let run = async |words: &str| {
+        let arguments: Vec<_> = words.split(' ').chain(["--reason", "test", "--admin", &admin]).collect();
+        Process::run(&arguments, &[]).await.0
+    };
+    assert_eq!(
+        [run("budget give run 1 --for ada/one").await, run("budget give run 1 --for session=eve/one").await],
+        [0, 1]
+    );
+    for status in [200, 200, 200, 429] {
+        gateway.send(&request).await.expect(status);
+    }
+    until("the reset", async || (run("budget reset run --for ada/one").await == 0).then_some(())).await;
+    until("a response", async || (gateway.send(&request).await.status == 200).then_some(())).await;
 }

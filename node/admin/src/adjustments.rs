@@ -271,9 +271,11 @@ fn select_buckets(context: BudgetContext<'_>, selector: Option<&str>) -> Result<
     };
     let all: Vec<BucketView> = ledger.buckets_at(now, 0..u32::MAX).0.into_iter().filter(current).collect();
     let Some(selector) = selector else { return Ok(all) };
+    let named = new_bucket::key(context, selector);
     let (found, others): (Vec<_>, Vec<_>) = all.into_iter().partition(|bucket| {
         let key = &bucket.name.key;
-        key.matches_filter(&budget.per, selector)
+        named.as_ref() == Some(key)
+            || key.matches_filter(&budget.per, selector)
             || !budget.per.is_empty() && key.describe(&budget.per) == selector
     });
     if found.is_empty() { Err(selector_error(budget, Some(selector), &others)) } else { Ok(found) }

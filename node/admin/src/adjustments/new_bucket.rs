@@ -31,6 +31,9 @@ pub(super) fn key(BudgetContext { operator, budget, .. }: BudgetContext<'_>, sel
 
 /// The full name of the only known value that `text` names.
 fn known(operator: Operator<'_>, dimension: &Dimension, text: &str) -> Option<String> {
+    if let (Dimension::Session { .. }, Some((consumer, id))) = (dimension, text.rsplit_once('/')) {
+        return Some(format!("{}/{id}", known(operator, &Dimension::Consumer, consumer)?));
+    }
     let of_callers = operator.selection.callers.iter().filter_map(|caller| caller.value(dimension));
     let keys = operator.snapshot.quota.consumers.keys().filter(|_| *dimension == Dimension::ApiKey);
     let has_namespace = matches!(dimension, Dimension::Consumer | Dimension::ApiKey) && !text.contains('*');
@@ -45,14 +48,13 @@ fn is_open(operator: Operator<'_>, dimension: &Dimension) -> bool {
     let has_tokens = operator.snapshot.sign_in.is_some() || !operator.snapshot.quota.issuers.all().is_empty();
     match dimension {
         Dimension::Organization | Dimension::Team | Dimension::User => has_tokens,
-        Dimension::Consumer | Dimension::ApiKey => false,
+        Dimension::Consumer | Dimension::ApiKey | Dimension::Session { .. } => false,
         Dimension::Model
         | Dimension::Route
         | Dimension::Backend
         | Dimension::Label(_)
         | Dimension::Header(_)
         | Dimension::Source
-        | Dimension::Session { .. }
         | Dimension::Capacity
         | Dimension::EndUser => true,
     }
