@@ -48,6 +48,8 @@ pub enum LedgerRequest {
     Pseudonymize(Person),
     /// Asks for the sessions that have spent the most in this hour.
     Sessions(Subject),
+    /// Tells that the alert of this hour has been delivered.
+    Alerted(Subject),
 }
 
 /// A peer's response.

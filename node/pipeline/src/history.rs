@@ -110,6 +110,9 @@ impl History {
             LedgerRequest::Piece(digest, offset) => return self.archiver.read_chunk(digest, offset),
             LedgerRequest::Has(digest) => json!(self.archiver.has_intact(digest)),
             LedgerRequest::Sessions(subject) => json!(self.sessions.as_ref().map(|table| table.of(&subject))),
+            LedgerRequest::Alerted(subject) => {
+                json!(self.sessions.as_ref().map(|table| table.set_alerted(subject)))
+            }
             LedgerRequest::Holds => json!(self.archiver.local_volume_count()),
             LedgerRequest::Incidents(search) => json!(self.incidents.search(&search)),
             LedgerRequest::Pseudonymize(person) => {

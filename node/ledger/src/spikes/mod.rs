@@ -1,11 +1,11 @@
 //! Spend alerts. The leader compares what each user and team has spent in this hour with its usual hour, and tells the
 //! webhook which sessions spent the most.
 //!
-//! Nothing is replicated. A new leader may repeat an alert, with the same `id`.
+//! Nothing is replicated. The leader tells the other nodes about each alert, so that its successor does not repeat it.
 
 mod sessions;
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
@@ -59,10 +59,9 @@ struct Watcher {
     webhook: Arc<Webhook>,
     rule: SpikeRule,
     sessions: Arc<SessionSpend>,
-    /// The hour that `usual` and `alerted` are for.
+    /// The hour that `usual` is for.
     hour: u32,
     usual: BTreeMap<Subject, Amount>,
-    alerted: BTreeSet<Subject>,
 }
 
 /// Starts the thread. Returns the table in which this node's requests are to be recorded.
@@ -72,17 +71,9 @@ pub fn start(
     webhook: Arc<Webhook>,
     rule: SpikeRule,
 ) -> Result<Arc<SessionSpend>, String> {
-    let (sessions, usual, alerted) = (Arc::default(), BTreeMap::new(), BTreeSet::new());
-    let mut watcher = Watcher {
-        cluster,
-        archiver,
-        webhook,
-        rule,
-        sessions: Arc::clone(&sessions),
-        hour: 0,
-        usual,
-        alerted,
-    };
+    let (sessions, usual) = (Arc::default(), BTreeMap::new());
+    let mut watcher =
+        Watcher { cluster, archiver, webhook, rule, sessions: Arc::clone(&sessions), hour: 0, usual };
     threads::spawn_periodic("spend alerts", INTERVAL, move || watcher.check())?;
     Ok(sessions)
 }
@@ -111,7 +102,7 @@ impl Watcher {
         }
         let (hour, started) = (clock::unix_hour(clock::unix_ms()), Instant::now());
         if std::mem::replace(&mut self.hour, hour) != hour {
-            (self.usual, self.alerted) = Default::default();
+            self.usual.clear();
         }
         let group_by = [Column::Team, Column::User, Column::Consumer].map(Field::Column).into();
         let mut spent: BTreeMap<Subject, Amount> = BTreeMap::new();
@@ -122,12 +113,13 @@ impl Watcher {
             }
         }
         let delay = (started.elapsed() * SLEEP_FACTOR).min(Duration::from_mins(1));
-        spent.retain(|subject, spent| *spent >= self.rule.min_nano_usd && !self.alerted.contains(subject));
+        spent.retain(|subject, spent| *spent >= self.rule.min_nano_usd && !self.sessions.is_alerted(subject));
         for (subject, spent) in spent {
             let usual = self.usual(&subject)?;
             if spent > usual.saturating_mul(self.rule.factor.into()) {
                 self.webhook.deliver(&self.body(&subject, (spent, usual))?)?;
-                self.alerted.insert(subject);
+                self.sessions.set_alerted(subject.clone());
+                self.cluster.broadcast::<Value>(&LedgerRequest::Alerted(subject))?;
             }
         }
         std::thread::sleep(delay);

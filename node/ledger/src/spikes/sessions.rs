@@ -1,6 +1,6 @@
-//! The sessions that have spent the most on this node in the current hour.
+//! The sessions that have spent the most on this node in the current hour, and the alerts that were sent in it.
 
-use std::collections::HashMap;
+use std::collections::{BTreeSet, HashMap};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 use tollgate_ratelimit::unit::Amount;
@@ -24,9 +24,9 @@ pub struct Spender<'a> {
 
 type Sessions = HashMap<Arc<str>, (Vec<Subject>, Amount)>;
 
-/// The hour, and the subjects and the spend of each session.
+/// The hour, the subjects and the spend of each session, and the subjects that have had their alert.
 #[derive(Default)]
-pub struct SessionSpend(Mutex<(u32, Sessions)>);
+pub struct SessionSpend(Mutex<(u32, Sessions, BTreeSet<Subject>)>);
 
 impl SessionSpend {
     /// Adds the cost of a request.
@@ -49,11 +49,20 @@ impl SessionSpend {
         largest(own.map(|(session, (_, spent))| (session.to_string(), *spent)).collect(), MAX_REPORTED)
     }
 
-    fn current(&self) -> MutexGuard<'_, (u32, Sessions)> {
+    /// Records that the subject has had its alert.
+    pub fn set_alerted(&self, subject: Subject) {
+        self.current().2.insert(subject);
+    }
+
+    pub(super) fn is_alerted(&self, subject: &Subject) -> bool {
+        self.current().2.contains(subject)
+    }
+
+    fn current(&self) -> MutexGuard<'_, (u32, Sessions, BTreeSet<Subject>)> {
         let (mut current, hour) =
             (self.0.lock().unwrap_or_else(PoisonError::into_inner), clock::unix_hour(clock::unix_ms()));
         if current.0 != hour {
-            *current = (hour, Sessions::new());
+            *current = (hour, Sessions::new(), BTreeSet::new());
         }
         current
     }
