@@ -52,6 +52,7 @@ pub fn variations(base: &Scenario) -> Vec<(&'static str, Scenario)> {
         ("declared", base.clone()),
         ("learned", learned.clone()),
         ("learned, others use 30 %", Scenario { bypass_percent: 30, ..learned }),
+        ("regions, no Capacity", Scenario { limits: Limits::None, ..regions.clone() }),
         ("three regions", regions.clone()),
         ("regions, lost leader", Scenario { fault: Some(Fault::LostLeader(0)), ..regions.clone() }),
         ("regions, batch cut off", Scenario { fault: Some(Fault::Partition(2)), ..regions.clone() }),
