@@ -125,6 +125,7 @@ pub(crate) struct CapacityClass {
     #[serde(default, rename = "match")]
     pub(crate) covers: BudgetMatch,
     /// Higher priorities go first. Defaults to 0.
+    #[schemars(range(min = -2_147_483_648, max = 2_147_483_647))]
     pub(crate) priority: Option<i32>,
     /// An InferenceObjective in the Capacity's namespace, whose priority applies instead of `priority`.
     pub(crate) objective: Option<ObjectName>,

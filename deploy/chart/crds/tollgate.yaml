@@ -802,6 +802,8 @@ spec:
                     priority:
                       description: Higher priorities go first. Defaults to 0.
                       format: int32
+                      maximum: 2147483647
+                      minimum: -2147483648
                       type: integer
                     weight:
                       description: "The share of each team, or whatever `sharedBy` names, relative to others of the same priority. Defaults to 1."
