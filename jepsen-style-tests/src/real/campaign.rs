@@ -9,6 +9,7 @@ use futures_util::stream::{self, StreamExt as _};
 use tokio::process::Command;
 
 use super::machine::{self, Signals};
+use super::network::Endpoints;
 use super::network::signal;
 use super::options::{Options, USAGE};
 use super::schedule::FaultKind;
@@ -26,11 +27,12 @@ pub fn main(args: &[String]) -> ExitCode {
         Err(error) => return cannot_run(&error.to_string()),
     };
     let result = runtime.block_on(async {
-        if let [arg, nodes] = args
+        if let [arg, nodes, endpoints] = args
             && arg == RELAY
         {
             let nodes = nodes.parse().map_err(|_| "expected the number of nodes")?;
-            return relay::run(nodes).await.map(|()| 0);
+            let endpoints = if endpoints == "Local" { Endpoints::Local } else { Endpoints::Remote };
+            return relay::run(nodes, endpoints).await.map(|()| 0);
         }
         if args.first().is_some_and(|arg| arg == capacity::COMMAND) {
             return capacity::main(args).await;

@@ -10,7 +10,7 @@ use tollgate_simulator::rate_limit::{Demand, RateLimit, Vendor};
 use super::client::{self, RequestSpec};
 use super::fleet::Fleet;
 use super::hosts::{Testbed, client_address, provider_address};
-use super::network::Network;
+use super::network::{Endpoints, Network};
 use super::{machine, manifest, single, startup};
 use crate::capacity_sim::{
     FAULT_AT_MS, Fault, Limits, MEASURED_MS, NODES, Outcome, PARTITION_MS, Scenario, TeamOutcome, WARM_UP_MS,
@@ -81,7 +81,8 @@ async fn run(scenario: &Scenario, testbed: &Testbed) -> Result<Outcome, String> 
     let limits: Vec<_> = limits.filter_map(|(name, limit)| Some(format!("{name}={}", limit?))).collect();
     let rate_limit = format!("{:?}:{}", scenario.provider.vendor, limits.join(",")).to_lowercase();
     let _provider = testbed.start_provider(&["--rate", "100", "--rate-limit", &rate_limit])?;
-    let (fleet, _relay) = startup::start_nodes(testbed, Vec::new(), resources(scenario)).await?;
+    let (fleet, _relay) =
+        startup::start_nodes(testbed, Vec::new(), resources(scenario), Endpoints::Local).await?;
     let start = Instant::now();
     let at = |ms| sleep_until(start + Duration::from_millis(ms));
     let totals_at = async |ms| {

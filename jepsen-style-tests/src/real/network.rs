@@ -66,10 +66,19 @@ impl Host {
     }
 }
 
-/// Whether an Ethernet frame travels between two nodes of one region. Nodes are assigned to three regions round-robin.
-pub(super) fn is_within_a_region(frame: &[u8]) -> bool {
+/// Where the clients and the provider are.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Endpoints {
+    /// Beyond each node's link, with its latency and its faults.
+    Remote,
+    /// In every region.
+    Local,
+}
+
+/// Whether an Ethernet frame stays within one region. Nodes are assigned to three regions round-robin.
+pub(super) fn is_within_a_region(frame: &[u8], endpoints: Endpoints) -> bool {
     let (to, from) = (frame[5], frame[11]);
-    to.max(from) < Host::Provider.number() && to % 3 == from % 3
+    if to.max(from) < Host::Provider.number() { to % 3 == from % 3 } else { endpoints == Endpoints::Local }
 }
 
 impl Network {

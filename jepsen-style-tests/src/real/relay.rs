@@ -14,6 +14,7 @@ use tokio::sync::mpsc;
 use tokio::time::{Instant, sleep_until};
 use tokio_tun::Tun;
 
+use super::network::{Endpoints, is_within_a_region};
 use super::schedule::LinkQuality;
 use crate::sim::rng::Rng;
 
@@ -31,15 +32,15 @@ pub(super) fn taps(index: usize) -> [String; 2] {
 }
 
 /// Forwards packets until standard input closes.
-pub(super) async fn run(nodes: usize) -> Result<(), String> {
+pub(super) async fn run(nodes: usize, endpoints: Endpoints) -> Result<(), String> {
     let mut links = Vec::new();
     for index in 0..nodes {
         let link = SharedLink::new(Mutex::new(PERFECT_LINK));
         let [near, away] = taps(index);
         let (near, away) = (Arc::new(open(&near)?), Arc::new(open(&away)?));
         let rng = |direction| Rng::new(index as u64, direction);
-        tokio::spawn(forward(Arc::clone(&near), Arc::clone(&away), Arc::clone(&link), rng(0)));
-        tokio::spawn(forward(away, near, Arc::clone(&link), rng(1)));
+        tokio::spawn(forward(Arc::clone(&near), Arc::clone(&away), Arc::clone(&link), endpoints, rng(0)));
+        tokio::spawn(forward(away, near, Arc::clone(&link), endpoints, rng(1)));
         links.push(link);
     }
     let listen = move || {
@@ -76,7 +77,7 @@ fn open(name: &str) -> Result<Tun, String> {
 }
 
 /// Forwards packets in one direction, preserving their order.
-async fn forward(from: Arc<Tun>, to: Arc<Tun>, link: SharedLink, mut rng: Rng) {
+async fn forward(from: Arc<Tun>, to: Arc<Tun>, link: SharedLink, endpoints: Endpoints, mut rng: Rng) {
     let (queue, mut waiting) = mpsc::channel::<(Instant, Vec<u8>)>(MAX_QUEUED);
     let deliver = async {
         while let Some((at, frame)) = waiting.recv().await {
@@ -89,7 +90,7 @@ async fn forward(from: Arc<Tun>, to: Arc<Tun>, link: SharedLink, mut rng: Rng) {
         let mut frame = vec![0; MAX_FRAME_BYTES];
         let mut last = Instant::now();
         while let Ok(length) = from.recv(&mut frame).await {
-            if super::network::is_within_a_region(&frame) {
+            if is_within_a_region(&frame, endpoints) {
                 let _dropped_on_error = near.send(&frame[..length]).await;
                 continue;
             }

@@ -19,6 +19,7 @@ use super::history::{Budget, History, LedgerUsage, ReadKind, RequestOutcome, Swi
 use super::hosts::{Testbed, admin_json, elements, provider_address};
 use super::load::chats::{self, Client, PROMPT};
 use super::load::{INITIAL_LIMIT, Run, batches, footprint, operator, pollers};
+use super::network::Endpoints;
 use super::properties::{batches_are_booked, ledger_accuracy};
 use super::schedule::{FaultKind, Plan, schedule};
 use super::startup::{start_nodes, wait_for};
@@ -109,7 +110,7 @@ async fn start(testbed: &Testbed, plan: &Plan) -> Result<(Fleet, Child), String>
     }
     let resources = manifest::all(&provider_address().to_string(), INITIAL_LIMIT);
     let resources = resources + &manifest::batches(batches::limit(plan.seconds * 1_000));
-    let (fleet, relay) = start_nodes(testbed, disks, resources).await?;
+    let (fleet, relay) = start_nodes(testbed, disks, resources, Endpoints::Remote).await?;
     try_join_all((0..testbed.nodes).map(warm_up)).await?;
     wait_for_groups(testbed).await?;
     let groups = &regions::NAMES[..regions::group_count(testbed.nodes, testbed.distance_ms)];

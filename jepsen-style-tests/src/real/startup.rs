@@ -11,6 +11,7 @@ use super::disk::Disk;
 use super::fleet::{Fleet, is_ready};
 use super::hosts::{Testbed, admin_json, elements};
 use super::load::operator;
+use super::network::Endpoints;
 
 /// The timeout of each step.
 const START_TIMEOUT: Duration = Duration::from_mins(1);
@@ -21,8 +22,9 @@ pub(super) async fn start_nodes(
     testbed: &Testbed,
     disks: Vec<Disk>,
     resources: String,
+    endpoints: Endpoints,
 ) -> Result<(Fleet, Child), String> {
-    let mut relay = start_relay(testbed)?;
+    let mut relay = start_relay(testbed, endpoints)?;
     let relay_input = relay.stdin.take().ok_or("the relay has no standard input")?;
     let mut fleet = Fleet::new(testbed.clone(), disks, relay_input);
     for index in 0..testbed.nodes {
@@ -47,11 +49,11 @@ pub(super) async fn start_nodes(
     Ok((fleet, relay))
 }
 
-fn start_relay(testbed: &Testbed) -> Result<Child, String> {
+fn start_relay(testbed: &Testbed, endpoints: Endpoints) -> Result<Child, String> {
     let [program, prefix @ ..] = testbed.network.exec_on_switch();
     let this = std::env::current_exe().map_err(|error| error.to_string())?;
     let mut command = Command::new(program);
-    command.args(prefix).arg(this).args([RELAY, &testbed.nodes.to_string()]);
+    command.args(prefix).arg(this).args([RELAY, &testbed.nodes.to_string(), &format!("{endpoints:?}")]);
     command.stdin(Stdio::piped()).kill_on_drop(true);
     command.spawn().map_err(|error| format!("cannot start the relay: {error}"))
 }
