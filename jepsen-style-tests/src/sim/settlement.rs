@@ -1,7 +1,7 @@
 //! The three steps that end a request: spend the cost in the wallet, write the cost to the journal, and add it to a
 //! usage row for the ledger. Between any two steps, the process may die or send a batch.
 
-use std::borrow::Cow;
+use std::sync::Arc;
 
 use tollgate_ratelimit::RowKey;
 use tollgate_ratelimit::budget::BucketName;
@@ -100,7 +100,7 @@ impl World {
         let record = Record::Settled {
             hold: ending.spending.id(),
             parts: parts.collect(),
-            key: Some(Cow::Borrowed(&ending.key)),
+            key: Some(Arc::new(ending.key.clone())),
             row: row(ending.tokens),
         };
         let ended_at = host.disk.append(&record);

@@ -99,8 +99,23 @@ fn row(day: u32, index: u32, users: u32) -> (RowKey, Row) {
     let (requests, input, output) = (1 + random % 9, (random >> 8) % 20_000, (random >> 32) % 4_000);
     let (consumer, team) = (format!("default/user-{id}"), format!("team-{}", id % TEAMS));
     let user = consumer.trim_start_matches("default/");
-    let texts =
-        [&consumer, "key-1", user, "", "acme", &team, model, "default/main", model, "default/all", "eu", ""];
+    let texts = [
+        &consumer,
+        "key-1",
+        user,
+        "",
+        "acme",
+        &team,
+        model,
+        "default/main",
+        model,
+        "default/all",
+        "eu",
+        "",
+        "openai:key-1234",
+        model,
+        "catalog_served",
+    ];
     let usage = Usage { input, output, total: input + output, ..Usage::default() };
     let row =
         Row { requests, usage, cost_nano_usd: price * (input + 8 * output), prices: 1, ..Row::default() };

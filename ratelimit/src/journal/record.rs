@@ -47,8 +47,8 @@ pub enum Record<'a> {
         hold: u64,
         /// The amount spent from each source.
         parts: Cow<'a, [Part]>,
-        /// The row key, if it differs from the intent's: another backend responded, or the hour changed.
-        key: Option<Cow<'a, RowKey>>,
+        /// The row key, if it differs from the intent's: it has what the response said about the bill.
+        key: Option<Arc<RowKey>>,
         /// The usage to report to the ledger.
         row: Row,
     },

@@ -430,7 +430,7 @@ fn batches_are_bounded_and_numbered_consecutively() {
             panic!("settled")
         };
         records.push(written(reserves(hold, FIRST, 0)));
-        records.push(Record::Settled { hold, parts, key: Some(Cow::Owned(key(&hold.to_string()))), row });
+        records.push(Record::Settled { hold, parts, key: Some(key(&hold.to_string()).into()), row });
     }
     let state = Ledger::new().state;
     let (batches, _) = settle_previous_session(&state, Some(&replayed(&records, BOOT))).expect("its journal");

@@ -133,7 +133,7 @@ impl JournalState {
                 for part in parts.iter() {
                     self.spend(part.clone());
                 }
-                let key = key.map_or(open.intent.key, |key| Arc::new(key.into_owned()));
+                let key = key.unwrap_or(open.intent.key);
                 self.rows.entry(key).or_default().merge(&row);
             }
             Record::Released { hold } => {

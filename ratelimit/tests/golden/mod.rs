@@ -173,12 +173,7 @@ fn records() -> Vec<Record<'static>> {
         Record::Opened(opened()),
         reserved(1),
         Record::Extended { hold: 1, parts: parts(), usage, cost_nano_usd: 5 },
-        Record::Settled {
-            hold: 1,
-            parts: parts(),
-            key: Some(Cow::Owned(other.clone())),
-            row: samples::row(),
-        },
+        Record::Settled { hold: 1, parts: parts(), key: Some(other.clone().into()), row: samples::row() },
         Record::Released { hold: 2 },
         Record::Leased { bucket: Cow::Owned(samples::bucket()), lease },
         Record::Ended { lease },

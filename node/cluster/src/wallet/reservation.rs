@@ -28,6 +28,8 @@ const EXTEND_TIMEOUT_MS: u64 = 250;
 pub struct Reservation {
     shared: Arc<Shared>,
     allotments: Arc<[Arc<Allotment>]>,
+    /// The row key that the journal has for it.
+    key: Arc<RowKey>,
     /// `None` once the reservation is settled or released.
     hold: Option<WalletReservation>,
     pending: Option<PendingExtension>,
@@ -56,7 +58,17 @@ impl Reservation {
             Record::Reserved { hold: hold.id(), parts: Cow::Owned(parts), intent: Cow::Borrowed(intent) };
         let write = shared.journal.append_and_write(log, record)?;
         let (shared, allotments) = (Arc::clone(shared), Arc::clone(allotments));
-        Ok((Self { shared, allotments, hold: Some(hold), pending: None, unwritten_extension: None }, write))
+        Ok((
+            Self {
+                shared,
+                allotments,
+                key: Arc::clone(&intent.key),
+                hold: Some(hold),
+                pending: None,
+                unwritten_extension: None,
+            },
+            write,
+        ))
     }
 
     /// Returns the current time on the monotonic clock that reservations use.
@@ -155,8 +167,8 @@ impl Reservation {
         Ok(())
     }
 
-    /// Settles the reservation with the `actual` amount of each part, and records `row` under `key`, which must be the
-    /// intent's key. Until the result is written, a restart would count the whole reservation as spent.
+    /// Settles the reservation with the `actual` amount of each part, and records `row` under `key`.
+    /// Until the result is written, a restart would count the whole reservation as spent.
     pub fn settle(mut self, actual: &[Amount], key: Arc<RowKey>, row: Row) -> Option<PendingWrite> {
         self.cancel_extension();
         let (hold, journal) = (self.hold.take()?, &self.shared.journal);
@@ -169,11 +181,22 @@ impl Reservation {
             spent: JournalSpent { leased: part.paid.leased, overrun: part.paid.overrun },
         });
         let parts: SmallVec<[JournalPart; INLINE_BUDGETS]> = parts.collect();
-        let record = Record::Settled { hold: spending.id(), parts: Cow::Borrowed(&parts), key: None, row };
+        let other_key = (!Arc::ptr_eq(&key, &self.key)).then(|| Arc::clone(&key));
+        let record =
+            Record::Settled { hold: spending.id(), parts: Cow::Borrowed(&parts), key: other_key, row };
         let write = journal.append_and_write(log, record);
         spending.record((key, row));
         self.shared.wake_if_urgent();
         write.ok()
+    }
+
+    /// Records a further row of the same request, which takes nothing from any budget. Call it before `settle`, whose
+    /// write then covers it. Returns false if the wallet takes no more requests.
+    pub fn record(&self, key: Arc<RowKey>, row: Row) -> bool {
+        let intent = Intent { key, usage: row.usage, cost_nano_usd: row.cost_nano_usd, prices: row.prices };
+        let hold = self.shared.wallet.reserve(&[], self.now()).ok();
+        let own = hold.and_then(|hold| Self::new(&self.shared, &Arc::default(), hold, &intent).ok());
+        own.map(|(reservation, _)| reservation.settle(&[], intent.key, row)).is_some()
     }
 
     /// Settles one part now at a cost of `actual`, so that its rolling bucket refills while the request runs.

@@ -116,7 +116,7 @@ mod tests {
         let mut closer = Closer::default();
         for (hour, minute, want, why) in steps {
             let mut rows = Rows::default();
-            rows.add(&RowKey::detailed(&[""; 12], hour), &Row::default());
+            rows.add(&RowKey::detailed(&[""; _], hour), &Row::default());
             assert_eq!(closer.is_due(&rows, Timestamp(minute * 60_000)), want, "{why}");
         }
     }

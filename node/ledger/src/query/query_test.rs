@@ -52,7 +52,23 @@ fn table() -> Rows {
             3 => r#"{"app":"tollgate.price","provisional":"provisional"}"#,
             _ => "",
         };
-        let texts = [&consumer, "k", &user, "", "o", &team, "m", "a/b", "s", "a/r", "eu", tags];
+        let texts = [
+            &consumer,
+            "k",
+            &user,
+            "",
+            "o",
+            &team,
+            "m",
+            "a/b",
+            "s",
+            "a/r",
+            "eu",
+            tags,
+            "x:key-1234",
+            "s-1",
+            "provider",
+        ];
         rows.add(&RowKey::detailed(&texts, 720 + at % 48), &row);
     }
     rows
@@ -122,7 +138,23 @@ fn rollup_queries_match_volume_queries() {
             let (user, model) = (format!("u{}", at / 4), format!("m{}", at % 3));
             let (consumer, end_user) = if at % 2 == 0 { (&*user, "") } else { ("u5", &*user) };
             let tags = if at % 7 == 0 { PROVISIONAL_TAGS } else { "" };
-            let texts = [consumer, "k", "", end_user, "o", "t", &model, "a/b", "s", "a/r", "eu", tags];
+            let texts = [
+                consumer,
+                "k",
+                "",
+                end_user,
+                "o",
+                "t",
+                &model,
+                "a/b",
+                "s",
+                "a/r",
+                "eu",
+                tags,
+                "x:key-1234",
+                "s-1",
+                "provider",
+            ];
             rows.add(&RowKey::detailed(&texts, hour + at % 5), &sample_counters().0);
         }
         let (volume, bytes) = volume::write(&rows, 0, &Consumers::default()).unwrap();
@@ -169,7 +201,7 @@ fn no_row_group_is_skipped_that_has_a_match() {
 fn small_volume(data: &std::path::Path) -> (Folder, Volume) {
     let mut rows = Rows::default();
     rows.archive();
-    rows.add(&RowKey::detailed(&["x"; 12], 5), &Row { requests: 37, ..Row::default() });
+    rows.add(&RowKey::detailed(&["x"; _], 5), &Row { requests: 37, ..Row::default() });
     let (volume, bytes) = volume::write(&rows, 0, &Consumers::default()).unwrap();
     let folder = Folder::within(data);
     folder.offer(volume.digest, &bytes).and_then(|()| folder.commit(volume.digest)).unwrap();

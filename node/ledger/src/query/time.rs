@@ -33,7 +33,7 @@ pub struct InvalidTime {
 
 impl Period {
     /// The start (inclusive) and end (exclusive) hour of the period that contains `hour`.
-    pub(crate) fn bounds(self, hour: u32, zone: &TimeZone) -> (u32, u32) {
+    pub fn bounds(self, hour: u32, zone: &TimeZone) -> (u32, u32) {
         let day = local(hour, zone).date();
         let (first, last) = match self {
             Self::Hour => return (hour, hour.saturating_add(1)),

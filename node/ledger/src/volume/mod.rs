@@ -15,14 +15,22 @@ pub(crate) use self::read::scan;
 pub(crate) use self::rewrite::{count_changes, rewrite};
 pub use self::write::write;
 pub(crate) use self::write::{rollup, summary};
-use crate::counters::{Counters, PROVISIONAL, REQUESTS};
+use crate::counters::{COUNTER_NAMES, Counters, PROVISIONAL, REQUESTS};
 use crate::query::is_provisional;
 
-/// Column order: the text columns, `start`, `until`, `prices`, then the counters.
-const START_COLUMN: usize = Column::ALL.len();
+/// Column order: the text columns up to `tags`, `start`, `until`, `prices`, the counters, then the other text columns.
+/// Older files lack those.
+const START_COLUMN: usize = Column::Tags as usize + 1;
 const UNTIL_COLUMN: usize = START_COLUMN + 1;
 const FIRST_COUNTER_COLUMN: usize = START_COLUMN + 3;
+const END_OF_COUNTERS: usize = FIRST_COUNTER_COLUMN + COUNTER_NAMES.len();
 const HOUR_MS: i64 = 3_600_000;
+
+/// The index of a text column in a file.
+const fn position(column: Column) -> usize {
+    let index = column as usize;
+    if index < START_COLUMN { index } else { index - START_COLUMN + END_OF_COUNTERS }
+}
 
 /// The current consumers by name. They supply the organization, team and user of rows recorded without them.
 #[derive(Debug, Default)]

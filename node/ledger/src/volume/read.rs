@@ -7,7 +7,7 @@ use parquet::file::metadata::{ColumnChunkMetaData, RowGroupMetaData};
 use parquet::file::reader::{FileReader, RowGroupReader, SerializedFileReader};
 use tollgate_ratelimit::ledger::rows::{Column, ColumnValues};
 
-use super::{FIRST_COUNTER_COLUMN, HOUR_MS, START_COLUMN, UNTIL_COLUMN};
+use super::{END_OF_COUNTERS, FIRST_COUNTER_COLUMN, HOUR_MS, START_COLUMN, UNTIL_COLUMN, position};
 use crate::counters::{COUNTER_NAMES, PROVISIONAL, REQUESTS};
 use crate::query::sums::Sums;
 use crate::query::{Filter, MAX_LINES, Query, is_provisional};
@@ -34,7 +34,7 @@ pub(crate) fn scan_callers(
 ) -> Result<()> {
     let reader = SerializedFileReader::new(file.clone())?;
     for (index, group) in reader.metadata().row_groups().iter().enumerate() {
-        if group.num_columns() < FIRST_COUNTER_COLUMN + COUNTER_NAMES.len() {
+        if group.num_columns() < END_OF_COUNTERS {
             return Err(ParquetError::General("the file has too few columns".to_owned()));
         }
         if sums.count() > MAX_LINES {
@@ -72,12 +72,12 @@ pub(crate) fn sample_callers(file: &VerifiedFile, step: usize) -> Result<Vec<Cal
 }
 
 fn callers_of(group: &dyn RowGroupReader) -> Result<Vec<Caller>> {
-    let column = |column: Column| read_column::<ByteArrayType>(group, column as usize);
+    let column = |column| read_text(group, column);
     Ok(column(Column::Consumer)?.into_iter().zip(column(Column::EndUser)?).collect())
 }
 
 fn may_match(filter: &Filter, group: &RowGroupMetaData, file: &VerifiedFile) -> bool {
-    let chunk = group.column(filter.field.column() as usize);
+    let Some(chunk) = group.columns().get(position(filter.field.column())) else { return true };
     let is_in_bloom = |name: &str| {
         Sbbf::read_from_column_chunk(chunk, file).ok().flatten().is_none_or(|bloom| bloom.check(name))
     };
@@ -97,16 +97,15 @@ fn add_row_group(
     sums: &mut Sums<'_>,
 ) -> Result<()> {
     for filter in &query.filters {
-        let values = read_column::<ByteArrayType>(group, filter.field.column() as usize)?;
+        let values = read_text(group, filter.field.column())?;
         rows.retain(|row| filter.matches(text(&values[*row])));
         if rows.is_empty() {
             return Ok(());
         }
     }
-    let columns = query.group_by.iter().map(|field| field.column() as usize);
-    let columns = columns
-        .map(|index| Ok((index, read_column::<ByteArrayType>(group, index)?)))
-        .collect::<Result<Vec<_>>>()?;
+    let columns =
+        query.group_by.iter().map(|field| Ok((field.column() as usize, read_text(group, field.column())?)));
+    let columns = columns.collect::<Result<Vec<_>>>()?;
     let (start, until) =
         (read_column::<Int64Type>(group, START_COLUMN)?, read_column::<Int64Type>(group, UNTIL_COLUMN)?);
     let hour = |ms: i64| u32::try_from(ms / HOUR_MS).unwrap_or_default();
@@ -146,7 +145,7 @@ fn add_provisional(
     {
         return Ok(());
     }
-    let tags = read_column::<ByteArrayType>(group, Column::Tags as usize)?;
+    let tags = read_text(group, Column::Tags)?;
     lines.retain(|(row, _)| is_provisional(text(&tags[*row])));
     if !lines.is_empty() {
         let requests = read_column::<Int64Type>(group, FIRST_COUNTER_COLUMN + REQUESTS)?;
@@ -157,6 +156,14 @@ fn add_provisional(
 
 pub(super) fn text(value: &ByteArray) -> &str {
     std::str::from_utf8(value.data()).unwrap_or_default()
+}
+
+/// Reads a text column of a row group. Its values are empty if the file is older than the column.
+pub(super) fn read_text(group: &dyn RowGroupReader, column: Column) -> Result<Vec<ByteArray>> {
+    if position(column) >= group.num_columns().max(END_OF_COUNTERS) {
+        return Ok(vec![ByteArray::from(""); usize::try_from(group.metadata().num_rows())?]);
+    }
+    read_column::<ByteArrayType>(group, position(column))
 }
 
 /// Reads a column of a row group, one value per row.

@@ -1,15 +1,14 @@
 //! Copies a volume with a person's names replaced. All other columns are copied as they are, so no total can change.
 
-use parquet::data_type::{ByteArray, ByteArrayType, DataType, Int64Type};
+use parquet::data_type::{ByteArray, ByteArrayType, Int64Type};
 use parquet::errors::Result;
-use parquet::file::reader::{FileReader as _, SerializedFileReader};
+use parquet::file::reader::{FileReader as _, RowGroupReader, SerializedFileReader};
 use tollgate_cluster::state::archive::Volume;
 use tollgate_ratelimit::ledger::rows::Column;
 
-use super::read::{read_column, text};
+use super::read::{read_column, read_text, text};
 use super::write::{GROUP_ROWS, new_writer, write_column};
-use super::{FIRST_COUNTER_COLUMN, START_COLUMN};
-use crate::counters::COUNTER_NAMES;
+use super::{END_OF_COUNTERS, START_COLUMN};
 use crate::pseudonym::Pseudonymizer;
 use crate::verify::{VerifiedFile, digest};
 
@@ -19,7 +18,7 @@ const PERSONAL: [Column; 4] = [Column::Consumer, Column::Key, Column::User, Colu
 /// The number of rows that name the person.
 pub(crate) fn count_changes(file: &VerifiedFile, names: &mut Pseudonymizer) -> Result<u64> {
     let reader = SerializedFileReader::new(file.clone())?;
-    Ok(replace_names(&mut read_columns::<ByteArrayType>(&reader, 0..PERSONAL.len())?, names))
+    Ok(replace_names(&mut read_columns(&reader, &PERSONAL, read_text)?, names))
 }
 
 /// Returns the copy of `old`. Its size is none of `taken_sizes`, because an export tells versions apart by their size.
@@ -29,9 +28,12 @@ pub(crate) fn rewrite(
     taken_sizes: &[u64],
 ) -> Result<(Volume, Vec<u8>)> {
     let reader = SerializedFileReader::new(file.clone())?;
-    let mut texts = read_columns::<ByteArrayType>(&reader, 0..START_COLUMN)?;
-    let numbers =
-        read_columns::<Int64Type>(&reader, START_COLUMN..FIRST_COUNTER_COLUMN + COUNTER_NAMES.len())?;
+    let mut texts = read_columns(&reader, &Column::ALL, read_text)?;
+    let numbers = read_columns(
+        &reader,
+        &(START_COLUMN..END_OF_COUNTERS).collect::<Vec<_>>(),
+        read_column::<Int64Type>,
+    )?;
     replace_names(&mut texts, names);
     let consumers = &texts[Column::Consumer as usize];
     // Sorted again, because the old position would reveal how the consumer's name begins.
@@ -42,11 +44,14 @@ pub(crate) fn rewrite(
         let mut output = new_writer(Vec::new(), Some(("tollgate.replaces", label.clone())))?;
         for rows in order.chunks(GROUP_ROWS) {
             let mut group = output.next_row_group()?;
-            for column in &texts {
+            for column in &texts[..START_COLUMN] {
                 write_column::<ByteArrayType>(&mut group, rows.iter().map(|row| column[*row].clone()))?;
             }
             for column in &numbers {
                 write_column::<Int64Type>(&mut group, rows.iter().map(|row| column[*row]))?;
+            }
+            for column in &texts[START_COLUMN..] {
+                write_column::<ByteArrayType>(&mut group, rows.iter().map(|row| column[*row].clone()))?;
             }
             group.close()?;
         }
@@ -74,15 +79,16 @@ fn replace_names(texts: &mut [Vec<ByteArray>], names: &mut Pseudonymizer) -> u64
 }
 
 /// Reads whole columns.
-fn read_columns<T: DataType>(
+fn read_columns<C: Copy, T: Clone>(
     reader: &SerializedFileReader<VerifiedFile>,
-    columns: std::ops::Range<usize>,
-) -> Result<Vec<Vec<T::T>>> {
+    columns: &[C],
+    read: impl Fn(&dyn RowGroupReader, C) -> Result<Vec<T>>,
+) -> Result<Vec<Vec<T>>> {
     let mut all = vec![Vec::new(); columns.len()];
     for index in 0..reader.num_row_groups() {
         let group = reader.get_row_group(index)?;
-        for (values, column) in all.iter_mut().zip(columns.clone()) {
-            values.extend(read_column::<T>(&*group, column)?);
+        for (values, column) in all.iter_mut().zip(columns) {
+            values.extend(read(&*group, *column)?);
         }
     }
     Ok(all)

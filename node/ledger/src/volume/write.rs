@@ -15,7 +15,7 @@ use tollgate_cluster::state::archive::Volume;
 use tollgate_ratelimit::ledger::rows::{Column, ColumnValues, Cursor, Rows};
 
 use super::read::{sample_callers, scan_callers};
-use super::{Consumers, FlatRow, HOUR_MS, scan};
+use super::{Consumers, FlatRow, HOUR_MS, START_COLUMN, scan};
 use crate::counters::COUNTER_NAMES;
 use crate::query::sums::Sums;
 use crate::query::{Field, MAX_LINES, Period, Query};
@@ -117,12 +117,13 @@ pub(super) fn new_writer<W: Write + Send>(
     output: W,
     label: Option<(&str, String)>,
 ) -> Result<SerializedFileWriter<W>> {
-    let texts = Column::ALL.map(|column| format!("required binary {} (STRING);", column.name())).concat();
+    let texts = Column::ALL.map(|column| format!("required binary {} (STRING);", column.name()));
+    let (texts, later) = (texts[..START_COLUMN].concat(), texts[START_COLUMN..].concat());
     let times =
         ["start", "until"].map(|name| format!("required int64 {name} (TIMESTAMP(MILLIS,true));")).concat();
     let counters = COUNTER_NAMES.map(|name| format!("required int64 {name};")).concat();
     let schema = parse_message_type(&format!(
-        "message ledger {{ {texts} {times} required int64 prices; {counters} }}"
+        "message ledger {{ {texts} {times} required int64 prices; {counters} {later} }}"
     ))?;
     let mut properties = WriterProperties::builder()
         .set_compression(Compression::ZSTD(ZstdLevel::default()))
@@ -146,19 +147,23 @@ fn write_row_group(
     prices: impl Iterator<Item = i64>,
 ) -> Result<()> {
     let mut group = file.next_row_group()?;
-    for name in Column::ALL {
-        let values = rows.iter().map(|row| match row.texts[name as usize] {
-            "" if name == Column::Tags => "{}", // Keeps every value valid for JSON functions.
-            text => text,
-        });
-        write_column::<ByteArrayType>(&mut group, values.map(ByteArray::from))?;
-    }
+    let write_texts = |group: &mut SerializedRowGroupWriter<'_, _>, columns: &[Column]| {
+        columns.iter().try_for_each(|name| {
+            let values = rows.iter().map(|row| match row.texts[*name as usize] {
+                "" if *name == Column::Tags => "{}", // Keeps every value valid for JSON functions.
+                text => text,
+            });
+            write_column::<ByteArrayType>(group, values.map(ByteArray::from))
+        })
+    };
+    write_texts(&mut group, &Column::ALL[..START_COLUMN])?;
     write_column::<Int64Type>(&mut group, rows.iter().map(|row| i64::from(row.hours.0) * HOUR_MS))?;
     write_column::<Int64Type>(&mut group, rows.iter().map(|row| i64::from(row.hours.1) * HOUR_MS))?;
     write_column::<Int64Type>(&mut group, prices)?;
     for index in 0..COUNTER_NAMES.len() {
         write_column::<Int64Type>(&mut group, rows.iter().map(|row| row.counters.0[index]))?;
     }
+    write_texts(&mut group, &Column::ALL[START_COLUMN..])?;
     group.close().map(drop)
 }
 

@@ -19,7 +19,7 @@ use serde::{Deserialize, Serialize};
 
 use crate::unit::Amount;
 use crate::usage::{Usage, subtract_part};
-pub use columns::{Column, ColumnValues};
+pub use columns::{Column, ColumnValues, PriceSource, SEARCH};
 pub use entries::{Cursor, Entry};
 use names::{NameId, Names};
 pub use period::{Granularity, TimePeriod};
