@@ -34,6 +34,7 @@ use classes::FieldClass;
 use content::PromptLevel;
 pub use count_cache::{CacheScope, CountCache};
 use counter::{Measure, Template, TextCounter};
+pub use media::AudioLength;
 use media::MediaRequest;
 pub(crate) use tools::DEFAULT_IMAGE_MODEL;
 pub use tools::{DEFAULT_FALLBACK, HostedTool, ToolKind};
@@ -74,6 +75,8 @@ pub struct Bound {
     pub has_hidden_output: bool,
     /// Work that the provider may do besides the main model call. The other fields do not include its cost.
     pub hosted: Vec<HostedTool>,
+    /// The duration of the audio to transcribe.
+    pub audio: AudioLength,
 }
 
 impl Bound {

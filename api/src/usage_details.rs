@@ -33,6 +33,21 @@ pub struct UsageDetails {
     /// The paths of unknown fields with a non-zero count. The provider may bill them, but the ledger does not record
     /// them.
     pub unknown_fields: Vec<String>,
+    /// What the provider says that the whole response costs.
+    pub stated: Option<StatedCharge>,
+    /// The duration of the main call's audio.
+    pub audio_ms: Option<u64>,
+    /// Whether Vertex AI has served the request from throughput that was bought in advance.
+    pub is_provisioned: bool,
+}
+
+/// A charge in a response's usage.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct StatedCharge {
+    /// The amount, if the unit is as assumed.
+    pub nano_usd: u64,
+    /// False for a bare `cost`. It is in dollars at OpenRouter, but other servers may mean anything by it.
+    pub is_unit_known: bool,
 }
 
 /// The usage of one model call within a response.
@@ -44,6 +59,8 @@ pub struct CallUsage {
     pub usage: Usage,
     /// The audio and image tokens within `usage`.
     pub modalities: Modalities,
+    /// The duration of its audio, if the provider reports one.
+    pub audio_ms: u64,
 }
 
 /// How a usage field affects the bill.
@@ -85,8 +102,9 @@ const FIELDS: &[(UsageClass, &[&str], &[&str])] = {
         (Priced, &["billed_units", "tokens"], &["input_tokens", "output_tokens"]),
         // DeepSeek, Moonshot, Groq, OpenRouter and xAI
         (Priced, &[""], &["prompt_cache_hit_tokens", "cached_tokens"]),
-        (Free, &[""], &["prompt_cache_miss_tokens", "queue_time", "prompt_time", "completion_time", "total_time", "cost", "cost_in_usd_ticks"]),
-        (Free, &["cost_details"], &["upstream_inference_cost", "upstream_inference_prompt_cost", "upstream_inference_completions_cost"]),
+        (Free, &[""], &["prompt_cache_miss_tokens", "queue_time", "prompt_time", "completion_time", "total_time"]),
+        (Priced, &[""], &["cost", "cost_in_usd_ticks", "cost_details.upstream_inference_cost", "prompt_audio_seconds"]),
+        (Free, &["cost_details"], &["upstream_inference_prompt_cost", "upstream_inference_completions_cost"]),
     ]
 };
 
@@ -136,8 +154,18 @@ pub(crate) fn record(wire: Wire, data: &[u8], stats: &mut ResponseStats) {
             _ => _ = value.take_raw(),
         }
         match name {
-            "usage" if wire == Wire::Messages => record_iterations(lookahead, &mut stats.details),
-            "usageMetadata" => stats.record_tier(gemini_tier(lookahead)),
+            "usage" => {
+                if wire == Wire::Messages {
+                    record_iterations(lookahead, &mut stats.details);
+                }
+                stats.details.stated = stated_charge(lookahead).or(stats.details.stated);
+            }
+            "usageMetadata" => {
+                stats.record_tier(gemini_tier(lookahead));
+                // `TrafficType` in the `google-genai` SDK.
+                stats.details.is_provisioned |=
+                    lookahead.member_text("trafficType").is_some_and(|kind| kind == "PROVISIONED_THROUGHPUT");
+            }
             "tool_usage" => record_tools(lookahead, full_response, stats),
             "service_tier" => {
                 stats.record_tier(slice::string({ lookahead }.take_raw()).map(|tier| TermValue::new(&tier)));
@@ -173,6 +201,27 @@ fn find_unknown(value: &mut JsonCursor<'_>, path: &mut String, unknown: &mut Vec
             }
         }
     }
+}
+
+/// xAI states ten-billionths of a dollar: <https://docs.x.ai/developers/cost-tracking>. OpenRouter states dollars, and
+/// with the customer's own provider key only its fee: <https://openrouter.ai/docs/use-cases/usage-accounting>.
+fn stated_charge(usage: JsonCursor<'_>) -> Option<StatedCharge> {
+    static COST: LazyLock<Finder<'_>> = LazyLock::new(|| Finder::new("\"cost"));
+    COST.find({ usage }.take_raw().as_bytes())?;
+    if let Some(ticks) = scaled_member(usage, "cost_in_usd_ticks", 0.1) {
+        return (ticks > 0).then_some(StatedCharge { nano_usd: ticks, is_unit_known: true });
+    }
+    let is_byok = usage.member("is_byok").map(|mut value| value.take_raw() == "true");
+    let upstream = || scaled_member(usage.member("cost_details")?, "upstream_inference_cost", 1e9);
+    let nano_usd = scaled_member(usage, "cost", 1e9)? + if is_byok == Some(true) { upstream()? } else { 0 };
+    Some(StatedCharge { nano_usd, is_unit_known: is_byok.is_some() })
+}
+
+/// A member that is a number, times `scale` and rounded. `None` if it is negative or absurdly large.
+#[expect(clippy::cast_possible_truncation, clippy::cast_sign_loss, reason = "the range is checked")]
+pub(crate) fn scaled_member(object: JsonCursor<'_>, name: &str, scale: f64) -> Option<u64> {
+    let number = object.member(name)?.take_raw().parse::<f64>().ok()? * scale;
+    (0.0..1e15).contains(&number).then(|| number.round() as u64)
 }
 
 /// Records `usage.iterations`. Anthropic's totals cover only the iterations of type `message`. After a fallback,
@@ -228,6 +277,7 @@ fn record_tools(tool_usage: JsonCursor<'_>, response: JsonCursor<'_>, stats: &mu
         model: Some(model.into_owned()),
         usage,
         modalities: Modalities { images, ..Modalities::default() },
+        audio_ms: 0,
     }];
 }
 

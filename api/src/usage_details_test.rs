@@ -204,3 +204,29 @@ fn details_are_recorded_with_and_without_streaming_and_translation() {
         }
     }
 }
+
+#[test]
+fn a_stated_charge_is_read_in_its_own_unit() {
+    #[rustfmt::skip]
+    let rows = [
+        (r#"{"cost_in_usd_ticks":12345000}"#,                                                Some((1_234_500, true))),
+        (r#"{"cost_in_usd_ticks":0}"#,                                                       None),
+        (r#"{"cost":1.23e-5}"#,                                                              Some((12_300, false))),
+        (r#"{"cost":0,"is_byok":false}"#,                                                    Some((0, true))),
+        (r#"{"cost":0.01,"is_byok":false,"cost_details":{"upstream_inference_cost":0.01}}"#, Some((10_000_000, true))),
+        (r#"{"cost":0.001,"is_byok":true,"cost_details":{"upstream_inference_cost":0.02}}"#, Some((21_000_000, true))),
+        (r#"{"cost":0,"is_byok":true,"cost_details":{"upstream_inference_cost":null}}"#,     None),
+        (r#"{"cost":{"total_cost":1}}"#,                                                     None),
+        (r#"{"cost":-1,"is_byok":false}"#,                                                   None),
+        (r#"{"cost":1e300,"is_byok":false}"#,                                                None),
+    ];
+    for (usage, expected) in rows {
+        let mut stats = ResponseStats::default();
+        record(Wire::ChatCompletions, format!(r#"{{"usage":{usage}}}"#).as_bytes(), &mut stats);
+        assert_eq!(
+            stats.details.stated.map(|stated| (stated.nano_usd, stated.is_unit_known)),
+            expected,
+            "{usage}"
+        );
+    }
+}

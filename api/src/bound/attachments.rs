@@ -145,7 +145,7 @@ fn decode(base64: &str, max_chars: usize) -> Option<Vec<u8>> {
 }
 
 /// The bytes per second of an uncompressed WAV file, from its sample rate and frame size.
-fn wav_byte_rate(header: &[u8]) -> Option<u64> {
+pub(super) fn wav_byte_rate(header: &[u8]) -> Option<u64> {
     let format = header.strip_prefix(b"RIFF")?.get(4..)?.strip_prefix(b"WAVEfmt ")?;
     let [_, _, _, _, 1 | 3, 0, _, _, a, b, c, d, _, _, _, _, low, high, ..] = *format else { return None };
     let rate = u64::from(u32::from_le_bytes([a, b, c, d])) * u64::from(u16::from_le_bytes([low, high]));

@@ -4,6 +4,7 @@
 //! Budgets reserve the bound before the request is sent. If the provider reports no usage, the ledger records the
 //! estimate and marks it as estimated. The constants are OpenAI's values as of late 2026.
 
+use super::attachments::wav_byte_rate;
 use super::{Bound, GENERATED_IMAGE_TOKENS, REQUEST_TOKENS, TYPICAL_BYTES_PER_TOKEN, length};
 use crate::borrowed::Count;
 use crate::endpoint::Endpoint;
@@ -19,6 +20,15 @@ pub struct MediaEstimate {
     pub output: u64,
 }
 
+/// The duration of audio, judged by its size.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub struct AudioLength {
+    /// At the lowest expected bitrate.
+    pub max_ms: u64,
+    /// At a typical one.
+    pub typical_ms: u64,
+}
+
 /// The sizes of a media request's input and requested output.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(crate) struct MediaRequest {
@@ -26,6 +36,8 @@ pub(crate) struct MediaRequest {
     pub(crate) text_bytes: u64,
     /// Bytes of input audio.
     pub(crate) audio_bytes: u64,
+    /// The duration of the audio files.
+    pub(crate) audio: AudioLength,
     /// The number of input images.
     pub(crate) images: u64,
     /// The number of images to generate.
@@ -99,7 +111,17 @@ impl MediaRequest {
             let value = &body[part.value.clone()];
             match part.kind {
                 PartKind::File if has_images => contents.images += 1,
-                PartKind::File => contents.audio_bytes += length(value),
+                PartKind::File => {
+                    let rates = wav_byte_rate(value)
+                        .map_or([MIN_AUDIO_BYTES_PER_SECOND, TYPICAL_AUDIO_BYTES_PER_SECOND], |rate| {
+                            [rate; 2]
+                        });
+                    // Providers round up to a second.
+                    let [max_ms, typical_ms] = rates.map(|rate| length(value).div_ceil(rate) * 1_000);
+                    contents.audio.max_ms += max_ms;
+                    contents.audio.typical_ms += typical_ms;
+                    contents.audio_bytes += length(value);
+                }
                 // Voice samples for speaker identification.
                 PartKind::Text if value.starts_with(b"data:") => contents.audio_bytes += length(value),
                 PartKind::Text if part.name == "n" && has_images => {
@@ -125,6 +147,7 @@ impl MediaRequest {
                 .saturating_add(audio)
                 .saturating_add(input_images),
             uncapped_output: transcript.saturating_add(generated).saturating_add(speech),
+            audio: self.audio,
             ..Bound::from_input(0)
         }
     }

@@ -14,11 +14,13 @@ use super::{EventAction, StreamObserver, encode_event};
 use crate::borrowed::{Count, Present, Text, TextBytes};
 use crate::bound::media;
 use crate::canonical::Usage;
+use crate::cursor::JsonCursor;
 use crate::endpoint::Dialect;
 use crate::error::{ApiError, ErrorKind};
 use crate::framing::sse::Event;
 use crate::modalities;
 use crate::stats::ResponseStats;
+use crate::usage_details::scaled_member;
 
 /// Observes a speech, transcription or image stream.
 pub(crate) struct MediaObserver;
@@ -75,6 +77,7 @@ pub(super) fn record_transcript(body: &[u8], stats: &mut ResponseStats) -> serde
     stats.record_output(transcript.text.0);
     stats.failed |= transcript.error.0;
     record_seconds(transcript.duration, stats);
+    record_duration(std::str::from_utf8(body).unwrap_or_default(), "duration", stats);
     if let Some(usage) = transcript.usage {
         record_usage(usage, stats);
     }
@@ -83,6 +86,10 @@ pub(super) fn record_transcript(body: &[u8], stats: &mut ResponseStats) -> serde
 
 /// Records usage that is given in tokens or in seconds of audio.
 fn record_usage(raw: &RawValue, stats: &mut ResponseStats) {
+    // OpenAI's name, and Mistral's.
+    for name in ["seconds", "prompt_audio_seconds"] {
+        record_duration(raw.get(), name, stats);
+    }
     if let Ok(DurationUsage { seconds: seconds @ Count(Some(_)) }) = serde_json::from_str(raw.get()) {
         return record_seconds(seconds, stats);
     }
@@ -96,6 +103,10 @@ fn record_usage(raw: &RawValue, stats: &mut ResponseStats) {
         }
         Some(_) | None => (Some(usage), by_modality),
     };
+}
+
+fn record_duration(object: &str, name: &str, stats: &mut ResponseStats) {
+    stats.details.audio_ms = scaled_member(JsonCursor::new(object), name, 1e3).or(stats.details.audio_ms);
 }
 
 fn record_seconds(seconds: Count, stats: &mut ResponseStats) {
