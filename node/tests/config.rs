@@ -129,7 +129,7 @@ async fn crds_are_printed() {
         "MCPRoute",
         "QuotaPolicy",
     ];
-    let own = ["Consumer", "Budget", "Capacity", "PriceList", "SignIn", "AdminToken"];
+    let own = ["Consumer", "Budget", "Capacity", "PriceList", "BillingAccount", "SignIn", "AdminToken"];
     for kind in ai.iter().chain(&own) {
         let named = |text: &&&str| {
             text.contains(&format!("kind: {kind}\n")) && text.contains("kind: CustomResourceDefinition")

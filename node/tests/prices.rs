@@ -68,6 +68,8 @@ async fn every_token_priced_model_of_the_package_has_a_price() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn ledger_costs_match_the_package() {
+    let left_s = 3_600 - jiff::Timestamp::now().as_second().unsigned_abs() % 3_600; // Some prices change on the hour.
+    tokio::time::sleep(Duration::from_secs(if left_s < 120 { left_s } else { 0 })).await;
     let Some(cases) = run_script("price_cases.py", &[]) else { return };
     let cases: Vec<Value> = cases.lines().map(|line| serde_json::from_str(line).unwrap()).collect();
     assert!(cases.len() > 1_000, "{}", cases.len());

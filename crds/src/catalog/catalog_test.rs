@@ -12,7 +12,7 @@ use crate::snapshot::{Backend, Egress, LoadBalancing, PriceTable, ResourceName};
 
 const TODAY: &str = "2026-06-01";
 
-/// In each format: two usable models, one that is billed by the hour, and one of an unknown vendor.
+/// In each format: two usable models, one that is billed by characters, and one of an unknown vendor.
 const GENAI_PRICES: &str = r#"[
     {"id": "x-ai", "models": [
         {"id": "a", "match": {"or": [{"equals": "A"}, {"regex": "^a-\\d{8}$"}]}, "context_window": 8000,
@@ -20,7 +20,7 @@ const GENAI_PRICES: &str = r#"[
             {"prices": {"input_mtok": {"base": 1, "tiers": [{"start": 200, "price": 2}]}, "output_mtok": 5}},
             {"constraint": {"start_date": "2027-01-01"}, "prices": {"input_mtok": 3, "requests_kcount": 5}}],
          "price_variants": [{"when": {"service_tier": "flex"}, "prices": {"input_mtok": 0.5}}]},
-        {"id": "hourly", "match": {"equals": "hourly"}, "prices": {"audio_hours": 1}}]},
+        {"id": "speech", "match": {"equals": "speech"}, "prices": {"input_mchars": 1}}]},
     {"id": "anthropic", "models": [
         {"id": "b", "match": {"starts_with": "b"}, "prices": {"input_mtok": 3, "web_searches_kcount": 10}}]},
     {"id": "acme", "models": [{"id": "c", "match": {"equals": "c"}, "prices": {"input_mtok": 1}}]}
@@ -29,7 +29,7 @@ const LITELLM: &str = r#"{
     "xai/a": {"litellm_provider": "xai", "mode": "chat", "max_input_tokens": 8000, "max_output_tokens": 900,
         "input_cost_per_token": 1e-6, "input_cost_per_token_above_200k_tokens": 2e-6, "input_cost_per_token_flex": 5e-7,
         "output_cost_per_token": 5e-6, "supports_reasoning": true},
-    "hourly": {"litellm_provider": "openai", "mode": "audio_transcription", "input_cost_per_second": 0.0001},
+    "speech": {"litellm_provider": "openai", "mode": "audio_speech", "input_cost_per_character": 0.0001},
     "b": {"litellm_provider": "anthropic", "mode": "chat", "input_cost_per_token": 3e-6, "output_cost_per_token": 9e-6,
         "search_context_cost_per_query": {"search_context_size_medium": 0.01}},
     "acme/c": {"litellm_provider": "acme", "mode": "embedding", "input_cost_per_token": 1e-6}
@@ -90,7 +90,8 @@ fn converts_the_prices_of_genai_prices() {
             "a variant changes only what it lists"),
         (r#""prices":{"input_mtok":2},"price_variants":[{"when":{"service_tier":"default"},"prices":{}},{"when":{"moon":"full"},"prices":{"input_mtok":1}}]"#,
             r#"[{"perMillionTokens":{"input":"2"}}]"#, "variants that are not service tiers"),
-        (r#""prices":{"audio_hours":1}"#,                         "[]", "not billed by tokens"),
+        (r#""prices":{"audio_hours":3}"#,                         r#"[{"perAudioMinute":"0.05"}]"#, "billed by duration"),
+        (r#""prices":{"audio_hours":3,"requests_kcount":1}"#,     "[]", "not only by duration"),
         (r#""prices":{"input_mtok":1,"output_video_mtok":9}"#,    "[]", "video would be billed as text"),
         (r#""prices":{"input_mtok":-1}"#,                         "[]", "negative"),
         (r#""prices":{"input_mtok":1,"output_mtok":"ask us"}"#,   "[]", "an invalid price must not become zero"),
@@ -130,7 +131,7 @@ fn converts_match_clauses_to_patterns() {
         (r#"{"and":[{"starts_with":"a"},{"regex":"^(?!.*-tts)"}]}"#, &["a*"],                "exceptions have their own entries"),
         (r#"{"or":[{"regex":"a|b"},{"equals":"c"}]}"#,              &["c"],                  "no pattern expresses this regex"),
         (r#"{"starts_with":""}"#,                                   &[],                     "it would price every model"),
-        (r#"{"equals":"gpt-realtime"}"#,                            &[],                     "sessions are not served"),
+        (r#"{"equals":"gpt-live-1"}"#,                              &[],                     "the Live API is not served"),
     ];
     for (clause, expected, why) in rows {
         let model = json!({"id": "m", "match": parse(clause), "prices": {"input_mtok": 1}});

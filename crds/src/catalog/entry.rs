@@ -22,6 +22,10 @@ pub(super) struct Entry {
     pub(super) tokens: TokenPrices,
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(super) per_request: Option<String>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(super) per_audio_minute: Option<String>,
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub(super) off_peak: Vec<OffPeak>,
     #[serde(skip_serializing_if = "BTreeMap::is_empty")]
     pub(super) per_thousand_calls: PriceMap,
     #[serde(skip_serializing_if = "Vec::is_empty")]
@@ -34,6 +38,15 @@ pub(super) struct Entry {
     pub(super) hidden_reasoning: Option<bool>,
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(super) on_disconnect: Option<OnDisconnect>,
+}
+
+#[derive(Clone, Debug, PartialEq, Eq, Deserialize, Serialize)]
+#[serde(rename_all = "camelCase")]
+pub(super) struct OffPeak {
+    pub(super) weekdays: Vec<u8>,
+    pub(super) from_hour: u8,
+    pub(super) until_hour: u8,
+    pub(super) factor: String,
 }
 
 /// The token prices of one service tier.
@@ -154,7 +167,9 @@ impl Entry {
     /// Whether the number of tiers is within the limit of a PriceList.
     pub(super) fn is_within_limits(&self) -> bool {
         let tiers = self.service_tiers.iter().map(|tier| tier.tokens.tiers.len());
-        tiers.chain([self.tokens.tiers.len(), self.service_tiers.len()]).all(|count| count <= MAX_TIERS)
+        tiers
+            .chain([self.tokens.tiers.len(), self.service_tiers.len(), self.off_peak.len()])
+            .all(|count| count <= MAX_TIERS)
     }
 
     /// Fills in missing values from `other`, an entry for the same model. If both set a token limit, the higher limit
@@ -168,6 +183,9 @@ impl Entry {
             return;
         }
         self.tokens.complete(&other.tokens);
+        if self.off_peak.is_empty() {
+            self.off_peak.clone_from(&other.off_peak);
+        }
         for tier in &other.service_tiers {
             match self.service_tiers.iter_mut().find(|own| own.name == tier.name) {
                 Some(own) => own.tokens.complete(&tier.tokens),
@@ -197,6 +215,9 @@ fn flatten(value: &Value, prefix: &str, values: &mut BTreeMap<String, String>) {
     for (name, value) in value.as_object().into_iter().flatten() {
         match value {
             Value::Object(_) => flatten(value, prefix, values),
+            Value::Array(periods) if name == "offPeak" => {
+                values.insert(format!("{prefix}offPeak periods"), periods.len().to_string());
+            }
             Value::Array(items) => {
                 for item in items {
                     let label = item["name"]

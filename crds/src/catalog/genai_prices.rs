@@ -53,7 +53,12 @@ fn read_model(vendor: Vendor, model: &Value, today: &str) -> Option<Model> {
     let entry = |day: &str| {
         parse_unix_day(day)?;
         let standard = prices_on(&model["prices"], day)?;
-        let tokens = token_prices(vendor, id, standard)?;
+        let per_audio_minute = per_audio_minute(standard);
+        let tokens = if per_audio_minute.is_some() {
+            TokenPrices::default()
+        } else {
+            token_prices(vendor, id, standard)?
+        };
         let tiers: BTreeSet<&str> = variants.iter().filter_map(tier_name).collect();
         let tiers = tiers.into_iter().filter_map(|name| {
             let own = token_prices(vendor, id, &variant_prices(standard, variants, (name, day)))?;
@@ -69,6 +74,7 @@ fn read_model(vendor: Vendor, model: &Value, today: &str) -> Option<Model> {
             per_request: standard.get("requests_kcount").and_then(|price| decimal(number(price)? / 1_000.0)),
             context_window: super::limit(&model["context_window"]),
             tokens,
+            per_audio_minute,
             ..Entry::default()
         };
         Some(entry.for_vendor(vendor, id))
@@ -93,8 +99,8 @@ fn has_started(conditional: &Value, day: &str) -> bool {
     start_date(conditional).is_none_or(|start| start <= day)
 }
 
-/// The latest prices that are in effect on `day`. If prices vary by time of day, the highest are used for the whole
-/// day.
+/// The latest prices that are in effect on `day`. If prices vary by time of day, the highest are used. This format
+/// lacks weekdays, so off-peak hours come from LiteLLM.
 fn prices_on<'a>(prices: &'a Value, day: &str) -> Option<&'a Prices> {
     let Some(all) = prices.as_array() else { return prices.as_object() };
     let is_daily = |item: &Value| !item["constraint"]["start_time"].is_null();
@@ -123,6 +129,14 @@ fn variant_prices(standard: &Prices, variants: &[Value], (name, day): (&str, &st
         prices.extend(own.map(|(key, price)| (key.clone(), price.clone())));
     }
     prices
+}
+
+/// The price of a model that is billed only by duration. Both keys have the same hours.
+fn per_audio_minute(prices: &Prices) -> Option<String> {
+    let is_all = prices
+        .iter()
+        .all(|(key, price)| price.is_null() || ["audio_hours", "input_audio_hours"].contains(&&**key));
+    decimal(number(prices.get("audio_hours").filter(|_| is_all)?)? / 60.0)
 }
 
 /// Returns `None` if token prices do not cover the model's full cost. A missing price is safer than a wrong price.

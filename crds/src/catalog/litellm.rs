@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 
 use serde_json::{Map, Value};
 
-use super::entry::{Entry, PriceMap, ServiceTier, TokenPrices, decimal};
+use super::entry::{Entry, OffPeak, PriceMap, ServiceTier, TokenPrices, decimal};
 use super::vendor::Vendor;
 use super::{Import, Model};
 
@@ -13,7 +13,7 @@ use super::{Import, Model};
 const NON_REASONING: [&str; 7] = ["gpt-3", "gpt-4", "gpt-audio", "babbage", "davinci", "claude-3", "command"];
 
 /// LiteLLM's providers. If two of them list the same model for a vendor, the first one applies.
-const PROVIDERS: [(&str, Vendor); 18] = [
+const PROVIDERS: [(&str, Vendor); 19] = [
     ("openai", Vendor::OpenAi),
     ("text-completion-openai", Vendor::OpenAi),
     ("azure", Vendor::Azure),
@@ -24,6 +24,7 @@ const PROVIDERS: [(&str, Vendor); 18] = [
     ("vertex_ai-anthropic_models", Vendor::Google),
     ("bedrock_converse", Vendor::Aws),
     ("bedrock", Vendor::Aws),
+    ("bedrock_mantle", Vendor::Aws),
     ("cohere_chat", Vendor::Cohere),
     ("cohere", Vendor::Cohere),
     ("xai", Vendor::Xai),
@@ -81,10 +82,20 @@ fn read_model(vendor: Vendor, key: &str, model: &Value) -> Option<Model> {
     // Except at resellers, a further slash marks a region, an image size or a commitment.
     let is_plain =
         !name.contains('/') || matches!(vendor, Vendor::Groq | Vendor::Together | Vendor::OpenRouter);
+    if model["mode"] == "audio_transcription" && model["input_cost_per_token"].is_null() {
+        let per_audio_minute =
+            decimal(model["input_cost_per_second"].as_f64()? * 60.0).filter(|price| price != "0" && is_plain);
+        let entry = Entry { per_audio_minute: Some(per_audio_minute?), ..Entry::default() };
+        return Some(Model {
+            vendor,
+            patterns: vec![name.to_owned()],
+            entries: vec![entry.for_vendor(vendor, name)],
+        });
+    }
     let mut tiers = token_prices(model.as_object()?)?;
     let tokens = tiers.remove("")?;
     let (mode, has) = (model["mode"].as_str()?, |kind: &str| tokens.per_million_tokens.contains_key(kind));
-    let is_chat = ["chat", "responses", "completion"].contains(&mode);
+    let is_chat = ["chat", "responses", "completion", "realtime"].contains(&mode);
     let is_covered = if is_chat {
         has("output")
     } else {
@@ -114,10 +125,42 @@ fn read_model(vendor: Vendor, key: &str, model: &Value) -> Option<Model> {
         context_window: super::limit(&model["max_input_tokens"]),
         max_output_tokens: super::limit(&model["max_output_tokens"]).filter(|_| is_chat),
         hidden_reasoning: (is_chat && (can_reason || is_flag_reliable)).then_some(can_reason),
+        off_peak: off_peak(model).unwrap_or_default(),
         tokens,
         ..Entry::default()
     };
     Some(Model { vendor, patterns: vec![name.to_owned()], entries: vec![entry.for_vendor(vendor, name)] })
+}
+
+/// The off-peak periods, if they are whole hours in which all prices fall by the same factor.
+fn off_peak(model: &Value) -> Option<Vec<OffPeak>> {
+    let pricing = model["off_peak_pricing"].as_object()?;
+    let factor_of = |key: &str| decimal(pricing.get(key)?.as_f64()? / model[key].as_f64()?);
+    let factor = factor_of("output_cost_per_token").filter(|factor| factor.starts_with("0."))?;
+    if pricing.keys().any(|key| key != "windows" && factor_of(key).as_ref() != Some(&factor)) {
+        return None;
+    }
+    let hour = |time: &str| time.strip_suffix(":00")?.parse::<u8>().ok().filter(|hour| *hour < 24);
+    let mut periods = Vec::new();
+    for window in pricing.get("windows")?.as_array()? {
+        let weekdays: Vec<u8> = serde_json::from_value(window["weekdays"].clone()).ok()?;
+        let hours = &window["hours_utc"];
+        for range in hours.as_array().map_or(std::slice::from_ref(hours), Vec::as_slice) {
+            let (from, until) = range.as_str()?.split_once('-')?;
+            let (from_hour, until_hour) =
+                (hour(from)?, hour(until).map(|hour| if hour == 0 { 24 } else { hour })?);
+            let is_valid = from_hour < until_hour
+                && weekdays.len() <= 7
+                && weekdays.iter().all(|day| (1..=7).contains(day));
+            periods.push(is_valid.then(|| OffPeak {
+                weekdays: weekdays.clone(),
+                from_hour,
+                until_hour,
+                factor: factor.clone(),
+            })?);
+        }
+    }
+    Some(periods)
 }
 
 /// The prices of each service tier that has an input price. Returns `None` if a price is invalid.
@@ -161,4 +204,44 @@ fn parse_key(key: &str) -> Option<(&'static str, u32, &'static str)> {
         None => (0, rest),
     };
     TIER_SUFFIXES.into_iter().find(|(suffix, _)| *suffix == rest).map(|(_, tier)| (kind, over, tier))
+}
+
+#[cfg(test)]
+mod tests {
+    use serde_json::json;
+
+    use super::*;
+
+    #[test]
+    fn off_peak_hours_need_one_factor_and_whole_hours() {
+        let periods = |input: f64, hours: Value| {
+            let pricing = json!({"input_cost_per_token": input, "output_cost_per_token": 2e-6, "windows": [{"hours_utc": hours, "weekdays": [6]}]});
+            let model = json!({"input_cost_per_token": 2e-6, "output_cost_per_token": 4e-6, "off_peak_pricing": pricing});
+            off_peak(&model).map(|all| {
+                all.into_iter().map(|one| (one.from_hour, one.until_hour, one.factor)).collect::<Vec<_>>()
+            })
+        };
+        let half = || "0.5".to_owned();
+        assert_eq!(
+            periods(1e-6, json!(["00:00-01:00", "10:00-00:00"])),
+            Some(vec![(0, 1, half()), (10, 24, half())])
+        );
+        assert_eq!(periods(1e-6, json!("00:00-00:00")), Some(vec![(0, 24, half())]));
+        assert_eq!(periods(1.5e-6, json!("00:00-00:00")), None);
+        assert_eq!(periods(1e-6, json!("16:30-00:30")), None);
+    }
+
+    #[test]
+    fn bedrock_mantle_and_transcription_are_read() {
+        let models = json!({
+            "bedrock_mantle/openai.gpt-x": {"litellm_provider": "bedrock_mantle", "mode": "chat", "input_cost_per_token": 1e-6, "output_cost_per_token": 1e-6},
+            "scribe": {"litellm_provider": "openai", "mode": "audio_transcription", "input_cost_per_second": 0.0001},
+        });
+        let entries = read(models.as_object().unwrap()).catalog.to_entries().concat().concat();
+        assert!(
+            entries.contains(r#"{"vendor":"aws","models":["openai.gpt-x"]"#)
+                && entries.contains(r#""perAudioMinute":"0.006""#),
+            "{entries}"
+        );
+    }
 }

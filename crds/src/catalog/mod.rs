@@ -56,7 +56,7 @@ pub struct Import {
     pub catalog: Catalog,
     /// The number of models that were skipped because the catalog does not have their vendor.
     pub other_vendors: usize,
-    /// The number of models that were skipped because they are not billed by tokens, or their data is invalid.
+    /// The number of models that were skipped because they are not billed by tokens or by duration, or their data is invalid.
     pub unsupported: usize,
     seen: BTreeSet<(Vendor, String)>,
 }
@@ -93,10 +93,10 @@ impl Import {
 
     fn add(&mut self, vendor: Option<Vendor>, read: impl FnOnce(Vendor) -> Option<Model>) {
         let Some(vendor) = vendor else { return self.other_vendors += 1 };
-        // Skip realtime and live models, which get their prices from a PriceList. Also skip OpenAI's open-weight models: other hosts
+        // Skip the models of the Live APIs, which Tollgate does not serve. Also skip OpenAI's open-weight models: other hosts
         // serve them through the OpenAI API, at their own prices.
         let is_served = |name: &String| {
-            let is_session = name.contains("realtime") || name.split(['-', '*']).any(|word| word == "live");
+            let is_session = name.split(['-', '*']).any(|word| word == "live");
             !(is_session || (vendor == Vendor::OpenAi && name.starts_with("gpt-oss")))
         };
         let model = read(vendor).filter(|model| model.entries.iter().all(Entry::is_within_limits));
@@ -163,7 +163,7 @@ impl Catalog {
         self.models.iter().map(entries).collect()
     }
 
-    /// Adds limits, capabilities, missing service tiers and OpenAI's `hourCacheInput` price from `other`. All other
+    /// Adds limits, capabilities, off-peak hours, missing service tiers and OpenAI's `hourCacheInput` price from `other`. All other
     /// prices are unchanged.
     pub fn supplement(&mut self, mut other: Self) {
         for Model { vendor, entries, .. } in &mut other.models {
@@ -276,7 +276,7 @@ impl Model {
             before.keys().chain(after.keys()).collect::<BTreeSet<_>>().into_iter().collect();
         paths.retain(|path| {
             before.get(*path) != after.get(*path)
-                && (old.is_some() || ["input", "output"].contains(&path.as_str()))
+                && (old.is_some() || ["input", "output", "perAudioMinute"].contains(&path.as_str()))
         });
         paths.sort_by_key(|path| path.len());
         let show = |price: Option<&String>| price.map_or("none", String::as_str).to_owned();

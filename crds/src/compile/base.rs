@@ -48,6 +48,7 @@ impl Base {
             quota::compile_policies(&index, &routing, &mut problems);
         let snapshot = Snapshot {
             quota: Quota { prices, capacities, objectives: quota::objectives(&index), ..routing.quota },
+            billing_accounts: quota::billing_accounts(&index, &routing.backends, &mut problems),
             sign_in: roles::sign_in(&index, &mut problems).map(Arc::new),
             sign_in_issuers: roles::sign_in_issuers(&index),
             admin_tokens: roles::admin_tokens(&index, &mut problems).into(),

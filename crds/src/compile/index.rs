@@ -11,11 +11,12 @@ use crate::load::Loaded;
 use crate::problem::Problem;
 use crate::resources::{
     AdminTokenSpec, AiGatewayRouteSpec, AiServiceBackendSpec, BackendSecurityPolicySpec, BackendSpec,
-    BackendTlsPolicySpec, BackendTrafficPolicySpec, CapacitySpec, ClientTrafficPolicySpec, ConfigMapContent,
-    EndpointSliceContent, EnvoyProxySpec, ExtensionPolicySpec, GatewayClassSpec, GatewayConfigSpec,
-    GatewaySpec, HttpRouteSpec, InferenceObjectiveSpec, InferencePoolSpec, McpRouteSpec, NamespaceContent,
-    PodContent, PriceListSpec, Protection, QuotaPolicySpec, ReferenceGrantSpec, RejectedPolicy, Resource,
-    SERVICE_LABEL, SecretContent, SecurityPolicySpec, ServiceSpec, SignInSpec,
+    BackendTlsPolicySpec, BackendTrafficPolicySpec, BillingAccountSpec, CapacitySpec,
+    ClientTrafficPolicySpec, ConfigMapContent, EndpointSliceContent, EnvoyProxySpec, ExtensionPolicySpec,
+    GatewayClassSpec, GatewayConfigSpec, GatewaySpec, HttpRouteSpec, InferenceObjectiveSpec,
+    InferencePoolSpec, McpRouteSpec, NamespaceContent, PodContent, PriceListSpec, Protection,
+    QuotaPolicySpec, ReferenceGrantSpec, RejectedPolicy, Resource, SERVICE_LABEL, SecretContent,
+    SecurityPolicySpec, ServiceSpec, SignInSpec,
 };
 use crate::snapshot::{ReferenceSet, ResourceName, labels_match};
 
@@ -78,6 +79,7 @@ pub(super) struct Index<'a> {
     pub(super) capacities: Entries<'a, CapacitySpec>,
     pub(super) objectives: Entries<'a, InferenceObjectiveSpec>,
     pub(super) price_lists: Entries<'a, PriceListSpec>,
+    pub(super) billing_accounts: Entries<'a, BillingAccountSpec>,
     pub(super) sign_ins: Entries<'a, SignInSpec>,
     pub(super) admin_tokens: Entries<'a, AdminTokenSpec>,
     pub(super) grants: Entries<'a, ReferenceGrantSpec>,
@@ -133,6 +135,7 @@ impl<'a> Index<'a> {
                 Resource::Capacity(spec) => index.capacities.add(loaded, spec),
                 Resource::InferenceObjective(spec) => index.objectives.add(loaded, spec),
                 Resource::PriceList(spec) => index.price_lists.add(loaded, spec),
+                Resource::BillingAccount(spec) => index.billing_accounts.add(loaded, spec),
                 Resource::SignIn(spec) => index.sign_ins.add(loaded, spec),
                 Resource::AdminToken(spec) => index.admin_tokens.add(loaded, spec),
                 Resource::ReferenceGrant(spec) => index.grants.add(loaded, spec),

@@ -174,7 +174,7 @@ fn text(name: Option<&NameText>) -> Option<String> {
     name.map(|name| name.to_string())
 }
 
-fn is_secure_url(url: &str) -> bool {
+pub(super) fn is_secure_url(url: &str) -> bool {
     let Ok(uri) = url.parse::<Uri>() else { return false };
     let Some(host) = uri.host() else { return false };
     let is_loopback = host == "localhost"
@@ -182,7 +182,7 @@ fn is_secure_url(url: &str) -> bool {
     uri.scheme_str() == Some("https") || uri.scheme_str() == Some("http") && is_loopback
 }
 
-fn is_base_url(url: &str) -> bool {
+pub(super) fn is_base_url(url: &str) -> bool {
     super::oidc::is_http_url(url)
         && !url.contains(['@', '#', ';'])
         && url.parse::<Uri>().is_ok_and(|uri| uri.query().is_none())

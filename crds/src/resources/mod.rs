@@ -13,6 +13,7 @@ mod backend;
 mod backend_security_policy;
 mod backend_tls_policy;
 mod backend_traffic_policy;
+mod billing_account;
 mod budget;
 mod capacity;
 mod client_selector;
@@ -61,6 +62,7 @@ pub use backend::BackendSpec;
 pub use backend_security_policy::BackendSecurityPolicySpec;
 pub use backend_tls_policy::BackendTlsPolicySpec;
 pub use backend_traffic_policy::BackendTrafficPolicySpec;
+pub use billing_account::{BillingAccountSpec, ReportProvider};
 pub use budget::BudgetSpec;
 pub use capacity::{CapacitySpec, OnFull};
 pub use client_traffic_policy::ClientTrafficPolicySpec;
@@ -109,6 +111,7 @@ pub(crate) use backend_traffic_policy::{
     RateLimitCost, RateLimitRule, RateLimitType, RateLimitUnit, RateLimitValue, Retry, RetryOn,
     SUPPORTED_FIELDS as TRAFFIC_FIELDS,
 };
+pub(crate) use billing_account::DailyCheck;
 pub(crate) use budget::{
     BudgetMatch, BudgetOverride, BudgetWindow, DimensionSpec, HeaderPattern, OnExhaustedSpec, PeriodSpec,
     ReservationSpec, SessionsSpec, WithoutSession,
@@ -152,8 +155,8 @@ pub(crate) use metadata::Metadata;
 pub(crate) use mutation::{BodyMutation, HeaderMutation};
 pub(crate) use openai_credentials::{OpenAiCredentials, OpenAiFederationConfig, SubjectToken};
 pub(crate) use price_list::{
-    BuiltInPrices, CallPrices, Currency, ImageTokens, PriceEntry, PriceLayer, PriceTier, ServiceTier,
-    TokenPrices,
+    BuiltInPrices, CallPrices, Currency, ImageTokens, OffPeakPeriod, PriceEntry, PriceLayer, PriceTier,
+    ServiceTier, TokenPrices,
 };
 pub(crate) use quota_policy::{
     BucketRule, ModelQuota, PerModelQuota, QuotaDuration, QuotaMode, QuotaValue, ServiceQuota,
@@ -244,6 +247,8 @@ pub enum Resource {
     Capacity(Box<CapacitySpec>),
     /// An InferenceObjective.
     InferenceObjective(Box<InferenceObjectiveSpec>),
+    /// Tollgate: a provider's reports of usage and cost.
+    BillingAccount(Box<BillingAccountSpec>),
     /// Tollgate: model prices.
     PriceList(Box<PriceListSpec>),
     /// Tollgate: the OpenID Connect provider and the roles of people.
@@ -257,7 +262,7 @@ pub enum Resource {
 }
 
 /// Returns the definitions of all supported kinds.
-pub(crate) fn definitions() -> [Definition; 31] {
+pub(crate) fn definitions() -> [Definition; 32] {
     [
         gateway_class::definition(),
         gateway::definition(),
@@ -288,6 +293,7 @@ pub(crate) fn definitions() -> [Definition; 31] {
         budget::definition(),
         capacity::definition(),
         price_list::definition(),
+        billing_account::definition(),
         sign_in::definition(),
         admin_token::definition(),
     ]

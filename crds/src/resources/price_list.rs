@@ -71,8 +71,12 @@ pub(crate) enum PriceLayer {
     {"rule": "!(has(self.backends) && has(self.provider))", "message": "backends and provider are mutually exclusive"},
     {"rule": "!has(self.vendor) || !(has(self.backends) || has(self.provider))", "message": "vendor cannot be combined with backends or provider"},
     {
-        "rule": "has(self.perMillionTokens) || has(self.perRequest) || !has(self.perThousandCalls) && (has(self.contextWindow) || has(self.maxOutputTokens) || has(self.hiddenReasoning) || has(self.onDisconnect) || has(self.imageTokens))",
+        "rule": "has(self.perMillionTokens) || has(self.perRequest) || has(self.perAudioMinute) || has(self.discountPercent) || has(self.inherit) && self.inherit || !has(self.perThousandCalls) && (has(self.contextWindow) || has(self.maxOutputTokens) || has(self.hiddenReasoning) || has(self.onDisconnect) || has(self.imageTokens))",
         "message": "perMillionTokens or perRequest is required",
+    },
+    {
+        "rule": "!has(self.perMillionTokens) || has(self.perMillionTokens.input) || has(self.inherit) && self.inherit",
+        "message": "perMillionTokens.input is required, unless inherit is true",
     },
 ]))]
 pub(crate) struct PriceEntry {
@@ -91,10 +95,21 @@ pub(crate) struct PriceEntry {
     pub(crate) not_before: Option<DateText>,
     /// The last day on which the prices apply (YYYY-MM-DD, UTC).
     pub(crate) not_after: Option<DateText>,
+    /// A discount on the catalog's prices, from 0 to 100. It does not apply to a PriceList's own prices, or to a charge
+    /// that the provider states. Cannot be combined with prices.
+    pub(crate) discount_percent: Option<PriceText>,
+    /// If true, the prices that this entry omits come from the next matching entry or the catalog. Defaults to false.
+    pub(crate) inherit: Option<bool>,
     /// Prices per million tokens. If only `perRequest` is set, tokens are free, as for MCP tools.
     pub(crate) per_million_tokens: Option<TokenPrices>,
     /// The price per request or MCP tool call, in addition to token prices.
     pub(crate) per_request: Option<PriceText>,
+    /// The price per minute of audio in transcriptions and Realtime sessions, in addition to token prices.
+    pub(crate) per_audio_minute: Option<PriceText>,
+    /// Hours in which tokens have another price. The first period that contains a request's start applies. At most 16.
+    #[serde(default)]
+    #[schemars(length(max = 16))]
+    pub(crate) off_peak: Vec<OffPeakPeriod>,
     /// Prices per thousand calls of provider-hosted tools, in addition to token prices. A tool without a price costs
     /// only its tokens.
     pub(crate) per_thousand_calls: Option<CallPrices>,
@@ -124,6 +139,24 @@ pub(crate) struct PriceEntry {
     pub(crate) image_tokens: Option<ImageTokens>,
 }
 
+/// Some hours of the week, in UTC.
+#[derive(Clone, Debug, Deserialize, JsonSchema)]
+#[serde(rename_all = "camelCase", deny_unknown_fields)]
+pub(crate) struct OffPeakPeriod {
+    /// The days, from 1 for Monday to 7 for Sunday. Defaults to all. At most 7.
+    #[serde(default)]
+    #[schemars(length(max = 7), inner(range(min = 1, max = 7)))]
+    pub(crate) weekdays: Vec<u8>,
+    /// The first hour.
+    #[schemars(range(min = 0, max = 23))]
+    pub(crate) from_hour: u8,
+    /// The hour at which the period ends. Must be later than `fromHour`.
+    #[schemars(range(min = 1, max = 24))]
+    pub(crate) until_hour: u8,
+    /// A multiplier for the token prices, at most 1.
+    pub(crate) factor: PriceText,
+}
+
 /// The tokens of an input image: a base amount plus an amount for each square tile, up to a max.
 #[derive(Clone, Copy, Debug, Deserialize, JsonSchema)]
 #[serde(rename_all = "camelCase", deny_unknown_fields)]
@@ -150,7 +183,7 @@ pub(crate) struct ImageTokens {
 ]))]
 pub(crate) struct ServiceTier {
     /// The tier's name in the provider's responses: `priority`, `flex`, `fast` or `batch`. For Anthropic's US-only
-    /// inference, `us`.
+    /// inference, `us`. For Vertex AI's provisioned throughput, `provisioned`. For Azure's spillover, `spillover`.
     #[schemars(length(min = 1, max = 15), regex(pattern = r"^[a-z0-9_-]+$"))]
     pub(crate) name: String,
     /// A multiplier for the standard token prices, such as 0.5. Exactly one of `factor` and `perMillionTokens` must be
@@ -169,9 +202,9 @@ pub(crate) struct ServiceTier {
 #[derive(Clone, Debug, Deserialize, JsonSchema)]
 #[serde(rename_all = "camelCase", deny_unknown_fields)]
 pub(crate) struct TokenPrices {
-    /// The price of input tokens.
-    pub(crate) input: PriceText,
-    /// The price of output tokens. Defaults to 0, as for embeddings.
+    /// The price of input tokens. Required, except in an entry's own `perMillionTokens` with `inherit`.
+    pub(crate) input: Option<PriceText>,
+    /// The price of output tokens. Defaults to 0, with a warning unless the models are for embeddings or reranking.
     pub(crate) output: Option<PriceText>,
     /// The price of input tokens read from the provider's cache. Defaults to `input`.
     pub(crate) cached_input: Option<PriceText>,

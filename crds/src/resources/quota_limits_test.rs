@@ -96,7 +96,7 @@ fn price_lists() {
         (with("perMillionTokens", json!({"input": 1.25})),             "input: a string", "numbers with a point lose digits"),
         (with("perMillionTokens", json!({"input": "1,25"})),           "a string matching", "a comma"),
         (with("perMillionTokens", json!({"input": "-1"})),             "a string matching", "negative"),
-        (with("perMillionTokens", json!({"output": "1"})),             "perMillionTokens.input: a value", "input is required"),
+        (with("perMillionTokens", json!({"output": "1"})),             "perMillionTokens.input is required", "input is required"),
         (with("notBefore", json!("2026-1-1")),                         "a string matching", "not YYYY-MM-DD"),
         (with("models", json!([])),                                    "from 1 to 64 entries", "of no model"),
         (with("tiers", times(17, |n| json!({"overInputTokens": n + 1, "perMillionTokens": {"input": "1"}}))), "at most 16 entries", "too many tiers"),

@@ -4,6 +4,7 @@
 
 mod access_rules;
 mod backend;
+mod billing_account;
 mod client_validation;
 mod clouds;
 mod cost;
@@ -19,6 +20,7 @@ mod model_override;
 mod models;
 mod network;
 mod objects;
+mod provider_account;
 mod quota;
 mod references;
 mod roles;
@@ -42,6 +44,7 @@ pub use backend::{
     ApiKey, Backend, BetaFilter, Credential, CredentialKind, CredentialOverride, Endpoint, LoadBalancing,
     Picker, PickerFailureMode, Roots, Sensitive, UpstreamTls,
 };
+pub use billing_account::{BackendScope, BillingAccount, Threshold};
 pub use client_validation::{ClientValidation, certificate_names};
 pub use clouds::{
     Aws, AwsFederation, AwsKeys, AwsSource, AzureApp, AzureAppCredential, Google, GoogleAccount,
@@ -62,11 +65,12 @@ pub use mcp::{
 pub use model_override::ModelOverride;
 pub use network::{AddressDetection, Network};
 pub use objects::{ObjectIds, ObjectPolicy, ObjectSharing, SessionAffinity};
+pub use provider_account::{CLIENT_IDENTITY, key_identity};
 pub use quota::{
     Access, Allowlist, ApiKeyAccess, BudgetRequest, BudgetTable, Capacity, Claim, ClaimHeader,
-    CompiledBudget, Consumer, ConsumerTable, Cors, ExtAuth, ExtAuthProtocol, Forbidden, Issuer, IssuerTable,
-    Jwks, JwtAccess, KeyRecord, KeyRejection, KeySource, ModelFacts, NO_SESSION, Objective, Price,
-    PriceTable, Quota, ReservationMode, is_pool,
+    CompiledBudget, Consumer, ConsumerTable, Cors, ExtAuth, ExtAuthProtocol, Forbidden, FoundPrice, Issuer,
+    IssuerTable, Jwks, JwtAccess, KeyRecord, KeyRejection, KeySource, ModelFacts, NO_SESSION, Objective,
+    OwnPrices, Price, PriceOrigin, PriceTable, Quota, ReservationMode, is_pool,
 };
 pub use references::ReferenceSet;
 pub use roles::{AdminToken, AdminTokenTable, Grant, Role};
@@ -81,8 +85,8 @@ pub(crate) use http_table::{HttpMatch, NewHttpEntry, PathCondition};
 pub(crate) use matching::{HeaderMatch, ValueMatch};
 pub(crate) use mcp::{McpClaim, McpCondition, McpRule, McpTool, NameList};
 pub(crate) use quota::{
-    BudgetBuilder, Condition, Digest, DuplicateCredential, MissingDimension, PathMatch, Position,
-    PriceOverride, PriceRow, PriceRows, PriceScope, Tier, short_name,
+    BudgetBuilder, Condition, Digest, Discount, DuplicateCredential, MissingDimension, OffPeak, Patch,
+    PathMatch, Position, PriceChange, PriceOverride, PriceRow, PriceRows, PriceScope, Tier, short_name,
 };
 pub(crate) use references::labels_match;
 pub(crate) use sign_in::RoleRule;
@@ -109,6 +113,8 @@ pub struct Snapshot {
     pub quota: Quota,
     /// Where the Consumers and issuers of tenants are valid.
     pub tenants: Arc<TenantTable>,
+    /// The providers' reports that the ledger can be compared with.
+    pub billing_accounts: Arc<[BillingAccount]>,
     /// How people sign in, if they can.
     pub sign_in: Option<Arc<SignIn>>,
     /// The issuers of all SignIns, valid or not. `None` stands for an issuer that cannot be read.

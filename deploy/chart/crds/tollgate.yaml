@@ -1049,6 +1049,12 @@ spec:
                       maximum: 4294967295
                       minimum: 1
                       type: integer
+                    discountPercent:
+                      description: "A discount on the catalog's prices, from 0 to 100. It does not apply to a PriceList's own prices, or to a charge that the provider states. Cannot be combined with prices."
+                      maxLength: 32
+                      minLength: 1
+                      pattern: "^[0-9]+(\\.[0-9]+)?$"
+                      type: string
                     hiddenReasoning:
                       description: Whether the model can bill reasoning that it does not stream. Defaults to true.
                       type: boolean
@@ -1089,6 +1095,9 @@ spec:
                       - base
                       - max
                       type: object
+                    inherit:
+                      description: "If true, the prices that this entry omits come from the next matching entry or the catalog. Defaults to false."
+                      type: boolean
                     maxOutputTokens:
                       description: "The max output tokens. Budgets reserve this for a request without an output cap. Defaults to 131,072."
                       format: int64
@@ -1112,11 +1121,56 @@ spec:
                       description: "The first day on which the prices apply (YYYY-MM-DD, UTC)."
                       pattern: "^[0-9]{4}-[0-9]{2}-[0-9]{2}$"
                       type: string
+                    offPeak:
+                      description: "Hours in which tokens have another price. The first period that contains a request's start applies. At most 16."
+                      items:
+                        description: "Some hours of the week, in UTC."
+                        properties:
+                          factor:
+                            description: "A multiplier for the token prices, at most 1."
+                            maxLength: 32
+                            minLength: 1
+                            pattern: "^[0-9]+(\\.[0-9]+)?$"
+                            type: string
+                          fromHour:
+                            description: The first hour.
+                            format: int64
+                            maximum: 23
+                            minimum: 0
+                            type: integer
+                          untilHour:
+                            description: "The hour at which the period ends. Must be later than `fromHour`."
+                            format: int64
+                            maximum: 24
+                            minimum: 1
+                            type: integer
+                          weekdays:
+                            description: "The days, from 1 for Monday to 7 for Sunday. Defaults to all. At most 7."
+                            items:
+                              format: int64
+                              maximum: 7
+                              minimum: 1
+                              type: integer
+                            maxItems: 7
+                            type: array
+                        required:
+                        - fromHour
+                        - untilHour
+                        - factor
+                        type: object
+                      maxItems: 16
+                      type: array
                     onDisconnect:
                       description: "Whether the provider keeps generating and billing after the gateway disconnects. With Stops and no hidden reasoning, a reservation can start small and grow. With Continues, Tollgate reads the rest of an abandoned response to record its usage. If not set, Tollgate reads the rest when a budget limits the output."
                       enum:
                       - Stops
                       - Continues
+                      type: string
+                    perAudioMinute:
+                      description: "The price per minute of audio in transcriptions and Realtime sessions, in addition to token prices."
+                      maxLength: 32
+                      minLength: 1
+                      pattern: "^[0-9]+(\\.[0-9]+)?$"
                       type: string
                     perMillionTokens:
                       description: "Prices per million tokens. If only `perRequest` is set, tokens are free, as for MCP tools."
@@ -1176,13 +1230,13 @@ spec:
                           pattern: "^[0-9]+(\\.[0-9]+)?$"
                           type: string
                         input:
-                          description: The price of input tokens.
+                          description: "The price of input tokens. Required, except in an entry's own `perMillionTokens` with `inherit`."
                           maxLength: 32
                           minLength: 1
                           pattern: "^[0-9]+(\\.[0-9]+)?$"
                           type: string
                         output:
-                          description: "The price of output tokens. Defaults to 0, as for embeddings."
+                          description: "The price of output tokens. Defaults to 0, with a warning unless the models are for embeddings or reranking."
                           maxLength: 32
                           minLength: 1
                           pattern: "^[0-9]+(\\.[0-9]+)?$"
@@ -1193,8 +1247,6 @@ spec:
                           minLength: 1
                           pattern: "^[0-9]+(\\.[0-9]+)?$"
                           type: string
-                      required:
-                      - input
                       type: object
                     perRequest:
                       description: "The price per request or MCP tool call, in addition to token prices."
@@ -1244,7 +1296,7 @@ spec:
                             pattern: "^[0-9]+(\\.[0-9]+)?$"
                             type: string
                           name:
-                            description: "The tier's name in the provider's responses: `priority`, `flex`, `fast` or `batch`. For Anthropic's US-only inference, `us`."
+                            description: "The tier's name in the provider's responses: `priority`, `flex`, `fast` or `batch`. For Anthropic's US-only inference, `us`. For Vertex AI's provisioned throughput, `provisioned`. For Azure's spillover, `spillover`."
                             maxLength: 15
                             minLength: 1
                             pattern: "^[a-z0-9_-]+$"
@@ -1307,13 +1359,13 @@ spec:
                                 pattern: "^[0-9]+(\\.[0-9]+)?$"
                                 type: string
                               input:
-                                description: The price of input tokens.
+                                description: "The price of input tokens. Required, except in an entry's own `perMillionTokens` with `inherit`."
                                 maxLength: 32
                                 minLength: 1
                                 pattern: "^[0-9]+(\\.[0-9]+)?$"
                                 type: string
                               output:
-                                description: "The price of output tokens. Defaults to 0, as for embeddings."
+                                description: "The price of output tokens. Defaults to 0, with a warning unless the models are for embeddings or reranking."
                                 maxLength: 32
                                 minLength: 1
                                 pattern: "^[0-9]+(\\.[0-9]+)?$"
@@ -1324,8 +1376,6 @@ spec:
                                 minLength: 1
                                 pattern: "^[0-9]+(\\.[0-9]+)?$"
                                 type: string
-                            required:
-                            - input
                             type: object
                           tiers:
                             description: "Prices for requests with long inputs, in ascending order of length. Requires `perMillionTokens`. At most 16."
@@ -1396,13 +1446,13 @@ spec:
                                       pattern: "^[0-9]+(\\.[0-9]+)?$"
                                       type: string
                                     input:
-                                      description: The price of input tokens.
+                                      description: "The price of input tokens. Required, except in an entry's own `perMillionTokens` with `inherit`."
                                       maxLength: 32
                                       minLength: 1
                                       pattern: "^[0-9]+(\\.[0-9]+)?$"
                                       type: string
                                     output:
-                                      description: "The price of output tokens. Defaults to 0, as for embeddings."
+                                      description: "The price of output tokens. Defaults to 0, with a warning unless the models are for embeddings or reranking."
                                       maxLength: 32
                                       minLength: 1
                                       pattern: "^[0-9]+(\\.[0-9]+)?$"
@@ -1413,8 +1463,6 @@ spec:
                                       minLength: 1
                                       pattern: "^[0-9]+(\\.[0-9]+)?$"
                                       type: string
-                                  required:
-                                  - input
                                   type: object
                               required:
                               - overInputTokens
@@ -1504,13 +1552,13 @@ spec:
                                 pattern: "^[0-9]+(\\.[0-9]+)?$"
                                 type: string
                               input:
-                                description: The price of input tokens.
+                                description: "The price of input tokens. Required, except in an entry's own `perMillionTokens` with `inherit`."
                                 maxLength: 32
                                 minLength: 1
                                 pattern: "^[0-9]+(\\.[0-9]+)?$"
                                 type: string
                               output:
-                                description: "The price of output tokens. Defaults to 0, as for embeddings."
+                                description: "The price of output tokens. Defaults to 0, with a warning unless the models are for embeddings or reranking."
                                 maxLength: 32
                                 minLength: 1
                                 pattern: "^[0-9]+(\\.[0-9]+)?$"
@@ -1521,8 +1569,6 @@ spec:
                                 minLength: 1
                                 pattern: "^[0-9]+(\\.[0-9]+)?$"
                                 type: string
-                            required:
-                            - input
                             type: object
                         required:
                         - overInputTokens
@@ -1557,12 +1603,161 @@ spec:
                   - message: vendor cannot be combined with backends or provider
                     rule: "!has(self.vendor) || !(has(self.backends) || has(self.provider))"
                   - message: perMillionTokens or perRequest is required
-                    rule: "has(self.perMillionTokens) || has(self.perRequest) || !has(self.perThousandCalls) && (has(self.contextWindow) || has(self.maxOutputTokens) || has(self.hiddenReasoning) || has(self.onDisconnect) || has(self.imageTokens))"
+                    rule: "has(self.perMillionTokens) || has(self.perRequest) || has(self.perAudioMinute) || has(self.discountPercent) || has(self.inherit) && self.inherit || !has(self.perThousandCalls) && (has(self.contextWindow) || has(self.maxOutputTokens) || has(self.hiddenReasoning) || has(self.onDisconnect) || has(self.imageTokens))"
+                  - message: "perMillionTokens.input is required, unless inherit is true"
+                    rule: "!has(self.perMillionTokens) || has(self.perMillionTokens.input) || has(self.inherit) && self.inherit"
                 maxItems: 1024
                 minItems: 1
                 type: array
             required:
             - prices
+            type: object
+          status:
+            description: "The status of the resource, set by the gateway."
+            properties:
+              conditions:
+                description: "The conditions of the resource, with the latest one last."
+                items:
+                  description: "One aspect of the resource's current state."
+                  properties:
+                    lastTransitionTime:
+                      description: When the status last changed.
+                      format: date-time
+                      type: string
+                    message:
+                      description: A human-readable explanation.
+                      maxLength: 32768
+                      type: string
+                    observedGeneration:
+                      description: The generation that the condition is based on.
+                      format: int64
+                      minimum: 0
+                      type: integer
+                    reason:
+                      description: A machine-readable reason.
+                      maxLength: 1024
+                      minLength: 1
+                      pattern: "^[A-Za-z]([A-Za-z0-9_,:]*[A-Za-z0-9_])?$"
+                      type: string
+                    status:
+                      description: Status of the condition.
+                      enum:
+                      - "True"
+                      - "False"
+                      - Unknown
+                      type: string
+                    type:
+                      description: "Type of the condition: Accepted or NotAccepted."
+                      maxLength: 316
+                      pattern: "^([a-z0-9]([-a-z0-9]*[a-z0-9])?(\\.[a-z0-9]([-a-z0-9]*[a-z0-9])?)*/)?(([A-Za-z0-9][-A-Za-z0-9_.]*)?[A-Za-z0-9])$"
+                      type: string
+                  required:
+                  - lastTransitionTime
+                  - message
+                  - reason
+                  - status
+                  - type
+                  type: object
+                type: array
+            type: object
+        required:
+        - spec
+        type: object
+    served: true
+    storage: true
+    subresources:
+      status: {}
+---
+apiVersion: apiextensions.k8s.io/v1
+kind: CustomResourceDefinition
+metadata:
+  name: billingaccounts.tollgate.dev
+spec:
+  group: tollgate.dev
+  names:
+    kind: BillingAccount
+    listKind: BillingAccountList
+    plural: billingaccounts
+    singular: billingaccount
+  scope: Namespaced
+  versions:
+  - additionalPrinterColumns:
+    - description: Type of the latest condition.
+      jsonPath: ".status.conditions[-1:].type"
+      name: Status
+      type: string
+    name: v1alpha1
+    schema:
+      openAPIV3Schema:
+        description: "An organization at a provider, whose usage and cost reports `tollgate reconcile` reads."
+        properties:
+          apiVersion:
+            description: API group and version of this object.
+            type: string
+          kind:
+            description: Kind of this object.
+            type: string
+          metadata:
+            type: object
+          spec:
+            description: "An organization at a provider, whose usage and cost reports `tollgate reconcile` reads."
+            properties:
+              adminKeyRef:
+                description: The Secret that holds an admin key of the organization. No backend may use the same key.
+                properties:
+                  key:
+                    description: The key of the entry in the Secret.
+                    maxLength: 253
+                    minLength: 1
+                    type: string
+                  name:
+                    description: Name of the Secret.
+                    maxLength: 253
+                    minLength: 1
+                    type: string
+                required:
+                - name
+                - key
+                type: object
+              backends:
+                description: "The AIServiceBackends that the organization pays for, as `namespace/name` or as names in this namespace. `*` matches any sequence of characters. Defaults to all backends of the provider. From 1 to 64."
+                items:
+                  maxLength: 256
+                  minLength: 1
+                  type: string
+                maxItems: 64
+                minItems: 1
+                type: array
+              daily:
+                description: Makes the leader compare the last seven closed days once a day.
+                properties:
+                  thresholdPercent:
+                    description: "A percentage of the day's cost. Defaults to `\"1\"`."
+                    maxLength: 32
+                    minLength: 1
+                    pattern: "^[0-9]+(\\.[0-9]+)?$"
+                    type: string
+                  thresholdUSD:
+                    description: "An amount in USD. Defaults to `\"1\"`."
+                    maxLength: 32
+                    minLength: 1
+                    pattern: "^[0-9]+(\\.[0-9]+)?$"
+                    type: string
+                type: object
+              provider:
+                description: Whose report API it has.
+                enum:
+                - OpenAI
+                - Anthropic
+                type: string
+              url:
+                description: "The address of the API, without `/v1`. Defaults to the provider's own."
+                maxLength: 253
+                minLength: 1
+                type: string
+            required:
+            - provider
+            - adminKeyRef
             type: object
           status:
             description: "The status of the resource, set by the gateway."

@@ -25,7 +25,7 @@ LONG = (300_007, 100_000, 50_000, 7, 1_003, 0)
 # The gateway sends chat requests for these models to the Responses API.
 RESPONSES_ONLY = re.compile(r"^(codex-|computer-use|gpt-daybreak)|^(gpt|o\d).*-(pro|codex|cyber|rosalind|deep|law|healthcare)\b")
 # Models that are left out of the catalog: live sessions, and open weights that others serve behind OpenAI's API.
-SESSIONS, OPEN_WEIGHTS = re.compile(r"realtime|(^|-)live($|-)"), re.compile(r"^gpt-oss")
+SESSIONS, OPEN_WEIGHTS = re.compile(r"(^|-)live($|-)"), re.compile(r"^gpt-oss")
 # The package omits the search that these models run for each response. In nano-dollars: 10 USD per thousand.
 # https://developers.openai.com/api/docs/pricing
 ALWAYS_SEARCH = {"gpt-5-search-api": 10_000_000}
@@ -181,12 +181,15 @@ def priced_names(provider, model, only):
     return [name for name in names(model.match) if provider.find_model(name) is model and (only or "") in name]
 
 
-def highest_price(model, usage, provider):
-    """The price today. Where it depends on the time of day, the gateway bills the highest all day."""
+def price_now(model, usage, provider):
+    """The price now. The package lacks DeepSeek's off-peak weekends, and has hours for retired models that have ended."""
     midnight = NOW.replace(hour=0, minute=0, second=0, microsecond=0)
     is_daily = isinstance(model.prices, list) and any(hasattr(one.constraint, "start_time") for one in model.prices)
     times = [midnight + timedelta(hours=hour) for hour in range(24)] if is_daily else [NOW]
-    return max(model.calc_price(usage, provider, genai_request_timestamp=time).total_price for time in times)
+    prices = [model.calc_price(usage, provider, genai_request_timestamp=time).total_price for time in times]
+    if is_daily and model.id.startswith(("deepseek-flash", "deepseek-v4")):
+        return min(prices) if NOW.isoweekday() > 5 else prices[NOW.hour]
+    return max(prices)
 
 
 def print_names():
@@ -213,7 +216,7 @@ def main():
                         _, usage = extracts.extract_usage(answer, api_flavor="responses")
                     if provider_id == "openai" and "-search-" in name:
                         usage.web_searches = 1  # They search for each answer, and never say so.
-                    price = highest_price(model, usage, provider)
+                    price = price_now(model, usage, provider)
                     nano = (price * 10**9).quantize(Decimal(1), rounding=ROUND_HALF_EVEN)
                     nano += ALWAYS_SEARCH.get(model.id, 0)
                     case = {"backend": backend, "ask": ask, "model": name, "answer": answer, "nano_usd": int(nano)}

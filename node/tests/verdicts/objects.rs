@@ -17,6 +17,7 @@ pub(crate) fn all() -> Vec<(&'static str, &'static str, Vec<Value>)> {
     all.push(("consumers", "v1alpha1", consumers()));
     all.push(("budgets", "v1alpha1", budgets()));
     all.push(("capacities", "v1alpha1", capacities()));
+    all.push(("billingaccounts", "v1alpha1", billing_accounts()));
     all.push(("pricelists", "v1alpha1", prices()));
     all
 }
@@ -245,6 +246,13 @@ fn capacities() -> Vec<Value> {
     })]
 }
 
+fn billing_accounts() -> Vec<Value> {
+    vec![json!({
+        "provider": "OpenAI", "adminKeyRef": {"name": "s", "key": "k"}, "backends": ["b"], "url": "https://a.example",
+        "daily": {"thresholdPercent": "2", "thresholdUSD": "5"},
+    })]
+}
+
 fn budgets() -> Vec<Value> {
     let matches = json!({"organization": "o", "team": "t", "user": "u", "consumer": "c", "labels": {"a": "b"}, "models": ["m"],
         "routes": ["r"], "backends": ["b"], "headers": [{"name": "x-a", "value": "1"}]});
@@ -280,6 +288,9 @@ fn prices() -> Vec<Value> {
         json!({"prices": [both]}),
         json!({"prices": [{"models": ["tool"], "perRequest": "0.01"}]}),
         json!({"prices": [{"models": ["tool"]}]}),
+        json!({"prices": [{"models": ["*"], "discountPercent": "15"}]}),
+        json!({"prices": [{"models": ["m"], "inherit": true, "perMillionTokens": {"output": "1"}, "perAudioMinute": "0.1",
+            "offPeak": [{"weekdays": [6], "fromHour": 1, "untilHour": 4, "factor": "0.5"}]}]}),
         json!({"layer": "Catalog", "prices": [{"models": ["m"], "vendor": "xai", "contextWindow": 9, "maxOutputTokens": 9,
             "hiddenReasoning": false, "onDisconnect": "Stops",
             "imageTokens": {"base": 1, "tilePixels": 1, "perHundredTiles": 1, "max": 9, "lowDetail": 1}}]}),

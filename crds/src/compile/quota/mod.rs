@@ -11,6 +11,7 @@
 //! ```
 
 mod amount;
+mod billing_accounts;
 mod budget_set;
 mod budgets;
 mod built_in;
@@ -37,6 +38,7 @@ use crate::problem::Problem;
 use crate::snapshot::{Backend, BudgetBuilder, Capacity, CompiledBudget, Rule, Snapshot, Tier};
 
 pub use amount::read as read_amount;
+pub(super) use billing_accounts::compile as billing_accounts;
 pub(super) use budget_set::BudgetSet;
 pub(super) use budgets::BudgetContext;
 pub(super) use capacities::{ConsumerCheck, check_rule_names, objectives, on_full};

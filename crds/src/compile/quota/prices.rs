@@ -7,7 +7,7 @@ use tollgate_api::bound::ImageRule;
 use tollgate_api::terms::TermValue;
 use tollgate_ratelimit::modalities::{ModalityRates, TokenRates};
 use tollgate_ratelimit::money::parse_usd;
-use tollgate_ratelimit::price::{PerMillion, Prices, Rates, Tier};
+use tollgate_ratelimit::price::{Factor, NANO_USD, PerMillion, Prices, Rates, Tier};
 use tollgate_ratelimit::searches::SearchPrices;
 
 use super::{built_in, covers};
@@ -16,11 +16,19 @@ use crate::compile::index::{Entry, Index};
 use crate::load::Loaded;
 use crate::problem::{FieldError, Problem, excerpt};
 use crate::resources::{
-    BuiltInPrices, CallPrices, Currency, DateText, ImageTokens, Pattern, PriceEntry, PriceLayer,
-    PriceListSpec, PriceText, PriceTier, ServiceTier, TokenPrices,
+    BuiltInPrices, CallPrices, Currency, DateText, ImageTokens, OffPeakPeriod, Pattern, PriceEntry,
+    PriceLayer, PriceListSpec, PriceText, PriceTier, ServiceTier, TokenPrices,
 };
 use crate::schema::parse_unix_day;
-use crate::snapshot::{ModelFacts, Price, PriceOverride, PriceRow, PriceRows, PriceScope, PriceTable};
+use crate::snapshot::{
+    Discount, ModelFacts, OffPeak, Patch, Price, PriceChange, PriceOrigin, PriceOverride, PriceRow,
+    PriceRows, PriceScope, PriceTable,
+};
+
+const NO_OUTPUT: &str =
+    "a price (output tokens are free without one; write \"0\" if they are, or set inherit)";
+/// Models with one of these in their name have no output tokens.
+const WITHOUT_OUTPUT: [&str; 3] = ["embed", "rerank", "moderation"];
 
 /// Compiles every PriceList.
 pub(in crate::compile) fn compile(index: &Index<'_>, problems: &mut Vec<Problem>) -> PriceTable {
@@ -48,7 +56,13 @@ pub(in crate::compile) fn compile(index: &Index<'_>, problems: &mut Vec<Problem>
             let version =
                 |content: &dyn Fn() -> String| format!("{}#{i}@{}", loaded.name, fingerprint(&content()));
             match read(entry, backends, *layer, version) {
-                Ok(rows) => layers[*layer as usize].extend(rows.into_iter().map(scoped)),
+                Ok(rows) => {
+                    if *layer != PriceLayer::Catalog && lacks_output(entry) {
+                        let field = format!("spec.prices[{i}].perMillionTokens.output");
+                        problems.push(loaded.not_honoured(&field, NO_OUTPUT));
+                    }
+                    layers[*layer as usize].extend(rows.into_iter().map(scoped));
+                }
                 Err((field, value, expected)) => {
                     problems.push(loaded.problem(&format!("spec.prices[{i}]{field}"), value, expected));
                 }
@@ -59,6 +73,17 @@ pub(in crate::compile) fn compile(index: &Index<'_>, problems: &mut Vec<Problem>
     PriceTable { overrides, imported, built_in: Some(built_in::rows), drops_built_in_prices, fallback }
 }
 
+fn lacks_output(entry: &PriceEntry) -> bool {
+    let has_output =
+        |model: &Pattern| !WITHOUT_OUTPUT.iter().any(|word| model.to_ascii_lowercase().contains(word));
+    let is_paid = |price: &PriceText| price.contains(|digit| ('1'..='9').contains(&digit));
+    let is_missing =
+        |prices: &TokenPrices| prices.output.is_none() && prices.input.as_ref().is_some_and(is_paid);
+    entry.inherit != Some(true)
+        && entry.per_million_tokens.as_ref().is_some_and(is_missing)
+        && entry.models.iter().any(has_output)
+}
+
 /// Compiles one entry. `backends` are its resolved backend patterns. `version` builds the price version from a function
 /// that returns the text to hash.
 pub(super) fn read(
@@ -67,15 +92,61 @@ pub(super) fn read(
     layer: PriceLayer,
     version: impl FnOnce(&dyn Fn() -> String) -> String,
 ) -> Result<Vec<PriceRow>, FieldError> {
+    let PriceEntry { models, provider, vendor, not_before, not_after, .. } = entry;
+    let (from_day, until_day) = days(not_before.as_ref(), not_after.as_ref())?;
+    let providers = provider.map(|schema| PriceScope::Providers(vec![api_schema(schema)]));
+    let scope = backends
+        .map(PriceScope::Backends)
+        .or(providers)
+        .or(vendor.map(PriceScope::Vendor))
+        .unwrap_or(PriceScope::Any);
+    let (mut price, discount) = (price(entry, layer)?, discount(entry)?);
+    // The version hashes `Debug` output, so renaming a type, field or variant in it changes recorded price versions.
+    // Parts that are unused are omitted, so that older versions stay the same.
+    price.version = version(&|| {
+        let Price { prices, overrides, per_audio_minute, off_peak, .. } = &price;
+        let parts = [
+            format!("{overrides:?}"),
+            format!("{off_peak:?}"),
+            format!("{:?}", per_audio_minute.or(discount)),
+        ];
+        let parts: String = parts.into_iter().filter(|part| part != "[]" && part != "None").collect();
+        format!("{prices:?}{scope:?}{models:?}{from_day:?}{until_day:?}{parts}")
+            .replace(&format!("searches: {:?}, ", SearchPrices::default()), "")
+            .replace(&format!(", modalities: {:?}", ModalityRates::default()), "")
+    });
+    let (price, change) = effect(entry, price, discount)?;
+    if change.is_some() && layer != PriceLayer::Override {
+        return Err(invalid("", "discountPercent and inherit only in a list with the layer Override"));
+    }
+    let (price, change, facts) = (price.map(Arc::new), change.map(Arc::new), facts(entry, layer));
+    let row = |model: &Pattern| PriceRow {
+        model: if layer == PriceLayer::Catalog { model.to_ascii_lowercase() } else { model.to_string() },
+        scope: scope.clone(),
+        from_day,
+        until_day,
+        price: price.clone(),
+        change: change.clone(),
+        facts,
+    };
+    Ok(models.iter().map(row).collect())
+}
+
+/// Compiles the prices of an entry. Those that it omits are 0.
+fn price(entry: &PriceEntry, layer: PriceLayer) -> Result<Price, FieldError> {
     let PriceEntry {
-        models,
+        models: _,
         backends: _,
-        provider,
-        vendor,
-        not_before,
-        not_after,
+        provider: _,
+        vendor: _,
+        not_before: _,
+        not_after: _,
+        discount_percent: _,
+        inherit,
         per_million_tokens,
         per_request,
+        per_audio_minute,
+        off_peak,
         per_thousand_calls,
         tiers,
         service_tiers,
@@ -85,47 +156,86 @@ pub(super) fn read(
         on_disconnect: _,
         image_tokens: _,
     } = entry;
-    let (from_day, until_day) = days(not_before.as_ref(), not_after.as_ref())?;
-    let providers = provider.map(|schema| PriceScope::Providers(vec![api_schema(schema)]));
-    let scope = backends
-        .map(PriceScope::Backends)
-        .or(providers)
-        .or(vendor.map(PriceScope::Vendor))
-        .unwrap_or(PriceScope::Any);
+    let read = if *inherit == Some(true) { partial_rates } else { rates };
     let prices = Prices {
-        rates: per_million_tokens
-            .as_ref()
-            .map_or_else(|| Ok(Rates::default()), |prices| rates("", prices))?,
+        rates: per_million_tokens.as_ref().map_or_else(|| Ok(Rates::default()), |prices| read("", prices))?,
         request: per_request.as_ref().map_or(Ok(0), |price| nano_usd(".perRequest", price))?,
         searches: searches(per_thousand_calls.as_ref())?,
         tiers: long_input_tiers("", tiers)?,
     };
-    prices.check().map_err(|invalid| (String::new(), String::new(), invalid.to_string()))?;
+    prices.check().map_err(|error| invalid("", &error.to_string()))?;
     let overrides = service_tiers.iter().enumerate().map(|tier| service_tier(&prices, tier));
-    let overrides = overrides.collect::<Result<Vec<_>, _>>()?;
-    // The version hashes `Debug` output, so renaming a type, field or variant in it changes recorded price versions.
-    // Unused service tiers and search, audio and image prices are omitted, so that older versions stay the same.
-    let version = version(&|| {
-        let terms = if overrides.is_empty() { String::new() } else { format!("{overrides:?}") };
-        format!("{prices:?}{scope:?}{models:?}{from_day:?}{until_day:?}{terms}")
-            .replace(&format!("searches: {:?}, ", SearchPrices::default()), "")
-            .replace(&format!(", modalities: {:?}", ModalityRates::default()), "")
-    });
-    let has_price = per_million_tokens.is_some() || per_request.is_some();
-    if !has_price && (!tiers.is_empty() || !service_tiers.is_empty()) {
-        return Err((String::new(), String::new(), "perMillionTokens in an entry that has tiers".to_owned()));
-    }
-    let price = Price { version, is_provisional: layer == PriceLayer::Fallback, prices, overrides };
-    let (price, facts) = (has_price.then(|| Arc::new(price)), facts(entry, layer));
-    let row = |model: &Pattern| PriceRow {
-        model: if layer == PriceLayer::Catalog { model.to_ascii_lowercase() } else { model.to_string() },
-        scope: scope.clone(),
-        from_day,
-        until_day,
-        price: price.clone(),
-        facts,
+    Ok(Price {
+        version: String::new(),
+        origin: match layer {
+            PriceLayer::Override => PriceOrigin::Own,
+            PriceLayer::Catalog => PriceOrigin::Catalog,
+            PriceLayer::Fallback => PriceOrigin::Fallback,
+        },
+        per_audio_minute: per_audio_minute
+            .as_ref()
+            .map(|price| nano_usd(".perAudioMinute", price))
+            .transpose()?,
+        off_peak: off_peak.iter().enumerate().map(off_peak_period).collect::<Result<_, _>>()?,
+        overrides: overrides.collect::<Result<_, _>>()?,
+        prices,
+    })
+}
+
+/// Whether an entry sets a price, changes one, or has only limits and capabilities.
+fn effect(
+    entry: &PriceEntry,
+    price: Price,
+    discount: Option<Factor>,
+) -> Result<(Option<Price>, Option<PriceChange>), FieldError> {
+    let (tokens, calls) = (entry.per_million_tokens.as_ref(), entry.per_thousand_calls.as_ref());
+    let has_price = tokens.is_some() || entry.per_request.is_some() || entry.per_audio_minute.is_some();
+    let has_tiers = !entry.tiers.is_empty() || !entry.service_tiers.is_empty() || !entry.off_peak.is_empty();
+    let Prices { rates, request, searches, .. } = price.prices;
+    let change = match discount {
+        Some(_) if has_price || has_tiers || calls.is_some() => {
+            return Err(invalid(".discountPercent", "an entry without prices (put them into another entry)"));
+        }
+        Some(factor) => PriceChange::Discount(Discount { version: price.version, factor }),
+        None if entry.inherit == Some(true) => PriceChange::Patch(Box::new(Patch {
+            input: tokens.and_then(|prices| prices.input.as_ref()).map(|_| rates.input),
+            output: tokens.and_then(|prices| prices.output.as_ref()).map(|_| rates.output),
+            request: entry.per_request.as_ref().map(|_| request),
+            web_search: calls.and_then(|prices| prices.web_search.as_ref()).map(|_| searches.web),
+            file_search: calls.and_then(|prices| prices.file_search.as_ref()).map(|_| searches.files),
+            price,
+        })),
+        None if has_tiers && !has_price => {
+            return Err(invalid("", "perMillionTokens in an entry that has tiers"));
+        }
+        None => return Ok((has_price.then_some(price), None)),
     };
-    Ok(models.iter().map(row).collect())
+    Ok((None, Some(change)))
+}
+
+/// The factor of an entry's discount.
+fn discount(entry: &PriceEntry) -> Result<Option<Factor>, FieldError> {
+    let Some(text) = &entry.discount_percent else { return Ok(None) };
+    let factor = (100 * NANO_USD)
+        .checked_sub(nano_usd(".discountPercent", text)?)
+        .map(|percent| percent.div_ceil(100));
+    factor.map(Some).ok_or_else(|| (".discountPercent".to_owned(), excerpt(text), "at most 100".to_owned()))
+}
+
+fn off_peak_period((i, period): (usize, &OffPeakPeriod)) -> Result<OffPeak, FieldError> {
+    let OffPeakPeriod { weekdays, from_hour, until_hour, factor: text } = period;
+    let (hours, factor) = (*from_hour..*until_hour, nano_usd(&format!(".offPeak[{i}].factor"), text)?);
+    if hours.is_empty() {
+        let expected = "an hour after fromHour (use two periods across midnight)".to_owned();
+        return Err((format!(".offPeak[{i}].untilHour"), until_hour.to_string(), expected));
+    } else if factor > NANO_USD {
+        return Err((format!(".offPeak[{i}].factor"), excerpt(text), "at most 1".to_owned()));
+    }
+    Ok(OffPeak { weekdays: weekdays.clone(), hours, factor })
+}
+
+fn invalid(field: &str, expected: &str) -> FieldError {
+    (field.to_owned(), String::new(), expected.to_owned())
 }
 
 fn facts(entry: &PriceEntry, layer: PriceLayer) -> ModelFacts {
@@ -233,6 +343,13 @@ fn long_input_tiers(path: &str, tiers: &[PriceTier]) -> Result<Vec<Tier>, FieldE
 }
 
 fn rates(path: &str, prices: &TokenPrices) -> Result<Rates, FieldError> {
+    if prices.input.is_none() {
+        return Err(invalid(&format!("{path}.perMillionTokens.input"), "a price"));
+    }
+    partial_rates(path, prices)
+}
+
+fn partial_rates(path: &str, prices: &TokenPrices) -> Result<Rates, FieldError> {
     let TokenPrices {
         input,
         output,
@@ -251,7 +368,7 @@ fn rates(path: &str, prices: &TokenPrices) -> Result<Rates, FieldError> {
     let optional =
         |name: &str, price: &Option<PriceText>| price.as_ref().map(|price| read(name, price)).transpose();
     Ok(Rates {
-        input: read("input", input)?,
+        input: optional("input", input)?.unwrap_or(0),
         output: optional("output", output)?.unwrap_or(0),
         cached_input: optional("cachedInput", cached_input)?,
         cache_creation_input: optional("cacheCreationInput", cache_creation_input)?,
@@ -272,7 +389,7 @@ fn rates(path: &str, prices: &TokenPrices) -> Result<Rates, FieldError> {
     })
 }
 
-fn nano_usd(field: &str, price: &PriceText) -> Result<PerMillion, FieldError> {
+pub(super) fn nano_usd(field: &str, price: &PriceText) -> Result<PerMillion, FieldError> {
     parse_usd(&format!("{} USD", &**price)).map_err(|_| {
         let expected = "a USD amount of at most 2,300,000,000 with at most 9 decimal places".to_owned();
         (field.to_owned(), excerpt(price), expected)

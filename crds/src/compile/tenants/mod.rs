@@ -4,6 +4,7 @@
 //! | --- | --- | --- |
 //! | Consumer | valid only on its own routes and on listeners that accept the tenant | [`TenantTable`] |
 //! | Budget | covers only the tenant's Consumers and routes | `quota::budgets` |
+//! | BillingAccount | is refused | `quota::billing_accounts` |
 //! | Capacity | covers only the tenant's backends | `quota::capacities` |
 //! | PriceList | prices only the tenant's backends | `quota::prices` |
 //! | Gateway | takes no port or hostname from another namespace | `listener_conflicts` |

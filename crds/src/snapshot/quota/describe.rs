@@ -15,6 +15,7 @@ use super::{
     Access, Allowlist, ApiKeyAccess, CompiledBudget, Consumer, Issuer, Jwks, JwtAccess, MissingDimension,
     ModelFacts, PriceOverride, PriceRow, PriceScope, Quota,
 };
+use super::{Discount, OffPeak, PriceChange};
 
 impl Display for Quota {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
@@ -217,7 +218,7 @@ impl Display for PriceScope {
 
 impl Display for PriceRow {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let Self { model, scope, from_day, until_day, price, facts } = self;
+        let Self { model, scope, from_day, until_day, price, change, facts } = self;
         write!(f, "price {model}{scope}")?;
         if let Some(day) = from_day {
             write!(f, " from day {day}")?;
@@ -228,8 +229,27 @@ impl Display for PriceRow {
         if *facts != ModelFacts::default() {
             write!(f, " with {facts:?}")?;
         }
-        let Some(price) = price else { return Ok(()) };
+        let price = match (change.as_deref(), price) {
+            (Some(PriceChange::Discount(Discount { version, factor })), _) => {
+                return write!(f, " {} times ({version})", format_factor(*factor));
+            }
+            (Some(PriceChange::Patch(patch)), _) => {
+                f.write_str(" inherited, except").map(|()| &patch.price)?
+            }
+            (None, Some(price)) => price,
+            (None, None) => return Ok(()),
+        };
         write_prices(f, &price.prices)?;
+        if let Some(minute) = price.per_audio_minute {
+            write!(f, "; {} per audio minute", format_usd(minute))?;
+        }
+        for OffPeak { weekdays, hours, factor } in &price.off_peak {
+            write!(
+                f,
+                "; {} times in the hours {hours:?} of the weekdays {weekdays:?}",
+                format_factor(*factor)
+            )?;
+        }
         for (term, other) in &price.overrides {
             write!(f, "; {}", term.as_str())?;
             match other {

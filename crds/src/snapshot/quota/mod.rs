@@ -23,6 +23,7 @@ mod ext_auth;
 mod model;
 mod patterns;
 mod price;
+mod price_change;
 mod prices;
 mod rank;
 mod request;
@@ -39,8 +40,8 @@ pub use consumers::{Consumer, ConsumerTable, KeyRecord, KeyRejection};
 pub use cors::Cors;
 pub use ext_auth::{ExtAuth, ExtAuthProtocol};
 pub use model::ModelFacts;
-pub use price::Price;
-pub use prices::PriceTable;
+pub use price::{Price, PriceOrigin};
+pub use prices::{FoundPrice, OwnPrices, PriceTable};
 pub(crate) use rank::{Position, Tier};
 pub use request::{BudgetRequest, NO_SESSION};
 
@@ -48,7 +49,8 @@ pub(crate) use budgets::{BudgetBuilder, MissingDimension};
 pub(crate) use capacity::short_name;
 pub(crate) use condition::{Condition, PathMatch};
 pub(crate) use consumers::{Digest, DuplicateCredential};
-pub(crate) use price::PriceOverride;
+pub(crate) use price::{OffPeak, PriceOverride};
+pub(crate) use price_change::{Discount, Patch, PriceChange};
 pub(crate) use prices::{PriceRow, PriceRows, PriceScope};
 
 /// The tables for authentication, admission and pricing.

@@ -1,9 +1,11 @@
 //! The price of a model, for each service tier and location.
 
 use std::borrow::Cow;
+use std::ops::Range;
 
 use tollgate_api::terms::{BillingTerms, TermValue};
 use tollgate_ratelimit::price::{Factor, Prices};
+use tollgate_ratelimit::unit::{Amount, MAX_AMOUNT};
 
 /// A model's prices and their version.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -11,12 +13,38 @@ pub struct Price {
     /// Identifies the source entry: the list, the entry, and a prefix of the SHA-256 hash of its content. The version
     /// changes only when the entry does.
     pub version: String,
-    /// The price comes from a fallback list, so it is only the operator's guess.
-    pub is_provisional: bool,
+    /// Which layer the price comes from.
+    pub origin: PriceOrigin,
     /// The standard prices.
     pub prices: Prices,
+    /// In nano-dollars, in addition to `prices`.
+    pub per_audio_minute: Option<Amount>,
+    pub(crate) off_peak: Vec<OffPeak>,
     /// Overrides for responses that report one of these billing terms. Other terms use the standard prices.
     pub(crate) overrides: Vec<(TermValue, PriceOverride)>,
+}
+
+/// Where a price comes from.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub enum PriceOrigin {
+    /// The operator has set all of it, or a part.
+    #[default]
+    Own,
+    /// The catalog's price, less the operator's discount.
+    Discount,
+    /// The built-in catalog, or imported prices.
+    Catalog,
+    /// A fallback list, so it is only the operator's guess.
+    Fallback,
+}
+
+/// The hours in which token prices are multiplied by `factor`.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(crate) struct OffPeak {
+    /// From 1 for Monday. Empty for all days.
+    pub(crate) weekdays: Vec<u8>,
+    pub(crate) hours: Range<u8>,
+    pub(crate) factor: Factor,
 }
 
 /// How a provider's billing term, such as a service tier, changes a price.
@@ -29,6 +57,27 @@ pub(crate) enum PriceOverride {
 }
 
 impl Price {
+    /// Whether the price is only the operator's guess.
+    pub fn is_provisional(&self) -> bool {
+        self.origin == PriceOrigin::Fallback
+    }
+
+    /// The factor for token prices in an hour since 1970-01-01, which was a Thursday.
+    pub fn off_peak_factor(&self, hour: u32) -> Option<Factor> {
+        let (weekday, hour) = (u8::try_from((hour / 24 + 3) % 7 + 1).ok()?, u8::try_from(hour % 24).ok()?);
+        let contains = |period: &&OffPeak| {
+            period.hours.contains(&hour) && (period.weekdays.is_empty() || period.weekdays.contains(&weekday))
+        };
+        self.off_peak.iter().find(contains).map(|period| period.factor)
+    }
+
+    /// The cost of `ms` of audio, in nano-dollars.
+    pub fn audio_cost(&self, ms: u64) -> Amount {
+        let cost =
+            self.per_audio_minute.map_or(0, |price| (u128::from(price) * u128::from(ms)).div_ceil(60_000));
+        Amount::try_from(cost).unwrap_or(MAX_AMOUNT).min(MAX_AMOUNT)
+    }
+
     /// Whether the price of this service tier or location is known.
     pub fn has_term(&self, term: TermValue) -> bool {
         term.is_empty() || self.overrides.iter().any(|(known, _)| *known == term)
@@ -58,6 +107,19 @@ mod tests {
     use tollgate_ratelimit::price::{NANO_USD, Rates};
 
     use super::*;
+
+    #[test]
+    fn off_peak_periods_go_by_weekday_and_hour() {
+        let off_peak = vec![
+            OffPeak { weekdays: vec![6, 7], hours: 0..24, factor: 1 },
+            OffPeak { weekdays: Vec::new(), hours: 4..6, factor: 2 },
+        ];
+        let price = Price { off_peak, ..Price::default() };
+        let friday = 20_819 * 24; // 2027-01-01
+        let factors =
+            [3, 4, 5, 6, 23, 24, 28, 71, 72].map(|hour| price.off_peak_factor(friday + hour).unwrap_or(0));
+        assert_eq!(factors, [0, 2, 2, 0, 0, 1, 1, 1, 0]);
+    }
 
     #[test]
     fn tier_and_geo_overrides_combine() {

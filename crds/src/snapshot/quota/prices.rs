@@ -3,6 +3,8 @@
 //! 1. The operator's entries. The most specific one in effect applies.
 //! 2. The catalog: imported and built-in entries. The most specific name applies. In a tie, the imported entry wins.
 //! 3. The operator's fallback prices.
+//!
+//! The operator's most specific discount applies to the second layer. Entries with `inherit` then change the result.
 
 use std::cmp::Reverse;
 use std::sync::Arc;
@@ -13,6 +15,7 @@ use tollgate_ratelimit::selector;
 use super::model::ModelFacts;
 use super::patterns::PatternIndex;
 use super::price::Price;
+use super::price_change::PriceChange;
 use super::vendors;
 use crate::catalog::Vendor;
 use crate::snapshot::{Backend, ResourceName};
@@ -50,7 +53,26 @@ pub(crate) struct PriceRow {
     /// The last day on which the row applies.
     pub(crate) until_day: Option<u32>,
     pub(crate) price: Option<Arc<Price>>,
+    pub(crate) change: Option<Arc<PriceChange>>,
     pub(crate) facts: ModelFacts,
+}
+
+/// A price, and the model name that it was found by.
+#[derive(Clone, Debug)]
+pub struct FoundPrice<'m> {
+    /// The price.
+    pub price: Arc<Price>,
+    /// The requested name, or the one in the response.
+    pub model: &'m str,
+}
+
+/// Whether the operator's own prices count.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub enum OwnPrices {
+    /// They take precedence.
+    Use,
+    /// Only discounts apply.
+    Skip,
 }
 
 /// What to look up.
@@ -78,30 +100,27 @@ pub(crate) enum PriceScope {
 impl PriceTable {
     /// Returns the price of the upstream model name `model` at `backend` on `day` (days since 1970-01-01, UTC). `None`
     /// means that the price is unknown, and a cost budget must refuse the request.
-    pub fn find(&self, backend: &Backend, model: &str, day: u32) -> Option<&Arc<Price>> {
-        self.find_any(backend, &[model], &[model], Some(day))
+    pub fn find(&self, backend: &Backend, model: &str, day: u32) -> Option<Arc<Price>> {
+        self.find_any(backend, (&[model], &[model]), OwnPrices::Use, Some(day)).map(|found| found.price)
     }
 
-    /// Like `find`, but also tries the model name from the response, because the requested name may be a deployment
-    /// name or an unknown alias.
-    pub fn find_for_response(
+    /// Like `find`, for a response that names the model `served`. The operator's price for either name comes first, and
+    /// then the catalog's for the model that served.
+    pub fn find_for_response<'m>(
         &self,
         backend: &Backend,
-        (model, response_model): (&str, &str),
+        (model, served): (&'m str, &'m str),
+        own: OwnPrices,
         day: u32,
-    ) -> Option<&Arc<Price>> {
-        // An Azure deployment may be named after a different model, so prefer the name from the response.
-        let in_catalog = if backend.schema == Schema::AzureOpenAi {
-            [response_model, model]
-        } else {
-            [model, response_model]
-        };
-        self.find_any(backend, &[model, response_model], &in_catalog, Some(day))
+    ) -> Option<FoundPrice<'m>> {
+        let in_catalog =
+            if vendors::is_more_exact(backend, model, served) { [model, served] } else { [served, model] };
+        self.find_any(backend, (&[model, served], &in_catalog), own, Some(day))
     }
 
     /// Whether the model has a price at `backend` on any day.
     pub(crate) fn has_price(&self, backend: &Backend, model: &str) -> bool {
-        self.find_any(backend, &[model], &[model], None).is_some()
+        self.find_any(backend, (&[model], &[model]), OwnPrices::Use, None).is_some()
     }
 
     /// Returns the limits and capabilities of a model. Each comes from the most specific row that has it.
@@ -158,27 +177,56 @@ impl PriceTable {
 
     /// Returns the first price found, trying each layer in order. The catalog is searched with `catalog_names`, and the
     /// other layers with `names`.
-    fn find_any(
+    fn find_any<'m>(
         &self,
         backend: &Backend,
-        names: &[&str],
-        catalog_names: &[&str],
+        (names, catalog_names): (&[&'m str], &[&'m str]),
+        own: OwnPrices,
         day: Option<u32>,
-    ) -> Option<&Arc<Price>> {
+    ) -> Option<FoundPrice<'m>> {
         let query = Query { backend, vendors: vendors::of(backend), model: "", day };
-        let in_catalog = |vendors, model| {
-            let mut rows = self.in_catalog(Query { vendors, model, ..query });
-            rows.find_map(|(row, is_built_in)| {
-                row.price.as_ref().filter(|_| !(is_built_in && self.drops_built_in_prices))
+        let (mut patches, mut discount, mut found) = (Vec::new(), None, None);
+        let rows_of = |model| {
+            self.overrides.matching(Query { model, ..query.own_vendor() }).map(move |row| (row, model))
+        };
+        for (row, model) in names.iter().copied().flat_map(rows_of) {
+            match (row.change.as_deref(), &row.price) {
+                (Some(PriceChange::Discount(first)), _) => discount = discount.or(Some(first)),
+                _ if own == OwnPrices::Skip => {}
+                (Some(PriceChange::Patch(patch)), _) => patches.push(patch),
+                (None, Some(price)) => {
+                    found = Some(FoundPrice { price: Arc::clone(price), model });
+                    break;
+                }
+                (None, None) => {}
+            }
+        }
+        let listed = || {
+            let (price, model) = self.list_price(query, catalog_names)?;
+            Some(FoundPrice {
+                price: discount.map_or_else(|| Arc::clone(price), |one| one.apply(price).into()),
+                model,
             })
         };
-        let own = query.own_vendor();
-        (names.iter().find_map(|model| self.overrides.price(Query { model, ..own })))
-            .or_else(|| catalog_names.iter().find_map(|model| in_catalog(query.vendors, model)))
-            .or_else(|| {
-                catalog_names.iter().find_map(|model| in_catalog(vendors::of_schema(backend.schema), model))
+        let fallback = |model: &&'m str| {
+            let price = self.fallback.price(Query { model, ..query.own_vendor() })?;
+            Some(FoundPrice { price: Arc::clone(price), model })
+        };
+        let found = found.or_else(listed).or_else(|| names.iter().find_map(fallback))?;
+        let price = patches.iter().rev().fold(found.price, |price, patch| patch.apply(&price).into());
+        Some(FoundPrice { price, ..found })
+    }
+
+    /// The catalog's price for the first name that has one: at the backend's vendors, or else at the maker of its API.
+    fn list_price<'m>(&self, query: Query<'_>, names: &[&'m str]) -> Option<(&Arc<Price>, &'m str)> {
+        let find = |vendors, model: &'m str| {
+            let mut rows = self.in_catalog(Query { vendors, model, ..query });
+            rows.find_map(|(row, is_built_in)| {
+                Some((row.price.as_ref().filter(|_| !(is_built_in && self.drops_built_in_prices))?, model))
             })
-            .or_else(|| names.iter().find_map(|model| self.fallback.price(Query { model, ..own })))
+        };
+        let vendors = [query.vendors, vendors::of_schema(query.backend.schema)];
+        vendors.into_iter().find_map(|vendors| names.iter().find_map(|model| find(vendors, model)))
     }
 
     /// The matching catalog rows, most specific first, and whether each is built in. Names are not case-sensitive.

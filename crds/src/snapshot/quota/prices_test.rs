@@ -43,6 +43,7 @@ fn row(version: &str, model: &str, of: PriceScope) -> PriceRow {
         from_day: None,
         until_day: None,
         price: Some(Arc::new(Price { version: version.to_owned(), prices, ..Price::default() })),
+        change: None,
         facts: ModelFacts::default(),
     }
 }
@@ -71,8 +72,9 @@ fn table_of(overrides: Vec<PriceRow>, imported: Vec<PriceRow>) -> PriceTable {
     }
 }
 
-fn version<'t>(table: &'t PriceTable, backend: &Backend, model: &str) -> Option<&'t str> {
-    table.find(backend, model, 0).map(|price| price.version.as_str())
+fn version(table: &PriceTable, backend: &Backend, model: &str) -> Option<&'static str> {
+    let version = table.find(backend, model, 0)?.version.clone();
+    Some(version.leak())
 }
 
 #[test]
@@ -110,10 +112,10 @@ fn the_most_specific_valid_price_wins() {
     ];
     for (name, model, day, want, why) in rows {
         let found = table.find(&backend(name, Schema::OpenAi), model, day);
-        assert_eq!(found.map(|price| price.version.as_str()), Some(want), "{why}");
+        assert_eq!(found.as_ref().map(|price| price.version.as_str()), Some(want), "{why}");
     }
     let anthropic = backend("theirs", Schema::Anthropic);
-    assert_eq!(table.find(&anthropic, "gpt-5", 0).map(|price| price.version.as_str()), Some("any"), "another provider");
+    assert_eq!(table.find(&anthropic, "gpt-5", 0).as_ref().map(|price| price.version.as_str()), Some("any"), "another provider");
     let priced = table_of(vec![row("one", "gpt-5", provider())], Vec::new());
     assert_eq!(priced.find(&backend("a", Schema::OpenAi), "gpt-4", 0), None, "unknown model");
     assert_eq!(priced.find(&anthropic, "gpt-5", 0), None, "unknown for this provider");
@@ -137,7 +139,11 @@ fn bedrock_profiles_and_arns_use_the_model_price() {
     ];
     for (schema, model, want, why) in rows {
         let backend = backend("a", schema);
-        assert_eq!(table.find(&backend, model, 0).map(|price| price.version.as_str()), want, "{why}");
+        assert_eq!(
+            table.find(&backend, model, 0).as_ref().map(|price| price.version.as_str()),
+            want,
+            "{why}"
+        );
         assert_eq!(table.has_price(&backend, model), want.is_some(), "{why}");
     }
 }
@@ -162,7 +168,7 @@ fn vertex_has_prices_of_its_own() {
     for (prefix, in_project, model, want, why) in rows {
         let google = in_project.then(account);
         let backend = Backend { prefix: prefix.map(str::to_owned), google, ..backend("a", Schema::GcpVertexAi) };
-        assert_eq!(table.find(&backend, model, 9).map(|price| price.version.as_str()), want, "{why}");
+        assert_eq!(table.find(&backend, model, 9).as_ref().map(|price| price.version.as_str()), want, "{why}");
     }
 }
 
@@ -196,14 +202,15 @@ fn the_response_model_identifies_a_deployment() {
         (Schema::AzureOpenAi, "chat",     "gpt-4o-2024-08-06",  Some("gpt-4o"), "arbitrary deployment name"),
         (Schema::AzureOpenAi, "gpt-4",    "gpt-4o-2024-08-06",  Some("gpt-4o"), "misleading deployment name"),
         (Schema::AzureOpenAi, "ours",     "gpt-4o-2024-08-06",  Some("own"),    "a list says what it costs"),
-        (Schema::OpenAi,      "gpt-4",    "gpt-4o",             Some("gpt-4"),  "compatible servers may report any model"),
+        (Schema::OpenAi,      "gpt-4",    "gpt-4o",             Some("gpt-4o"), "the model that served"),
+        (Schema::OpenAi,      "gpt-4",    "b",                  Some("gpt-4"),  "it has no price"),
         (Schema::OpenAi,      "our-name", "gpt-4o",             Some("gpt-4o"), "unknown alias"),
         (Schema::OpenAi,      "a",        "b",                  None,           "both unknown"),
     ];
     for (schema, requested, reported, want, why) in rows {
         let backend = backend("a", schema);
-        let found = table.find_for_response(&backend, (requested, reported), 0);
-        assert_eq!(found.map(|price| price.version.as_str()), want, "{why}");
+        let found = table.find_for_response(&backend, (requested, reported), OwnPrices::Use, 0);
+        assert_eq!(found.as_ref().map(|found| found.price.version.as_str()), want, "{why}");
     }
 }
 
@@ -235,7 +242,7 @@ fn overrides_beat_the_catalog_which_beats_the_fallback() {
         }
     }
     assert_eq!(table.facts(&backend, "gpt-5", 0).max_output(), 7, "dropping the prices keeps the limits");
-    let reported = table.find_for_response(&backend, ("alias", "gpt-5"), 0).unwrap();
+    let reported = table.find_for_response(&backend, ("alias", "gpt-5"), OwnPrices::Use, 0).unwrap().price;
     assert_eq!(reported.version, "imported", "the reported model's price beats the fallback");
 }
 
@@ -377,4 +384,17 @@ fn every_model_that_a_release_priced_still_has_a_price() {
         }
     }
     assert!(missing.is_empty(), "{missing:#?}");
+}
+
+#[test]
+fn a_prefix_or_a_variant_says_more_than_the_served_name() {
+    for (schema, requested, served, expected) in [
+        (Schema::OpenAi, "openai/gpt-5:free", "openai/gpt-5", true),
+        (Schema::OpenAi, "openai/gpt-5", "gpt-5", true),
+        (Schema::OpenAi, "grok-4-fast", "grok-4", false),
+        (Schema::AwsAnthropic, "us.anthropic.claude-x-v1:0", "claude-x-20260101", true),
+        (Schema::AzureOpenAi, "team.gpt-5", "gpt-5", false),
+    ] {
+        assert_eq!(vendors::is_more_exact(&backend("a", schema), requested, served), expected, "{requested}");
+    }
 }

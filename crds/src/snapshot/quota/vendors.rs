@@ -80,3 +80,23 @@ pub(super) fn makers_name(model: &str) -> &str {
         .find_map(|maker| name.split_once(maker))
         .map_or(name, |(_, name)| name)
 }
+
+/// Whether the requested name tells more about the price than the one in the response. It does if it only adds a
+/// reseller's prefix or a variant, as in `us.anthropic.claude-…` or `…:free`. An Azure deployment can have any name.
+pub(super) fn is_more_exact(backend: &Backend, requested: &str, served: &str) -> bool {
+    let adds_to_it = |(before, after): (&str, &str)| {
+        before.ends_with(['.', '/', ':']) || after.starts_with([':', '@', '['])
+    };
+    match of(backend) {
+        [Vendor::Azure, ..] => false,
+        [Vendor::Aws] => true,
+        _ => requested.split_once(served).is_some_and(adds_to_it),
+    }
+}
+
+impl Backend {
+    /// The name of the vendor that bills for the backend, if it is known.
+    pub fn vendor(&self) -> Option<&'static str> {
+        is_certain(self).then(|| of(self)[0].name())
+    }
+}

@@ -1,0 +1,67 @@
+//! Names the provider account that a backend's requests are billed to, as `VENDOR:IDENTITY`. The identity is what the
+//! provider's reports show, and is no secret.
+
+use super::{AwsSource, Backend, Endpoint};
+
+/// The identity of requests with the client's own credential. The provider bills them to the client.
+pub const CLIENT_IDENTITY: &str = "(client)";
+/// OpenAI and Anthropic show this many of a key's last characters in their lists of keys.
+const SHOWN_CHARS: usize = 4;
+/// Nothing is shown of a shorter key.
+const MIN_KEY_BYTES: usize = 20;
+
+impl Backend {
+    /// The account of the API key with this number. Without a number, a backend with several keys has no identity.
+    pub fn account(&self, key: Option<u32>) -> String {
+        self.identity(key)
+            .map_or_else(|| self.biller().to_owned(), |identity| format!("{}:{identity}", self.biller()))
+    }
+
+    /// The account of requests with the client's own credential.
+    pub fn client_account(&self) -> String {
+        format!("{}:{CLIENT_IDENTITY}", self.biller())
+    }
+
+    /// The identities of all its credentials. `None` stands for one that has none.
+    pub fn identities(&self) -> Vec<Option<String>> {
+        let keys = self.credential.iter().flat_map(|credential| &credential.keys);
+        let identities: Vec<_> = keys.map(|key| self.identity(Some(key.number))).collect();
+        if identities.is_empty() { vec![self.identity(None)] } else { identities }
+    }
+
+    fn biller(&self) -> &str {
+        self.vendor().unwrap_or(&self.name.name)
+    }
+
+    fn identity(&self, key: Option<u32>) -> Option<String> {
+        if let Some(aws) = &self.aws {
+            return match &aws.source {
+                AwsSource::Keys(keys) => key_identity(&keys.access_key_id),
+                // arn:aws:iam::ACCOUNT:role/NAME
+                AwsSource::Federated(role) => role.role_arn.split(':').nth(4).map(str::to_owned),
+                AwsSource::DefaultChain => None,
+            };
+        }
+        let project = self.google.as_ref().map(|google| &*google.project);
+        let service_account = self.openai.as_ref().map(|federation| &*federation.service_account_id);
+        if let Some(name) = project.or(service_account).or_else(|| self.azure_resource()) {
+            return Some(name.to_owned());
+        }
+        let keys = &self.credential.as_ref()?.keys;
+        let used = keys.iter().find(|one| keys.len() == 1 || Some(one.number) == key)?.secret.expose();
+        key_identity(Some(used).filter(|secret| secret.len() >= MIN_KEY_BYTES)?)
+    }
+
+    fn azure_resource(&self) -> Option<&str> {
+        let Endpoint::Host { host, .. } = self.endpoints.first()? else { return None };
+        host.strip_suffix(".azure.com")?.split('.').next()
+    }
+}
+
+/// The identity of a key, or of the masked form in which a provider lists it.
+pub fn key_identity(key: &str) -> Option<String> {
+    let end = key.get(key.len().checked_sub(SHOWN_CHARS)?..)?;
+    end.bytes()
+        .all(|byte| byte.is_ascii_alphanumeric() || b"-_".contains(&byte))
+        .then(|| format!("key-{end}"))
+}

@@ -1,0 +1,115 @@
+//! Entries that change another entry's price instead of setting one: discounts, and entries with `inherit`.
+
+use tollgate_ratelimit::modalities::{ModalityRates, TokenRates};
+use tollgate_ratelimit::price::{Factor, NANO_USD, PerMillion, Prices, Rates};
+use tollgate_ratelimit::searches::SearchPrices;
+use tollgate_ratelimit::unit::Amount;
+
+use super::price::{Price, PriceOrigin, PriceOverride};
+
+/// What an entry does to the price of the next one.
+#[derive(Debug)]
+pub(crate) enum PriceChange {
+    Discount(Discount),
+    Patch(Box<Patch>),
+}
+
+#[derive(Debug)]
+pub(crate) struct Discount {
+    pub(crate) version: String,
+    /// At most 1.
+    pub(crate) factor: Factor,
+}
+
+/// The prices that an entry sets.
+#[derive(Debug)]
+pub(crate) struct Patch {
+    /// Has the optional prices. The others are in the fields below, because 0 does not show that one was omitted.
+    pub(crate) price: Price,
+    pub(crate) input: Option<PerMillion>,
+    pub(crate) output: Option<PerMillion>,
+    pub(crate) request: Option<Amount>,
+    pub(crate) web_search: Option<Amount>,
+    pub(crate) file_search: Option<Amount>,
+}
+
+impl Discount {
+    pub(crate) fn apply(&self, list: &Price) -> Price {
+        let scale = |amount: Amount| {
+            let scaled = (u128::from(amount) * u128::from(self.factor)).div_ceil(u128::from(NANO_USD));
+            Amount::try_from(scaled).unwrap_or(amount)
+        };
+        let lowered = |prices: &Prices| Prices {
+            request: scale(prices.request),
+            searches: SearchPrices { web: scale(prices.searches.web), files: scale(prices.searches.files) },
+            ..prices.times(self.factor)
+        };
+        let mut price = Price {
+            version: format!("{} with {}", list.version, self.version),
+            origin: PriceOrigin::Discount,
+            prices: lowered(&list.prices),
+            per_audio_minute: list.per_audio_minute.map(scale),
+            ..list.clone()
+        };
+        tier_prices(&mut price.overrides).for_each(|prices| *prices = lowered(prices));
+        price
+    }
+}
+
+impl Patch {
+    pub(crate) fn apply(&self, base: &Price) -> Price {
+        let Price { version, origin: _, prices: own, per_audio_minute, off_peak, overrides } = &self.price;
+        let SearchPrices { web, files } = base.prices.searches;
+        let prices = Prices {
+            rates: self.rates(&base.prices.rates),
+            request: self.request.unwrap_or(base.prices.request),
+            searches: SearchPrices {
+                web: self.web_search.unwrap_or(web),
+                files: self.file_search.unwrap_or(files),
+            },
+            tiers: if own.tiers.is_empty() { &base.prices.tiers } else { &own.tiers }.clone(),
+        };
+        let inherited = base.overrides.iter().filter(|(term, _)| !self.price.has_term(*term));
+        let mut overrides: Vec<_> = overrides.iter().chain(inherited).cloned().collect();
+        for tier in tier_prices(&mut overrides) {
+            (tier.request, tier.searches) = (prices.request, prices.searches);
+        }
+        Price {
+            version: format!("{} with {version}", base.version),
+            origin: if base.is_provisional() { base.origin } else { PriceOrigin::Own },
+            prices,
+            per_audio_minute: per_audio_minute.or(base.per_audio_minute),
+            off_peak: if off_peak.is_empty() { &base.off_peak } else { off_peak }.clone(),
+            overrides,
+        }
+    }
+
+    fn rates(&self, base: &Rates) -> Rates {
+        let own = &self.price.prices.rates;
+        let merge = |own: TokenRates, base: TokenRates| TokenRates {
+            input: own.input.or(base.input),
+            cached_input: own.cached_input.or(base.cached_input),
+            output: own.output.or(base.output),
+        };
+        Rates {
+            input: self.input.unwrap_or(base.input),
+            output: self.output.unwrap_or(base.output),
+            cached_input: own.cached_input.or(base.cached_input),
+            cache_creation_input: own.cache_creation_input.or(base.cache_creation_input),
+            hour_cache_input: own.hour_cache_input.or(base.hour_cache_input),
+            reasoning: own.reasoning.or(base.reasoning),
+            modalities: ModalityRates {
+                audio: merge(own.modalities.audio, base.modalities.audio),
+                images: merge(own.modalities.images, base.modalities.images),
+            },
+        }
+    }
+}
+
+/// The service tiers that have prices of their own.
+fn tier_prices<T>(overrides: &mut [(T, PriceOverride)]) -> impl Iterator<Item = &mut Prices> {
+    overrides.iter_mut().filter_map(|(_, tier)| match tier {
+        PriceOverride::Prices(prices) => Some(&mut **prices),
+        PriceOverride::Times(_) => None,
+    })
+}
