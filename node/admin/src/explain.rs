@@ -257,7 +257,7 @@ fn backends(gateway: &Gateway, snapshot: &Snapshot, sample: &Sample, run: &DryRu
                 snapshot.quota.prices.find(&candidate.backend, &facts.upstream_model(), clock::stamp().day());
             let mut budgets = Vec::new();
             snapshot.quota.budgets.for_request(&facts, &mut String::new(), |configured, key| {
-                if configured.budget.unit != Unit::Cost || !price.is_some_and(|price| quota::is_free(price)) {
+                if configured.budget.unit != Unit::Cost || !price.as_deref().is_some_and(quota::is_free) {
                     let status = key.ok().and_then(|key| bucket_status(gateway, configured, key));
                     budgets.extend(
                         status.map(|status| forecast::bucket_forecast(&gateway.history.cluster, &status)),

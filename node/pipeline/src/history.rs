@@ -13,6 +13,7 @@ use tollgate_ledger::export::Export;
 use tollgate_ledger::folder::Folder;
 use tollgate_ledger::incidents::Incidents;
 use tollgate_ledger::pseudonym::{Person, Pseudonymizer};
+use tollgate_ledger::reconcile::daily::{self, Checks};
 use tollgate_ledger::spikes::{self, SessionSpend, SpikeRule};
 use tollgate_ledger::volume::Consumers;
 use tollgate_ledger::warn;
@@ -24,6 +25,8 @@ pub struct History {
     pub cluster: Cluster,
     pub archiver: Arc<Archiver>,
     pub incidents: Arc<Incidents>,
+    /// The leader's daily comparisons with providers' reports.
+    pub checks: Arc<Checks>,
     /// Set if spend alerts are on.
     pub sessions: Option<Arc<SessionSpend>>,
     pub(crate) exhausted: Arc<ExhaustedBuckets>,
@@ -58,6 +61,7 @@ impl History {
         let HistorySetup { data, export, webhook, spike_rule, is_learner } = setup;
         let webhook = webhook.map(Arc::new);
         let cluster = Cluster { member: member.clone(), runtime: member.runtime().clone() };
+        let latest = config.clone();
         let archiver = Archiver::start(ArchiverSetup {
             cluster: cluster.clone(),
             folder: Folder::within(&data),
@@ -81,6 +85,10 @@ impl History {
                 .transpose()
                 .map_err(HistoryError::Export)?,
             incidents: Incidents::start(&data).map_err(HistoryError::Incidents)?,
+            checks: daily::start(Arc::clone(&archiver), webhook.clone(), move || {
+                latest.latest().snapshot.clone()
+            })
+            .map_err(HistoryError::Warnings)?,
             exhausted: warn::start(cluster.clone(), webhook).map_err(HistoryError::Warnings)?,
             is_detailed: follow_format(member),
             archiver,

@@ -166,6 +166,26 @@ async fn a_transcription_is_charged_at_its_own_price() {
 }
 
 #[tokio::test]
+async fn a_model_may_be_priced_by_duration() {
+    let timed = price_list("timed", r#"{backends: [one], models: [voice], perAudioMinute: "0.06"}"#);
+    let (provider, gateway) = start(&timed).await;
+    let mut client = Client::open(&gateway, PATH, "ann").await;
+    let seconds = |count: usize| audio(&"B".repeat(count * 64_000));
+    client.send(seconds(3)).await;
+    respond(&mut client, create("")).await;
+    assert_eq!(settled_row(&gateway, MODEL, 1).await["cost_nano_usd"], (3 + 10) * 1_000_000);
+    client.send(seconds(2)).await;
+    until("the audio", async || (provider.received("input_audio_buffer.append").len() == 2).then_some(()))
+        .await;
+    drop(client);
+    assert_eq!(
+        settled_row(&gateway, MODEL, 2).await["cost_nano_usd"],
+        15_000_000,
+        "audio without a response"
+    );
+}
+
+#[tokio::test]
 async fn an_exhausted_budget_ends_the_session_before_the_provider_gets_more() {
     for event in [create(""), audio(END_OF_SPEECH)] {
         let (provider, gateway) = start(&budget("unit: requests, limit: 2")).await;

@@ -1,14 +1,16 @@
 //! Response statistics per consumer and model, used to estimate the cost of requests. All workers share them.
 
 mod conversations;
+mod learned_price;
 
-use std::hash::{BuildHasher as _, BuildHasherDefault, DefaultHasher};
+use std::hash::{BuildHasher as _, BuildHasherDefault, DefaultHasher, Hash};
 use std::sync::{Arc, Mutex, PoisonError};
 
 use hashbrown::HashMap;
 use tollgate_ratelimit::response::{LengthCache, ModelProfile};
 
 use conversations::Conversations;
+pub use learned_price::LearnedPrice;
 
 /// Max consumer and model pairs. The statistics are cleared when this is reached.
 const MAX_PAIRS: usize = 10_000;
@@ -36,11 +38,27 @@ type Profiles = HashMap<(String, String), Arc<ModelProfile>>;
 pub struct UsageStatsRegistry {
     lengths: Mutex<Profiles>,
     tool_uses: Mutex<Profiles>,
+    /// By the hash of backend, model and price version.
+    prices: Mutex<HashMap<u64, Arc<LearnedPrice>>>,
     conversations: Arc<Conversations>,
     by_request_size: Arc<LengthCache>,
 }
 
 impl UsageStatsRegistry {
+    /// Returns what was learned about a model at a backend. `names` must include the version of its price.
+    pub fn learned_price(&self, names: impl Hash) -> Arc<LearnedPrice> {
+        let mut all = self.prices.lock().unwrap_or_else(PoisonError::into_inner);
+        if all.len() >= MAX_PAIRS {
+            // Clients choose model names, and must not make the node forget a price.
+            all.retain(|_, price| !price.is_empty());
+            if all.len() >= MAX_PAIRS / 2 {
+                all.clear();
+            }
+        }
+        let hash = all.hasher().hash_one(names);
+        Arc::clone(all.entry(hash).or_default())
+    }
+
     /// Returns the statistics for a consumer and model. The empty consumer name holds those of all consumers.
     pub fn get(&self, consumer: &str, model: &str) -> UsageStats {
         let find = |profiles: &Mutex<Profiles>, consumer: &str| {

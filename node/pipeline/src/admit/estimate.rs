@@ -78,7 +78,7 @@ impl<'a> CostEstimate<'a> {
     pub(super) fn new(routed: Routed<'a>, candidate: usize) -> Result<Self, Refusal> {
         let account = account(routed, candidate)?;
         let prompt = Prompt::new(routed.call, &account);
-        let account = with_needed_budgets(account, &prompt);
+        let account = prompt.with_needed_budgets(account);
         let mut estimate = Self {
             routed,
             candidate,
@@ -99,7 +99,7 @@ impl<'a> CostEstimate<'a> {
 
     /// Looks up the account again, after its budgets or their ledger have changed.
     pub(super) fn reload_account(&mut self) -> Result<(), Refusal> {
-        self.account = with_needed_budgets(account(self.routed, self.candidate)?, &self.prompt);
+        self.account = self.prompt.with_needed_budgets(account(self.routed, self.candidate)?);
         Ok(())
     }
 
@@ -474,6 +474,7 @@ impl<'a> CostEstimate<'a> {
             cap,
             growing,
             typical_input: self.prompt.typical_tokens(),
+            typical_audio_ms: request.audio.typical_ms,
             counted_input: self.prompt.counted_tokens(),
             features: Features {
                 is_full: self.is_full,
@@ -485,14 +486,5 @@ impl<'a> CostEstimate<'a> {
             },
             account,
         }
-    }
-}
-
-/// Cost budgets do not apply to a free model, but they do to the other models that the request uses.
-fn with_needed_budgets(account: Arc<Account>, prompt: &Prompt) -> Arc<Account> {
-    if prompt.request.other_models().next().is_some() {
-        Arc::new(account.with_cost_budgets())
-    } else {
-        account
     }
 }

@@ -2,7 +2,7 @@
 
 use std::sync::{Arc, LazyLock};
 
-use tollgate_api::bound::{self, Bound, CacheScope, CountCache};
+use tollgate_api::bound::{self, AudioLength, Bound, CacheScope, CountCache};
 use tollgate_api::endpoint::Endpoint;
 use tollgate_runtime::compute;
 
@@ -20,6 +20,9 @@ static COUNTS: LazyLock<CountCache> = LazyLock::new(CountCache::default);
 const DEFAULT_TOKENS_PER_1000: u64 = 1_500;
 /// Anthropic calls its count an estimate, so a provider's count is increased by 1/N.
 const PROVIDER_MARGIN: u64 = 50;
+
+/// The audio that a Realtime turn reserves, if it is billed by duration: a minute in each direction.
+const TURN_AUDIO: AudioLength = AudioLength { max_ms: 120_000, typical_ms: 0 };
 
 /// What is known about the size of a prompt.
 pub(super) struct Prompt {
@@ -40,7 +43,7 @@ impl Prompt {
         let Call { peek, body, .. } = call;
         if let reported @ Some(tokens) = call.session_tokens {
             // Audio output is not counted as it arrives, so it is capped instead.
-            let request = Bound { has_hidden_output: true, ..Bound::from_input(tokens) };
+            let request = Bound { has_hidden_output: true, audio: TURN_AUDIO, ..Bound::from_input(tokens) };
             return Self { request, body_bytes: body.len(), stored: Some(0), counted: None, reported };
         }
         // Without budgets, only an estimate of the input is needed. The size of a file does not indicate its tokens.
@@ -56,6 +59,17 @@ impl Prompt {
         let conversation = || account.usage_stats.conversation(&bound::previous_response(body)?);
         let stored = if request.is_continuation { conversation() } else { Some(0) };
         Self { request, body_bytes: body.len(), stored, counted: None, reported: None }
+    }
+
+    /// Cost budgets do not apply to a free model. They do to the other models that the request uses, and once the model has
+    /// turned out to cost something.
+    pub(super) fn with_needed_budgets(&self, account: Arc<Account>) -> Arc<Account> {
+        let may_cost = self.request.other_models().next().is_some() || !account.learned.is_empty();
+        if may_cost && !Arc::ptr_eq(&account.shares, &account.covering) {
+            Arc::new(account.with_cost_budgets())
+        } else {
+            account
+        }
     }
 
     /// Counts the tokens of the text, which are far fewer than its bytes, and the pages of documents.

@@ -3,6 +3,7 @@
 use std::sync::Arc;
 
 use tollgate_runtime::clock;
+use tollgate_upstream::credentials;
 
 use crate::call::plan::Routed;
 use crate::quota::{self, Account, AllotmentError};
@@ -16,17 +17,23 @@ pub(crate) fn account(routed: Routed<'_>, candidate: usize) -> Result<Arc<Accoun
     let hour = clock::unix_hour(clock::unix_ms());
     let region = gateway.history.is_detailed().then_some(&*gateway.member.node.member().region);
     let row = quota::RowContext { hour, region, is_model_call: call.kind.endpoint().is_some() };
-    quota::account(&gateway.member, &plan.config, &facts, row).map_err(|error| {
-        Refusal::Budget(match error {
-            AllotmentError::KeyTooLong { budget } => BudgetRefusal::KeyTooLong { budget },
-            AllotmentError::NoSession { budget } => BudgetRefusal::NoSession { budget },
-            AllotmentError::NotInLedger { budget } => {
-                BudgetRefusal::Unavailable { budget: Some(budget), cause: Unavailable::NotRegistered }
-            }
-            AllotmentError::InvalidBudget { budget } => BudgetRefusal::InvalidBudget { budget },
-            AllotmentError::TooManyBuckets { .. } => {
-                BudgetRefusal::Unavailable { budget: None, cause: Unavailable::BucketLimit }
-            }
+    let backend = &facts.candidate.backend;
+    let is_client_paid = credentials::client_key(backend, &call.headers).is_some()
+        || credentials::client_aws_keys(backend, &call.headers).is_ok_and(|keys| keys.is_some());
+    let account = quota::account(&gateway.member, &plan.config, &facts, row);
+    account
+        .map(|account| if is_client_paid { Arc::new(account.for_client(backend)) } else { account })
+        .map_err(|error| {
+            Refusal::Budget(match error {
+                AllotmentError::KeyTooLong { budget } => BudgetRefusal::KeyTooLong { budget },
+                AllotmentError::NoSession { budget } => BudgetRefusal::NoSession { budget },
+                AllotmentError::NotInLedger { budget } => {
+                    BudgetRefusal::Unavailable { budget: Some(budget), cause: Unavailable::NotRegistered }
+                }
+                AllotmentError::InvalidBudget { budget } => BudgetRefusal::InvalidBudget { budget },
+                AllotmentError::TooManyBuckets { .. } => {
+                    BudgetRefusal::Unavailable { budget: None, cause: Unavailable::BucketLimit }
+                }
+            })
         })
-    })
 }

@@ -33,6 +33,8 @@ pub(crate) struct ActiveReservation {
     pub(crate) growing: Option<ReservationGrowth>,
     /// The likely input tokens.
     pub(crate) typical_input: u64,
+    /// The likely duration of the audio.
+    pub(crate) typical_audio_ms: u64,
     /// The input tokens as counted by the local tokenizer, if the input is only text.
     pub(crate) counted_input: Option<u64>,
     pub(crate) features: Features,
@@ -88,7 +90,7 @@ impl ActiveReservation {
         silence: Duration,
     ) {
         let usage = &mut counted.usage;
-        let has_final_output = stats.complete && stats.usage.is_some();
+        let has_final_output = stats.complete && (stats.usage.is_some() || stats.details.audio_ms.is_some());
         if self.features.is_full && !has_final_output {
             return *counted = self.worst_case();
         } else if stats.in_background && self.features.is_background {

@@ -1,20 +1,24 @@
 //! Computes what a request costs in each budget's unit: the maximum before it is sent, and the actual amount after it
 //! ends.
 
+mod charge;
+
+use std::borrow::Cow;
 use std::sync::Arc;
 
 use tollgate_api::bound::DEFAULT_FALLBACK;
 use tollgate_api::endpoint::Schema;
 use tollgate_api::terms::{BillingTerms, TermValue};
-use tollgate_api::usage_details::UsageDetails;
-use tollgate_crds::{Candidate, CompiledBudget, Cost, CostInputs, Price, PriceTable, ReservationMode, Rule};
+use tollgate_crds::{
+    Candidate, CompiledBudget, Cost, CostInputs, Price, PriceOrigin, PriceTable, ReservationMode, Rule,
+};
 use tollgate_ratelimit::budget::Enforcement;
-use tollgate_ratelimit::price::{ExtraUsage, Factor, NANO_USD, UsageBounds};
+use tollgate_ratelimit::price::{Factor, NANO_USD, UsageBounds};
 use tollgate_ratelimit::unit::{Amount, MAX_AMOUNT, Measured, Unit};
-use tollgate_ratelimit::{Certainty, Row, Usage};
-use tollgate_telemetry::billing;
+use tollgate_ratelimit::{Row, Usage};
 
-use super::meter::{self, MeteredUsage};
+pub(crate) use self::charge::{Charge, Outcome};
+use super::meter;
 use super::usage_bound::{OtherModels, UsageBound};
 use crate::quota::Account;
 
@@ -26,8 +30,9 @@ const DISCOUNTED_MODELS: [&str; 3] = ["gpt-", "text-embedding-", "claude-"];
 pub(crate) struct Bill<'a> {
     rule: &'a Rule,
     pub(crate) candidate: &'a Candidate,
-    /// Holds the price that was in effect at admission.
     account: &'a Account,
+    /// The price that was in effect at admission, until the response names another model.
+    price: Option<&'a Arc<Price>>,
     prices: &'a PriceTable,
     /// The options that affect the price: those that the client requested, until the response reports different ones.
     terms: BillingTerms,
@@ -61,7 +66,16 @@ impl<'a> Bill<'a> {
     ) -> Self {
         let candidate = &rule.candidates[candidate];
         let terms = BillingTerms { geo: terms.geo.or(candidate.backend.pricing_location()), ..terms };
-        Self { rule, candidate, account, prices, terms, is_batch: false, is_half_price: false }
+        Self {
+            rule,
+            candidate,
+            account,
+            price: account.price.as_ref(),
+            prices,
+            terms,
+            is_batch: false,
+            is_half_price: false,
+        }
     }
 
     /// Switches to the batch prices of `model`. OpenAI, Azure, Anthropic and Google charge half, according to their batch
@@ -92,10 +106,12 @@ impl<'a> Bill<'a> {
     }
 
     /// The price of the main model, or of another model at the same backend.
-    pub(crate) fn price(&self, model: Option<&str>) -> Option<&'a Arc<Price>> {
+    pub(crate) fn price(&self, model: Option<&str>) -> Option<Cow<'a, Arc<Price>>> {
         match model.filter(|model| *model != DEFAULT_FALLBACK) {
-            Some(model) => self.prices.find(&self.candidate.backend, model, self.account.key.hour / 24),
-            None => self.account.price.as_ref(),
+            Some(model) => {
+                self.prices.find(&self.candidate.backend, model, self.account.key.hour / 24).map(Cow::Owned)
+            }
+            None => self.price.map(Cow::Borrowed),
         }
     }
 
@@ -104,9 +120,14 @@ impl<'a> Bill<'a> {
         let Usage { input, output, .. } = bound.main_usage(output);
         let searches = meter::to_priced_searches(bound.searches);
         let bounds = UsageBounds { input, output, searches, has_media: bound.has_media };
-        Some(
-            self.highest_cost(self.price(None)?, &bounds).saturating_add(bound.other_calls.1).min(MAX_AMOUNT),
-        )
+        let price = self.price?;
+        // The catalog has only the price of transcription for some models that can also chat.
+        if price.per_audio_minute.is_some() && price.origin != PriceOrigin::Own && bound.audio_ms == 0 {
+            return None;
+        }
+        let tokens = self.highest_cost(price, &bounds).max(self.account.learned.cost([input, output]));
+        let audio = price.audio_cost(bound.audio_ms);
+        Some(tokens.saturating_add(audio).saturating_add(bound.other_calls.1).min(MAX_AMOUNT))
     }
 
     /// The highest cost among the service tiers that may apply. A request for a cheaper tier may be served at the
@@ -178,69 +199,11 @@ impl<'a> Bill<'a> {
         }
     }
 
-    /// The cost of one model call in nano-dollars. A model without a price is charged at the main model's price, or 0
-    /// if that is missing too.
-    fn cost(&self, model: Option<&str>, counted: &MeteredUsage) -> Amount {
-        let price = self.price(model);
-        if price.is_none() && counted.usage.total > 0 {
-            let main = self.candidate.model(&self.account.key.model);
-            billing::record_unpriced(&self.candidate.backend.name, model.unwrap_or(&main));
-        }
-        let Some(price) = price.or(self.price(None)) else { return 0 };
-        let (prices, cached_input) = (price.for_terms(self.terms), counted.usage.cached_input);
-        if let Some(factor) = self.window_factor(price) {
-            return prices.times(factor).cost(&counted.usage, &counted.extra);
-        }
-        let cost = prices.cost(&counted.usage, &counted.extra);
-        if !self.lacks_discount(price) {
-            return cost;
-        } else if self.candidate.backend.schema == Schema::Anthropic {
-            return cost.div_ceil(2);
-        }
-        let cached = Usage { input: cached_input, cached_input, total: cached_input, ..Usage::default() };
-        cost.midpoint(prices.cost(&cached, &ExtraUsage::default()))
-    }
-
-    /// Reports the parts of a response's usage that no price covers.
-    pub(crate) fn report_unknown(&self, details: &UsageDetails) {
-        let is_unpriced = self.price(None).is_some_and(|price| {
-            !price.has_term(self.terms.tier)
-                && !self.lacks_discount(price)
-                && self.window_factor(price).is_none()
-        });
-        let tier = is_unpriced.then(|| format!("service_tier={}", self.terms.tier.as_str()));
-        for field in details.unknown_fields.iter().chain(&tier) {
-            billing::record_unknown_usage(&self.candidate.backend.name, field);
-        }
-    }
-
-    /// Builds the request's ledger row from the main call and any others.
-    pub(crate) fn row(&self, mut main: MeteredUsage, details: &UsageDetails) -> Row {
-        if details.includes_main_call {
-            (main.usage, main.extra) =
-                (Usage::default(), ExtraUsage { searches: main.extra.searches, ..ExtraUsage::default() });
-        }
-        let (mut usage, mut cost_nano_usd, certainty) = (main.usage, self.cost(None, &main), main.certainty);
-        for call in &details.calls {
-            let counted = meter::count_call(call);
-            usage = usage.plus(counted.usage);
-            cost_nano_usd =
-                cost_nano_usd.saturating_add(self.cost(call.model.as_deref(), &counted)).min(MAX_AMOUNT);
-        }
-        let row =
-            Row { requests: 1, usage, cost_nano_usd, prices: self.price_version_hash(), ..Row::default() };
-        match certainty {
-            Certainty::Reported => row,
-            Certainty::Estimated => Row { estimated_requests: 1, estimated_usage: usage, ..row },
-            Certainty::Unknown => Row { unknown_requests: 1, unknown_usage: usage, ..row },
-        }
-    }
-
     /// A hash of the price version, or 0 if there is no price.
     pub(crate) fn price_version_hash(&self) -> u32 {
         // FNV-1a: the ledger stores a number, which must be the same on every node.
         let hash = |hash: u32, byte: u8| (hash ^ u32::from(byte)).wrapping_mul(0x0100_0193);
-        self.price(None).map_or(0, |price| price.version.bytes().fold(0x811c_9dc5, hash) | 1)
+        self.price.map_or(0, |price| price.version.bytes().fold(0x811c_9dc5, hash) | 1)
     }
 
     fn evaluate(&self, budget: &CompiledBudget, usage: &Usage) -> Result<Amount, AmountError> {
@@ -267,7 +230,7 @@ impl OtherModels for Bill<'_> {
 
     fn max_cost(&self, model: Option<&str>, Usage { input, output, .. }: Usage) -> Amount {
         let bounds = UsageBounds { input, output, ..UsageBounds::default() };
-        self.price(model).map_or(0, |price| self.highest_cost(price, &bounds))
+        self.price(model).map_or(0, |price| self.highest_cost(&price, &bounds))
     }
 }
 

@@ -5,7 +5,6 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use serde::{Deserialize, Serialize};
-use tollgate_api::endpoint::Schema;
 use tollgate_api::exchange::ResponseStats;
 use tollgate_api::terms::{BillingTerms, TermValue};
 use tollgate_config::ActiveConfig;
@@ -17,16 +16,19 @@ use tollgate_ratelimit::unit::{Amount, MAX_AMOUNT, Unit};
 use tollgate_ratelimit::window::{Period, Window};
 use tollgate_ratelimit::{Row, RowKey, Usage};
 
-use super::bill::{self, Bill};
+use super::bill::{self, Bill, Outcome};
 use super::post_charge::Charges;
 use super::{Admission, AttemptState, meter};
 use crate::billing::bill::RuleCandidate;
-use crate::quota::{self, Account, Share};
+use crate::quota::{self, Account, Delivery, Pricing, Share};
 use crate::refusal::budget::{BudgetRefusal, Unavailable};
 use crate::refusal::budget_state::BudgetState;
 
 /// A budget with a shorter window is a rate limit.
 const MIN_WINDOW_MS: u64 = 3_600_000;
+
+/// Further responses are recorded without the model that they name.
+const MAX_ROWS: usize = 64;
 
 /// The max cost of a job.
 #[derive(Clone, Default)]
@@ -65,8 +67,23 @@ pub(crate) struct ModelCharge {
 pub(crate) struct JobUsage {
     /// One amount per part.
     pub(crate) actual: Vec<Amount>,
-    /// One row per model.
+    /// The total of each model.
+    pub(crate) totals: Vec<Row>,
     pub(crate) rows: Vec<(RowKey, Row)>,
+}
+
+impl JobUsage {
+    fn add_row(&mut self, key: &RowKey, row: &Row, model: &ModelCharge) {
+        let key = if self.rows.len() < MAX_ROWS || self.rows.iter().any(|(known, _)| known == key) {
+            key
+        } else {
+            &model.key
+        };
+        match self.rows.iter_mut().find(|(known, _)| known == key) {
+            Some((_, sum)) => sum.merge(row),
+            None => self.rows.push((key.clone(), *row)),
+        }
+    }
 }
 
 impl JobCost {
@@ -226,19 +243,25 @@ pub(crate) struct JobMeter<'a> {
     pub(crate) served_by: RuleCandidate<'a>,
     pub(crate) charges: &'a JobCharges,
     pub(crate) is_batch: bool,
+    /// The number of the API key that started the job.
+    pub(crate) key: Option<u32>,
 }
 
 impl JobCharges {
     /// The usage of a job that the provider never ran.
     pub(crate) fn nothing(&self) -> JobUsage {
-        let rows = self.models.iter().map(|model| (model.key.clone(), Row::default())).collect();
-        JobUsage { actual: vec![0; self.parts.len()], rows }
+        JobUsage {
+            actual: vec![0; self.parts.len()],
+            totals: vec![Row::default(); self.models.len()],
+            rows: Vec::new(),
+        }
     }
 
     /// The usage of a job whose outcome is unknown.
     pub(crate) fn everything(&self) -> JobUsage {
         let rows = self.models.iter().map(|model| (model.key.clone(), model.max)).collect();
-        JobUsage { actual: self.parts.iter().map(|(_, amount)| *amount).collect(), rows }
+        let totals = self.models.iter().map(|model| model.max).collect();
+        JobUsage { actual: self.parts.iter().map(|(_, amount)| *amount).collect(), totals, rows }
     }
 
     /// The index of the model that a response names. A response may have a dated name where the request had an alias.
@@ -277,19 +300,31 @@ impl JobMeter<'_> {
         let named = stats.response_model.as_deref().unwrap_or_default();
         let index = self.charges.model_of(named);
         let Some(model) = self.charges.models.get(index) else { return };
-        let (account, quota) = (self.account(model, named), &self.config.snapshot.quota);
+        let (backend, quota) =
+            (&self.served_by.rule.candidates[self.served_by.candidate].backend, &self.config.snapshot.quota);
+        let pricing = Pricing { prices: &quota.prices, usage_stats: &self.member.usage_stats };
+        let account = Account::for_pricing(model.key.clone(), pricing, backend, &model.upstream);
         let tier = TermValue::new(model.window.as_deref().unwrap_or_default());
         let terms = BillingTerms { tier, ..BillingTerms::default() }.billed(stats.terms);
         let bill = Bill::new(self.served_by, &account, &quota.prices, terms);
         let bill = if self.is_batch { bill.for_batch(&model.upstream) } else { bill };
-        bill.report_unknown(&stats.details);
         let mut counted = meter::count(stats, model.max.usage.input / model.max.requests.max(1));
         let ms = u64::try_from(hidden_time.as_millis()).unwrap_or(u64::MAX);
         let room = model.max_hidden_output.unwrap_or(0).saturating_sub(counted.usage.output);
         let output = (account.usage_stats.model.rate().saturating_mul(ms) / 1_000).min(room);
         counted.usage = counted.usage.plus(Usage { output, total: output, ..Usage::default() });
-        let row = bill.row(counted, &stats.details);
-        total.rows[index].1.merge(&row);
+        let charge = bill.charge(&Outcome {
+            counted,
+            details: &stats.details,
+            model: stats.response_model.as_deref(),
+            delivery: Delivery { key: self.key, has_spilled: false },
+            assumed_audio_ms: 0,
+            has_other_models: false,
+        });
+        let row = charge.total();
+        total.totals[index].merge(&row);
+        total.add_row(&charge.key, &charge.main, model);
+        charge.others.iter().for_each(|(key, row)| total.add_row(key, row, model));
         for part in &model.parts {
             let (name, reserved) = &self.charges.parts[*part];
             let budget = quota.budgets.get(name);
@@ -297,20 +332,5 @@ impl JobMeter<'_> {
             total.actual[*part] =
                 actual.map_or(*reserved, |actual| total.actual[*part].saturating_add(actual));
         }
-    }
-
-    /// As for other requests, the response's model decides the price if the request's has none or is a deployment.
-    fn account(&self, ModelCharge { upstream, key, .. }: &ModelCharge, named: &str) -> Account {
-        let (backend, day) =
-            (&self.served_by.rule.candidates[self.served_by.candidate].backend, key.hour / 24);
-        let prices = &self.config.snapshot.quota.prices;
-        let price = prices.find(backend, upstream, day);
-        let is_uncertain =
-            price.is_none_or(|price| price.is_provisional) || backend.schema == Schema::AzureOpenAi;
-        let of_response =
-            is_uncertain.then(|| prices.find_for_response(backend, (upstream, named), day)).flatten();
-        let price = of_response.filter(|price| !price.is_provisional).or(price).cloned();
-        let usage_stats = self.member.usage_stats.get("", upstream);
-        Account::for_pricing(key.clone(), price, prices.facts(backend, upstream, day), usage_stats)
     }
 }

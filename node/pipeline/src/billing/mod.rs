@@ -16,14 +16,12 @@ use std::task::{Context, Poll};
 use std::time::{Duration, Instant};
 
 use smallvec::SmallVec;
-use tollgate_api::endpoint::Schema;
 use tollgate_api::exchange::ResponseStats;
 use tollgate_api::terms::BillingTerms;
-use tollgate_api::usage_details::UsageDetails;
 use tollgate_cluster::wallet::PendingWrite;
 use tollgate_config::ActiveConfig;
 use tollgate_crds::catalog::OnDisconnect;
-use tollgate_crds::{CompiledBudget, Price, ReservationMode, Rule};
+use tollgate_crds::{CompiledBudget, ReservationMode, Rule};
 use tollgate_member::Member;
 use tollgate_ratelimit::budget::BucketName;
 use tollgate_ratelimit::capacity::Ending;
@@ -43,9 +41,9 @@ use crate::call::plan::Routed;
 use crate::call::upstream_request::RequestOptions;
 use crate::capacity::Turn;
 use crate::pools::Permit;
-use crate::quota;
+use crate::quota::{self, Delivery};
 use active::ActiveReservation;
-use bill::Bill;
+use bill::{Bill, Outcome};
 pub(crate) use grow::Funds;
 use meter::MeteredUsage;
 use post_charge::Charges;
@@ -69,6 +67,7 @@ pub(crate) struct Admission {
     pub(crate) was_sent: Arc<AtomicBool>,
     /// The usage that the current attempt reported before any output.
     pub(crate) early_usage: Option<Box<MeteredUsage>>,
+    pub(crate) delivery: Delivery,
     /// The buckets that have already counted this request.
     pub(crate) prepaid: Vec<BucketName>,
     pub(crate) kind: Kind,
@@ -112,6 +111,7 @@ impl Admission {
             attempt: AttemptState::NotStarted,
             was_sent: Arc::default(),
             early_usage: None,
+            delivery: Delivery::default(),
             prepaid: Vec::new(),
             config: Arc::clone(&plan.config),
             kind: call.kind,
@@ -289,30 +289,6 @@ impl Admission {
         })
     }
 
-    /// Updates the price for the model that the response names, if the requested model has no listed price, is an Azure
-    /// deployment name, or has fallback models.
-    fn set_response_model(&mut self, model: &str) {
-        let Some(ActiveReservation { account, features, .. }) = self.active.as_deref_mut() else { return };
-        let (candidate, prices) = (&self.rule.candidates[self.candidate], &self.config.snapshot.quota.prices);
-        let (backend, requested, day) =
-            (&candidate.backend, candidate.model(&account.key.model), account.key.hour / 24);
-        let is_listed = |price: &&Arc<Price>| !price.is_provisional;
-        let price = if requested == model {
-            None
-        } else if features.has_other_models {
-            prices.find(backend, model, day)
-        } else if account.price.as_ref().is_none_or(|price| price.is_provisional)
-            || backend.schema == Schema::AzureOpenAi
-        {
-            prices.find_for_response(backend, (&requested, model), day)
-        } else {
-            None
-        };
-        if let Some(price) = price.filter(is_listed).filter(|price| account.price.as_ref() != Some(price)) {
-            *account = Arc::new(account.with_price(Arc::clone(price)));
-        }
-    }
-
     /// Settles the request, and updates `counted` to what was charged. Returns the cost of all its attempts in
     /// nano-dollars, if a price is known, and the journal record that the end of the response must wait for.
     pub(crate) fn settle(
@@ -321,9 +297,6 @@ impl Admission {
         stats: &ResponseStats,
         timing: OutputTiming,
     ) -> Option<(Option<Amount>, Option<PendingWrite>)> {
-        if let Some(model) = &stats.response_model {
-            self.set_response_model(model);
-        }
         let attempt = std::mem::replace(&mut self.attempt, AttemptState::NotStarted);
         let active = self.active.as_ref()?;
         let mut silence = Duration::ZERO;
@@ -336,7 +309,7 @@ impl Admission {
         }
         active.record_stats(counted, stats, self.request_bytes);
         self.terms = self.terms.billed(stats.terms);
-        let (row, write) = self.charge(*counted, &stats.details, FinalAttempt::Yes)?;
+        let (row, write) = self.charge(*counted, stats, FinalAttempt::Yes)?;
         counted.usage = row.usage;
         Some((self.take_cost(), write))
     }
@@ -369,20 +342,32 @@ impl Admission {
     fn charge(
         &mut self,
         counted: MeteredUsage,
-        details: &UsageDetails,
+        stats: &ResponseStats,
         final_attempt: FinalAttempt,
     ) -> Option<(Row, Option<PendingWrite>)> {
         let is_known = self.kind.endpoint().is_some() && counted.certainty != Certainty::Unknown;
         self.end_turns(if is_known { Ending::Used(counted.usage) } else { Ending::Unknown });
-        let ActiveReservation { reservation, account, features, .. } = *self.active.take()?;
+        let ActiveReservation { reservation, account, features, bound, typical_audio_ms, .. } =
+            *self.active.take()?;
         let bill = Bill::new(
             RuleCandidate { rule: &self.rule, candidate: self.candidate },
             &account,
             &self.config.snapshot.quota.prices,
             self.terms,
         );
-        bill.report_unknown(details);
-        let mut row = bill.row(counted, details);
+        let mut charge = bill.charge(&Outcome {
+            counted,
+            details: &stats.details,
+            model: stats.response_model.as_deref(),
+            delivery: self.delivery,
+            assumed_audio_ms: if counted.certainty == Certainty::Unknown {
+                bound.audio_ms
+            } else {
+                typical_audio_ms
+            },
+            has_other_models: features.has_other_models,
+        });
+        let row = charge.total();
         let is_worst_case = features.is_full && counted.certainty == Certainty::Unknown;
         let actual = account.shares.iter().enumerate().map(|(index, quota::Share { budget, .. })| {
             let reserved = reservation.amount(index);
@@ -399,9 +384,9 @@ impl Admission {
         });
         let actual: Charges = actual.collect();
         if final_attempt == FinalAttempt::No {
-            row = Row { requests: 0, estimated_requests: 0, unknown_requests: 0, ..row };
+            charge.main = Row { requests: 0, estimated_requests: 0, unknown_requests: 0, ..charge.main };
         }
-        if account.price.is_some() || row.cost_nano_usd > 0 {
+        if charge.is_priced || row.cost_nano_usd > 0 {
             self.cost_nano_usd = Some(self.cost_nano_usd.unwrap_or(0).saturating_add(row.cost_nano_usd));
         }
         let write = post_charge::settle(
@@ -409,7 +394,7 @@ impl Admission {
             reservation,
             actual,
             &account,
-            row,
+            charge,
         );
         Some((row, write))
     }
@@ -431,7 +416,7 @@ impl Admission {
                 active.estimate_from_duration(elapsed, self.early_usage.take().map(|early| *early))
             }
         };
-        self.charge(counted, &UsageDetails::default(), final_attempt);
+        self.charge(counted, &ResponseStats::default(), final_attempt);
     }
 
     /// Settles a request that the provider rejected. It costs nothing, but counts toward request limits.

@@ -10,9 +10,10 @@ use smallvec::SmallVec;
 use tollgate_cluster::wallet::{PendingWrite, Reservation};
 use tollgate_crds::ReservationMode;
 use tollgate_member::Member;
+use tollgate_ratelimit::Usage;
 use tollgate_ratelimit::unit::Amount;
-use tollgate_ratelimit::{Row, Usage};
 
+use super::bill::Charge;
 use crate::pools::Permit;
 use crate::quota::{self, Account};
 
@@ -42,9 +43,13 @@ pub(crate) fn settle(
     mut reservation: Reservation,
     mut actual: Charges,
     account: &Arc<Account>,
-    row: Row,
+    Charge { key, main: mut row, others, .. }: Charge,
 ) -> Option<PendingWrite> {
-    let key = Arc::clone(&account.key);
+    for (key, other) in others {
+        if !reservation.record(Arc::new(key), other) {
+            row.merge(&other);
+        }
+    }
     let shortfall = |(index, share): (usize, &quota::Share)| {
         let extra = actual[index].saturating_sub(reservation.amount(index));
         (share.budget.reservation_mode == ReservationMode::OneUnit && extra > 0).then_some((index, extra))

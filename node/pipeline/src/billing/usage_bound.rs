@@ -24,6 +24,8 @@ pub(crate) struct UsageBound {
     pub(crate) searches: Searches,
     /// Whether the input may contain audio or images that have their own price.
     pub(crate) has_media: bool,
+    /// The audio that may be billed by duration.
+    pub(crate) audio_ms: u64,
     /// The usage of the other model calls, and its cost in nano-dollars.
     pub(crate) other_calls: (Usage, Amount),
 }
@@ -54,8 +56,12 @@ impl UsageBound {
     ) -> Self {
         let assumed = if let ToolUses::Assumed(assumed) = uses { assumed } else { u64::MAX };
         let max_input = context_window.max(prompt);
-        let mut bound =
-            Self { outputs: request.choices, uncapped_output: request.uncapped_output, ..Self::default() };
+        let mut bound = Self {
+            outputs: request.choices,
+            uncapped_output: request.uncapped_output,
+            audio_ms: request.audio.max_ms,
+            ..Self::default()
+        };
         let (mut turns, mut results) = (1_u64, 0_u64);
         for tool in &request.hosted {
             let count = tool.max_uses.unwrap_or(assumed);

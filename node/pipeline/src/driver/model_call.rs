@@ -1,7 +1,7 @@
 //! Sends an admitted model call, and hands its response to the relay step.
 
-use std::sync::atomic::{AtomicU32, Ordering};
-use std::sync::{Arc, OnceLock};
+use std::sync::Arc;
+use std::sync::atomic::Ordering;
 
 use http::{HeaderMap, Response};
 use tollgate_api::endpoint::Endpoint;
@@ -24,6 +24,7 @@ use crate::jobs::background::Poller;
 use crate::objects::recorder::Recorder;
 use crate::objects::scope::Involvement;
 use crate::queue::Entry;
+use crate::quota::Delivery;
 use crate::refusal::Refusal;
 use crate::refusal::capacity::Reason;
 use crate::relay::forwarding::Forwarding;
@@ -147,11 +148,9 @@ impl<'a> ModelCall<'a> {
         failover.client.needs_final_usage.store(needs_final_usage, Ordering::Relaxed);
         let tracking = Tracking {
             deadline: plan.rule.request_timeout.map(|timeout| self.context.started + timeout),
-            upstream_request_id: OnceLock::new(),
-            key_retries: AtomicU32::new(0),
             picker_headers,
-            throttle: OnceLock::new(),
             was_sent: Arc::clone(&self.admission.was_sent),
+            ..Tracking::default()
         };
         Ok((ModelRequest::new(self.routed, index, &call.body, self.admission.request_options()), tracking))
     }
@@ -207,7 +206,17 @@ impl<'a> ModelCall<'a> {
         error
     }
 
+    fn record_delivery(&mut self) {
+        if let Some((_, Tracking { key, has_spilled, .. })) = &mut self.attempt {
+            self.admission.delivery = Delivery {
+                key: Some(*key.get_mut()).filter(|key| *key > 0),
+                has_spilled: *has_spilled.get_mut(),
+            };
+        }
+    }
+
     fn record_attempt(&mut self) {
+        self.record_delivery();
         if let Some((_, tracking)) = self.attempt.take() {
             self.context.attempts += tracking.key_retries.into_inner();
             self.context.upstream_request_id = tracking.upstream_request_id.into_inner();
@@ -256,6 +265,7 @@ impl Drop for ModelCall<'_> {
     /// Settles a call that fails or is cancelled before its first output, so that its log line has the cost.
     fn drop(&mut self) {
         if !self.has_output {
+            self.record_delivery();
             self.context.cost_nano_usd = self.admission.settle_unanswered();
         }
     }

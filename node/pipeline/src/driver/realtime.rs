@@ -27,6 +27,7 @@ use crate::gateway::Gateway;
 use crate::jobs::unreserved::Payer;
 use crate::objects::scope::Scope;
 use crate::pools::Permit;
+use crate::quota::Delivery;
 use crate::refusal::Refusal;
 use crate::retry::{Cause, Next};
 use crate::send::account::AccountClient;
@@ -58,6 +59,9 @@ pub struct RealtimeLink {
     /// The model's name at the backend.
     backend_model: String,
     backend: ResourceName,
+    delivery: Delivery,
+    /// Whether the model is billed by the duration of its audio.
+    pub is_timed: bool,
     socket: ProviderSocket,
     /// The socket's buffers. Each stays as large as the longest message that it has held.
     read_buffer: Permit,
@@ -117,6 +121,12 @@ impl Authorized {
         Ok(RealtimeLink {
             backend: candidate.backend.name.clone(),
             backend_model,
+            delivery: admission.delivery,
+            is_timed: admission
+                .active
+                .iter()
+                .filter_map(|active| active.account.price.as_ref())
+                .any(|price| price.per_audio_minute.is_some()),
             socket,
             read_buffer: state.call.memory.sibling(),
             write_buffer: state.call.memory.sibling(),
@@ -141,6 +151,7 @@ impl Exchange for Handshake<'_> {
             let key = keys
                 .and_then(|keys| keys.choose(REALTIME, gateway.elapsed_ms()))
                 .map_or(0, |key| key.number());
+            self.admission.delivery.key = Some(key);
             let account = AccountClient::new(gateway, plan, call, index, key);
             let remaining =
                 rule.request_timeout.map(|timeout| timeout.saturating_sub(self.context.started.elapsed()));
@@ -229,6 +240,7 @@ impl RealtimeLink {
         let scarce = admit::scarce_budget(turn.0.routed(), index, MAX_CAP).await?;
         turn.0.call.peek.output_cap = scarce.map(|_| MAX_CAP).or(size.output_tokens);
         let Admitted { state, mut admission } = turn.admit(context).await?;
+        admission.delivery = self.delivery;
         scarce.inspect(|budget| admission.record_cap(*budget));
         context.begin_attempt(&state.plan.rule, index, &state.call.peek.model);
         Ok(RealtimeTurn(SettlementGuard::new(admission, None, context.take())))

@@ -204,7 +204,7 @@ impl Job {
         }
     }
 
-    fn settlement(&self, JobUsage { actual, rows }: &JobUsage) -> JobCommand {
+    fn settlement(&self, JobUsage { actual, rows, .. }: &JobUsage) -> JobCommand {
         let Task { owner, id, kind, .. } = self.task.clone();
         let is_listed = kind == JobKind::Batch && id.is_some();
         let receipt = if is_listed {
@@ -212,7 +212,11 @@ impl Job {
         } else {
             (String::new(), RECEIPT_MS)
         };
-        let rows = rows.iter().filter(|(_, row)| row.requests > 0).cloned().collect();
+        let rows = rows
+            .iter()
+            .filter(|(_, row)| row.requests > 0 || row.cost_nano_usd > 0 || row.usage.total > 0)
+            .cloned()
+            .collect();
         JobCommand::Settle { id: self.id, actual: actual.clone(), rows, receipt }
     }
 

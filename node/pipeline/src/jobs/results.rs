@@ -108,8 +108,14 @@ impl Job {
         let (charges, is_batch, endpoint) =
             (&self.task.charges, self.task.kind == JobKind::Batch, self.endpoint());
         let served_by = RuleCandidate { rule: &account.rule, candidate: account.candidate };
-        let meter =
-            JobMeter { member: &self.gateway.member, config: &account.config, served_by, charges, is_batch };
+        let meter = JobMeter {
+            member: &self.gateway.member,
+            config: &account.config,
+            served_by,
+            charges,
+            is_batch,
+            key: Some(account.key),
+        };
         let (mut usage, dialect) = (charges.nothing(), endpoint.dialect());
         if !is_batch {
             let stats = exchange::stored_response_stats(&account.get(&["responses", id], &[]).await?);
@@ -171,8 +177,8 @@ impl Job {
     fn log(&self, usage: &JobUsage, account: Option<&AccountClient>) {
         let (config, peer) = (self.gateway.config.latest(), SocketAddr::from((Ipv4Addr::UNSPECIFIED, 0)));
         let consumer = config.snapshot.quota.consumers.by_name(&self.task.consumer);
-        let used = self.task.charges.models.iter().zip(&usage.rows).filter(|(_, (_, row))| row.requests > 0);
-        for (model, (_, row)) in used {
+        let used = self.task.charges.models.iter().zip(&usage.totals).filter(|(_, row)| row.requests > 0);
+        for (model, row) in used {
             let mut context = RequestContext::new(
                 &self.gateway.telemetry,
                 &Request::new(()),

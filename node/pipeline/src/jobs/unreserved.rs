@@ -23,6 +23,7 @@ pub struct Payer {
     job: Job,
     cost: JobCost,
     served_by: (Arc<Rule>, usize),
+    key: Option<u32>,
 }
 
 impl Payer {
@@ -38,12 +39,17 @@ impl Payer {
             &cost,
             request,
         );
-        Some(Self { job, cost, served_by: (request.rule.clone()?, admission.candidate) })
+        Some(Self {
+            job,
+            cost,
+            served_by: (request.rule.clone()?, admission.candidate),
+            key: admission.delivery.key,
+        })
     }
 
     /// Charges one response in the background. A draining node waits for it.
     pub fn charge(self, stats: ResponseStats) {
-        let Self { mut job, mut cost, served_by: (rule, candidate) } = self;
+        let Self { mut job, mut cost, served_by: (rule, candidate), key } = self;
         job.id = super::JobId(rand::random());
         let slot = job.gateway.slots.take(None);
         detach(async move {
@@ -58,6 +64,7 @@ impl Payer {
                 served_by: RuleCandidate { rule: &rule, candidate },
                 charges,
                 is_batch: false,
+                key,
             };
             meter.add(&stats, &mut usage);
             let settlement = job.settlement(&usage);

@@ -1,12 +1,12 @@
 //! The budgets, price and ledger row that a request is charged to.
 
-use std::sync::Arc;
+use std::sync::{Arc, Mutex};
 
-use tollgate_crds::{BudgetRequest, ModelFacts, Price, PriceTable};
+use tollgate_crds::{Backend, BudgetRequest, ModelFacts, Price, PriceOrigin, PriceTable};
 use tollgate_identity::consumer::{ANONYMOUS, key_name};
-use tollgate_member::usage_stats::{UsageStats, UsageStatsRegistry};
+use tollgate_member::usage_stats::{LearnedPrice, UsageStats, UsageStatsRegistry};
 use tollgate_ratelimit::RowKey;
-use tollgate_ratelimit::ledger::rows::{Column, PROVISIONAL_TAG};
+use tollgate_ratelimit::ledger::rows::{Column, PriceSource};
 use tollgate_ratelimit::price::UsageBounds;
 use tollgate_ratelimit::searches::Searches;
 
@@ -36,11 +36,41 @@ pub(crate) struct Account {
     pub price: Option<Arc<Price>>,
     /// What the model catalog knows about the model, apart from its price.
     pub facts: ModelFacts,
-    /// Shared by the account's requests, so that the row is found without comparing strings.
+    /// The ledger row of a request that gets no response.
     pub key: Arc<RowKey>,
-    /// If `key` marks the price as provisional, the same key without that mark.
-    unmarked_key: Option<Arc<RowKey>>,
+    /// The ways in which its responses were billed. They share a key, so that the row is found without comparing strings.
+    pub(crate) billings: Arc<Mutex<Vec<Arc<Billing>>>>,
     pub(crate) usage_stats: UsageStats,
+    pub(crate) learned: Arc<LearnedPrice>,
+}
+
+/// The price and the ledger row of the responses that have the same model and circumstances.
+pub(crate) struct Billing {
+    /// The model that the response names.
+    pub(crate) model: Option<Box<str>>,
+    pub(crate) circumstances: Circumstances,
+    pub(crate) price: Option<Arc<Price>>,
+    pub(crate) source: PriceSource,
+    pub(crate) key: Arc<RowKey>,
+}
+
+/// What decides how a response is billed, apart from its model.
+#[derive(Clone, Copy, Default, PartialEq, Eq)]
+pub(crate) struct Circumstances {
+    pub(crate) delivery: Delivery,
+    pub(crate) has_stated_charge: bool,
+    pub(crate) is_provisioned: bool,
+    /// The request has named fallback models, so the response's model has its own price.
+    pub(crate) has_other_models: bool,
+}
+
+/// How an attempt has reached the provider.
+#[derive(Clone, Copy, Default, PartialEq, Eq)]
+pub(crate) struct Delivery {
+    /// The number of the API key.
+    pub(crate) key: Option<u32>,
+    /// Azure has passed it from a provisioned deployment to one that is billed by tokens.
+    pub(crate) has_spilled: bool,
 }
 
 /// What a request's cost is estimated from.
@@ -58,40 +88,59 @@ impl Account {
         row: RowContext<'_>,
     ) -> Self {
         let (backend, model, day) = (&request.candidate.backend, request.upstream_model(), row.hour / 24);
-        let price = prices
-            .find(backend, &model, day)
-            .filter(|price| row.is_model_call || !price.is_provisional)
-            .cloned();
+        let price =
+            prices.find(backend, &model, day).filter(|price| row.is_model_call || !price.is_provisional());
         let shares = Arc::clone(&covering);
         let consumer = request.consumer.map_or(ANONYMOUS, |consumer| &consumer.full_name);
-        let key = |is_provisional| Arc::new(row_key(consumer, request, row, is_provisional));
-        let is_provisional = price.as_ref().is_some_and(|price| price.is_provisional);
+        let mut key = row_key(consumer, request, row);
+        if row.is_model_call {
+            key = key.billed(Some(&backend.account(None)), &model, source_of(price.as_deref()));
+        }
         Self {
             shares: if price.as_deref().is_some_and(is_free) { shares.without_cost() } else { shares },
             covering,
-            price,
             facts: prices.facts(backend, &model, day),
-            key: key(is_provisional),
-            unmarked_key: is_provisional.then(|| key(false)),
+            key: Arc::new(key),
+            billings: Arc::default(),
             usage_stats: usage_stats.get(consumer, &model),
+            learned: usage_stats.learned_price((
+                &backend.name,
+                &model,
+                price.as_ref().map(|price| &price.version),
+            )),
+            price,
         }
     }
 
     /// An account without budgets, for pricing usage that was admitted elsewhere.
     pub(crate) fn for_pricing(
         key: RowKey,
-        price: Option<Arc<Price>>,
-        facts: ModelFacts,
-        usage_stats: UsageStats,
+        Pricing { prices, usage_stats }: Pricing<'_>,
+        backend: &Backend,
+        model: &str,
     ) -> Self {
-        let (shares, covering) = (Arc::default(), Arc::default());
-        Self { shares, covering, price, facts, key: Arc::new(key), unmarked_key: None, usage_stats }
+        let price = prices.find(backend, model, key.hour / 24);
+        Self {
+            shares: Arc::default(),
+            covering: Arc::default(),
+            facts: prices.facts(backend, model, key.hour / 24),
+            key: Arc::new(key),
+            billings: Arc::default(),
+            usage_stats: usage_stats.get("", model),
+            learned: usage_stats.learned_price((
+                &backend.name,
+                model,
+                price.as_ref().map(|price| &price.version),
+            )),
+            price,
+        }
     }
 
-    /// Returns a copy with a price that is not provisional.
-    pub(crate) fn with_price(&self, price: Arc<Price>) -> Self {
-        let key = Arc::clone(self.unmarked_key.as_ref().unwrap_or(&self.key));
-        Self { price: Some(price), key, ..self.clone() }
+    /// Returns a copy for a request with the client's own credential.
+    pub(crate) fn for_client(&self, backend: &Backend) -> Self {
+        let (model, source) = (self.key.value(Column::BilledModel), source_of(self.price.as_deref()));
+        let key = Arc::new(self.key.billed(Some(&backend.client_account()), model, source));
+        Self { key, billings: Arc::default(), ..self.clone() }
     }
 
     /// Returns a copy with the cost budgets that a free model does not need.
@@ -108,26 +157,30 @@ impl Account {
 /// Whether all usage is free at this price. Cost budgets do not apply to free models.
 pub fn is_free(price: &Price) -> bool {
     let searches = Searches { web: LARGE_COUNT, files: LARGE_COUNT };
-    price.prices.max_cost(&UsageBounds { input: LARGE_COUNT, output: LARGE_COUNT, searches, has_media: true })
-        == 0
+    let bounds = UsageBounds { input: LARGE_COUNT, output: LARGE_COUNT, searches, has_media: true };
+    price.prices.max_cost(&bounds) == 0 && price.audio_cost(LARGE_COUNT) == 0
+}
+
+/// The source of a price that was found by the requested name.
+pub(crate) fn source_of(price: Option<&Price>) -> PriceSource {
+    price.map_or(PriceSource::None, |price| match price.origin {
+        PriceOrigin::Own => PriceSource::PriceList,
+        PriceOrigin::Discount => PriceSource::Discount,
+        PriceOrigin::Catalog => PriceSource::CatalogRequested,
+        PriceOrigin::Fallback => PriceSource::Fallback,
+    })
 }
 
 fn row_key(
     consumer: &str,
     request: &BudgetRequest<'_>,
     RowContext { hour, region, .. }: RowContext<'_>,
-    is_provisional: bool,
 ) -> RowKey {
     let (key, backend) = (key_name(consumer, request.api_key), String::from(&request.candidate.backend.name));
     if region.is_none() {
         return RowKey { consumer: consumer.to_owned(), model: request.model.to_owned(), backend, hour };
     }
-    let (route, mut tags) = (String::from(&request.rule.route), request.rule.tags.to_json(request.headers));
-    if is_provisional {
-        let (name, value) = PROVISIONAL_TAG;
-        let start = tags.strip_suffix('}').map_or_else(|| "{".to_owned(), |others| format!("{others},"));
-        tags = format!(r#"{start}"{name}":"{value}"}}"#);
-    }
+    let (route, tags) = (String::from(&request.rule.route), request.rule.tags.to_json(request.headers));
     let served_model = request.upstream_model();
     let value = |column| match column {
         Column::Consumer => Some(consumer),
@@ -142,6 +195,7 @@ fn row_key(
         Column::Route => Some(&*route),
         Column::Region => region,
         Column::Tags => Some(&*tags),
+        Column::Account | Column::BilledModel | Column::PriceSource => None,
     };
     RowKey::detailed(&Column::ALL.map(|column| value(column).unwrap_or_default()), hour)
 }

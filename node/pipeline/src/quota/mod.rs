@@ -13,7 +13,7 @@ mod standing;
 pub(crate) mod wait;
 
 pub use account::is_free;
-pub(crate) use account::{Account, RowContext};
+pub(crate) use account::{Account, Billing, Circumstances, Delivery, Pricing, RowContext, source_of};
 pub use allotments::available;
 pub(crate) use allotments::{
     AllotmentError, Remaining, account, has_switched, invalidate, remaining_uncached, unspent,

@@ -15,11 +15,11 @@ pub(crate) mod transport;
 pub(crate) mod websocket;
 
 use std::borrow::Cow;
-use std::sync::atomic::{AtomicBool, AtomicU32};
+use std::sync::atomic::{AtomicBool, AtomicU32, Ordering};
 use std::sync::{Arc, OnceLock};
 use std::time::{Duration, Instant};
 
-use http::{Method, Request, Response};
+use http::{HeaderName, Method, Request, Response};
 use tollgate_api::endpoint::Endpoint as ApiEndpoint;
 use tollgate_api::exchange::ResponseContext;
 use tollgate_crds::Candidate;
@@ -48,6 +48,9 @@ use transport::{Blame, SendError, Sending};
 /// The max size of a response that must be buffered completely for translation.
 pub(crate) const MAX_COLLECTED_BYTES: usize = 64 * 1024 * 1024;
 
+/// <https://learn.microsoft.com/azure/ai-foundry/openai/how-to/spillover-traffic-management>
+static SPILLOVER_HEADER: HeaderName = HeaderName::from_static("x-ms-spillover-from-deployment");
+
 /// The response headers, and the credential that was used.
 struct SendOutcome {
     response: Response<PermitBody>,
@@ -64,6 +67,10 @@ pub(crate) struct Tracking {
     /// The number of extra requests made with other API keys.
     pub(crate) key_retries: AtomicU32,
     pub(crate) was_sent: Arc<AtomicBool>,
+    /// The number of the API key that was used last, or 0.
+    pub(crate) key: AtomicU32,
+    /// Whether the response has [`SPILLOVER_HEADER`].
+    pub(crate) has_spilled: AtomicBool,
     pub(crate) picker_headers: Option<PickerHeaders>,
     /// Set when the account has reached its rate limit, with all its keys.
     pub(crate) throttle: OnceLock<Throttle>,
@@ -141,6 +148,9 @@ impl<'a> Attempt<'a> {
         }
         let status = response.status();
         if status.is_success() {
+            self.tracking
+                .has_spilled
+                .store(response.headers().contains_key(&SPILLOVER_HEADER), Ordering::Relaxed);
             let reply = self
                 .read_response(response, &call, prepared.response_context.with_id(self.request_id))
                 .await?;
@@ -170,6 +180,7 @@ impl<'a> Attempt<'a> {
     ) -> Result<SendOutcome, AttemptError> {
         let uri = endpoint.uri(outgoing.path).map_err(|_| self.unreachable("its URI is invalid"))?;
         let credential = self.authenticate(upstream, endpoint, &uri, &mut outgoing).await?;
+        self.tracking.key.store(credential.key().map_or(0, KeyGuard::number), Ordering::Relaxed);
         let was_sent = &self.tracking.was_sent;
         let mut request = Request::new(UpstreamBody::with_sent_flag(outgoing.body, was_sent));
         *request.method_mut() = Method::POST;

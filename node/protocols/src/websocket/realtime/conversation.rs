@@ -37,9 +37,34 @@ pub(super) struct Conversation {
     pub(super) open_transcriptions: usize,
     /// The usage of transcriptions that is not settled yet.
     pub(super) transcriptions: Vec<CallUsage>,
+    /// Whether the session's model is billed by duration.
+    is_timed: bool,
+    /// The input audio that is not settled yet.
+    unsettled_audio_ms: u64,
 }
 
 impl Conversation {
+    pub(super) fn new(is_timed: bool) -> Self {
+        Self { is_timed, ..Self::default() }
+    }
+
+    /// The audio that the session's model has to be paid for. A session that only transcribes names no model, and
+    /// reports the duration with each transcription.
+    pub(super) fn timed_audio_ms(&self) -> u64 {
+        if self.is_timed && (self.model.is_some() || !self.is_transcribing) {
+            self.unsettled_audio_ms
+        } else {
+            0
+        }
+    }
+
+    /// Takes the input audio, and adds `output_tokens` of output audio.
+    pub(super) fn settle_audio(&mut self, output_tokens: u64) -> u64 {
+        let ms = self.timed_audio_ms() + output_tokens * 1_000 / OUTPUT_TOKENS_PER_S;
+        self.unsettled_audio_ms = 0;
+        ms
+    }
+
     /// The size of the next response. Its own `max_output_tokens`, a number or `inf`, replaces the session's.
     pub(super) fn demand(&self, max_output_tokens: Option<Value>) -> TurnSize {
         TurnSize {
@@ -54,6 +79,7 @@ impl Conversation {
         self.has_audio = true;
         self.audio_chars += chars as u64;
         self.new_tokens += self.audio_chars / per_token;
+        self.unsettled_audio_ms += self.audio_chars / per_token * (1_000 / INPUT_TOKENS_PER_S);
         self.audio_chars %= per_token;
     }
 
@@ -107,14 +133,15 @@ impl Conversation {
     pub(super) fn record_transcription(&mut self, usage: &Value) {
         self.open_transcriptions = self.open_transcriptions.saturating_sub(1);
         let by_duration = || {
-            let seconds = std::time::Duration::try_from_secs_f64(usage["seconds"].as_f64()?).ok()?.as_secs();
-            let input = seconds.saturating_add(1).saturating_mul(INPUT_TOKENS_PER_S);
+            let duration = std::time::Duration::try_from_secs_f64(usage["seconds"].as_f64()?).ok()?;
+            let input = duration.as_secs().saturating_add(1).saturating_mul(INPUT_TOKENS_PER_S);
             let modalities =
                 Modalities { audio: Tokens { input, ..Tokens::default() }, ..Modalities::default() };
             Some(CallUsage {
                 model: None,
                 usage: Usage { input, total: input, ..Usage::default() },
                 modalities,
+                audio_ms: u64::try_from(duration.as_millis()).ok()?,
             })
         };
         let call = read_usage(usage).or_else(by_duration);
@@ -148,7 +175,7 @@ pub(super) fn read_usage(usage: &Value) -> Option<CallUsage> {
         total: input.saturating_add(output),
         ..Usage::default()
     };
-    Some(CallUsage { model: None, usage, modalities: Modalities { audio, images } })
+    Some(CallUsage { model: None, usage, modalities: Modalities { audio, images }, audio_ms: 0 })
 }
 
 const fn chars_per_s(is_g711: bool) -> u64 {

@@ -13,6 +13,9 @@ use super::turn::{Turn, response_stats};
 use super::{End, Session};
 use tollgate_pipeline::driver::TurnSize;
 
+/// Input audio that is billed by duration waits for a response up to this length.
+const MAX_UNSETTLED_AUDIO_MS: u64 = 60_000;
+
 impl Session<'_> {
     /// Returns the event for the client.
     pub(super) async fn on_provider_event(&mut self, mut text: Utf8Bytes) -> Result<Utf8Bytes, End> {
@@ -69,13 +72,16 @@ impl Session<'_> {
                 }
             }
         }
-        self.settle_transcriptions().await?;
+        self.settle_transcriptions(MAX_UNSETTLED_AUDIO_MS).await?;
         Ok(text)
     }
 
-    /// Settles transcriptions as a request of their own, unless a response will take them.
-    pub(super) async fn settle_transcriptions(&mut self) -> Result<(), End> {
-        if !self.conversation.transcriptions.is_empty() && self.turns.is_empty() {
+    /// Settles transcriptions, and more than `kept_ms` of audio that is billed by duration, as a request of their own,
+    /// unless a response will take them.
+    pub(super) async fn settle_transcriptions(&mut self, kept_ms: u64) -> Result<(), End> {
+        let is_due =
+            !self.conversation.transcriptions.is_empty() || self.conversation.timed_audio_ms() > kept_ms;
+        if is_due && self.turns.is_empty() {
             let mut turn = self.unrequested_turn(TurnSize::SMALLEST).await?;
             turn.call.context_mut().operation = "realtime_transcription";
             turn.settle(Some(CallUsage::default()), &mut self.conversation, EndReason::Complete);

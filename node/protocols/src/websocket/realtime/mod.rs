@@ -72,7 +72,7 @@ impl From<LinkLost> for End {
 
 /// Serves a session until either side closes it.
 pub(super) async fn serve(client: &Client, mut socket: Socket, link: RealtimeLink) {
-    let (conversation, turns, refused, payer) = Default::default();
+    let (conversation, (turns, refused, payer)) = (Conversation::new(link.is_timed), Default::default());
     let mut session =
         Session { client, link, conversation, turns, standby: None, refused, payer, ending: None };
     let end = loop {
@@ -184,7 +184,7 @@ impl Session<'_> {
         for _ in std::mem::take(&mut self.refused) {
             self.charge_unreserved(None);
         }
-        if self.settle_transcriptions().await.is_err() {
+        if self.settle_transcriptions(0).await.is_err() {
             self.charge_unreserved(Some(CallUsage::default()));
         }
         self.standby.take().into_iter().for_each(Turn::release);

@@ -96,7 +96,8 @@ pub(super) fn response_stats(
     estimate: CallUsage,
     conversation: &mut Conversation,
 ) -> ResponseStats {
-    let complete = reported.is_some();
+    let (complete, audio_ms) =
+        (reported.is_some(), conversation.settle_audio(estimate.modalities.audio.output));
     let CallUsage { usage, modalities, .. } = reported.unwrap_or(estimate);
     ResponseStats {
         free: complete && usage.total == 0,
@@ -104,6 +105,7 @@ pub(super) fn response_stats(
         modalities,
         details: UsageDetails {
             calls: std::mem::take(&mut conversation.transcriptions),
+            audio_ms: Some(audio_ms),
             ..UsageDetails::default()
         },
         response_model: conversation.model.clone().filter(|model| model.len() <= MAX_MODEL_BYTES),

@@ -1,0 +1,316 @@
+//! Turns a response into its cost and its ledger rows.
+//!
+//! The cost comes from the first of: the operator's own price, the charge that the provider states, the catalog's price
+//! for the model that served, that for the model that was requested, and a fallback price.
+
+use std::borrow::Cow;
+use std::sync::{Arc, PoisonError};
+
+use tollgate_api::endpoint::Schema;
+use tollgate_api::terms::{BillingTerms, TermValue};
+use tollgate_api::usage_details::UsageDetails;
+use tollgate_crds::{CLIENT_IDENTITY, FoundPrice, OwnPrices, Price};
+use tollgate_ratelimit::ledger::rows::{Column, PriceSource, SEARCH};
+use tollgate_ratelimit::price::{ExtraUsage, PerMillion, UsageBounds};
+use tollgate_ratelimit::searches::Searches;
+use tollgate_ratelimit::unit::{Amount, MAX_AMOUNT};
+use tollgate_ratelimit::{Certainty, Row, RowKey, Usage};
+use tollgate_telemetry::billing;
+
+use super::Bill;
+use crate::billing::meter::{self, MeteredUsage};
+use crate::quota::{Billing, Circumstances, Delivery, source_of};
+
+/// The service tiers in a PriceList that no response names.
+const PROVISIONED: &str = "provisioned";
+const SPILLOVER: &str = "spillover";
+/// Max billings that an account remembers. Upstreams choose the model names.
+const MAX_BILLINGS: usize = 32;
+/// Max rows of a response besides the main one. Further calls stay in that.
+const MAX_OTHER_ROWS: usize = 8;
+
+/// What is known about an attempt that has ended.
+#[derive(Clone, Copy)]
+pub(crate) struct Outcome<'a> {
+    pub(crate) counted: MeteredUsage,
+    pub(crate) details: &'a UsageDetails,
+    /// The model that the response names.
+    pub(crate) model: Option<&'a str>,
+    pub(crate) delivery: Delivery,
+    /// The duration of the audio, if the response reports none.
+    pub(crate) assumed_audio_ms: u64,
+    pub(crate) has_other_models: bool,
+}
+
+/// The ledger rows of a response. Providers bill other models and searches as items of their own, so they get rows of
+/// their own, which count no request.
+pub(crate) struct Charge {
+    pub(crate) key: Arc<RowKey>,
+    pub(crate) main: Row,
+    pub(crate) others: Vec<(RowKey, Row)>,
+    pub(crate) is_priced: bool,
+}
+
+impl Charge {
+    pub(crate) fn total(&self) -> Row {
+        let mut total = self.main;
+        self.others.iter().for_each(|(_, row)| total.merge(row));
+        Row { cost_nano_usd: total.cost_nano_usd.min(MAX_AMOUNT), ..total }
+    }
+
+    fn add(&mut self, model: Option<&str>, source: PriceSource, row: Row) {
+        let key = model.map(|model| self.key.billed(None, model, source)).filter(|key| *key != *self.key);
+        match (self.others.iter().position(|(known, _)| Some(known) == key.as_ref()), key) {
+            (Some(index), _) => self.others[index].1.merge(&row),
+            (None, Some(key)) if self.others.len() < MAX_OTHER_ROWS => self.others.push((key, row)),
+            (None, _) => self.main.merge(&row),
+        }
+    }
+}
+
+impl Bill<'_> {
+    /// Prices a response. If it costs more than the requested model's price allows for, later reservations grow.
+    pub(crate) fn charge(&self, outcome: &Outcome<'_>) -> Charge {
+        let Outcome { counted, details, model, delivery, has_other_models, .. } = *outcome;
+        let stated = details
+            .stated
+            .filter(|stated| stated.is_unit_known || self.candidate.backend.vendor() == Some("openrouter"));
+        let circumstances = Circumstances {
+            delivery,
+            has_stated_charge: stated.is_some(),
+            is_provisioned: details.is_provisioned,
+            has_other_models,
+        };
+        let billing = self.billing(model, circumstances);
+        let has_spillover_tier =
+            || billing.price.as_ref().is_some_and(|price| price.has_term(TermValue::new(SPILLOVER)));
+        let tier = if details.is_provisioned {
+            TermValue::new(PROVISIONED)
+        } else if delivery.has_spilled && has_spillover_tier() {
+            TermValue::new(SPILLOVER)
+        } else {
+            self.terms.tier
+        };
+        let bill =
+            Bill { price: billing.price.as_ref(), terms: BillingTerms { tier, ..self.terms }, ..*self };
+        let stated = stated.filter(|_| billing.source == PriceSource::Provider).map(|stated| stated.nano_usd);
+        if !has_other_models {
+            // A stated charge includes the fees of hosted tools, which say nothing about the price of tokens.
+            let has_tools = counted.extra.searches != Searches::default()
+                || details
+                    .unknown_fields
+                    .iter()
+                    .any(|name| name.contains("tool") || name.contains("sources"));
+            bill.learn(&counted.usage, stated.filter(|_| !has_tools));
+        }
+        bill.rows(outcome, &billing, stated)
+    }
+
+    fn billing(&self, model: Option<&str>, circumstances: Circumstances) -> Arc<Billing> {
+        let mut known = self.account.billings.lock().unwrap_or_else(PoisonError::into_inner);
+        let is_same =
+            |one: &&Arc<Billing>| one.model.as_deref() == model && one.circumstances == circumstances;
+        if let Some(billing) = known.iter().find(is_same) {
+            return Arc::clone(billing);
+        }
+        let billing = Arc::new(self.new_billing(model, circumstances));
+        if known.len() < MAX_BILLINGS {
+            known.push(Arc::clone(&billing));
+        }
+        billing
+    }
+
+    fn new_billing(&self, model: Option<&str>, circumstances: Circumstances) -> Billing {
+        let Circumstances { delivery, has_stated_charge, is_provisioned, .. } = circumstances;
+        let (own_key, requested) = (&self.account.key, self.candidate.model(&self.account.key.model));
+        let found =
+            self.find_price((&requested, model), circumstances).filter(|found| !found.price.is_provisional());
+        let is_by_served = found.as_ref().is_some_and(|found| Some(found.model) == model);
+        let price =
+            found.map(|found| found.price).filter(|price| Some(price) != self.price).or(self.price.cloned());
+        let listed = source_of(price.as_deref());
+        let rules = [
+            (is_provisioned, PriceSource::Provisioned),
+            (has_stated_charge && listed != PriceSource::PriceList, PriceSource::Provider),
+            (is_by_served && listed == PriceSource::CatalogRequested, PriceSource::CatalogServed),
+        ];
+        let source = rules.into_iter().find(|(applies, _)| *applies).map_or(listed, |(_, source)| source);
+        let is_client_paid = own_key.value(Column::Account).ends_with(CLIENT_IDENTITY);
+        let account =
+            delivery.key.filter(|_| !is_client_paid).map(|key| self.candidate.backend.account(Some(key)));
+        // Only the rows of model calls have an account.
+        let key = Some(own_key).filter(|key| !key.value(Column::Account).is_empty());
+        let key = key.map(|key| key.billed(account.as_deref(), model.unwrap_or(&requested), source));
+        let key = key.filter(|key| key != &**own_key).map_or_else(|| Arc::clone(own_key), Arc::new);
+        Billing { model: model.map(Into::into), circumstances, price, source, key }
+    }
+
+    /// Looks up the price of a response, unless that of the request applies.
+    fn find_price<'m>(
+        &self,
+        (requested, served): (&'m str, Option<&'m str>),
+        circumstances: Circumstances,
+    ) -> Option<FoundPrice<'m>> {
+        let find = |names, own| {
+            self.prices.find_for_response(&self.candidate.backend, names, own, self.account.key.hour / 24)
+        };
+        let has_spillover_tier = self.price.is_some_and(|price| price.has_term(TermValue::new(SPILLOVER)));
+        if circumstances.delivery.has_spilled && !has_spillover_tier {
+            // The operator's price is that of the provisioned deployment.
+            return find((requested, served.unwrap_or(requested)), OwnPrices::Skip);
+        }
+        let served = served?;
+        if served == requested {
+            return self.price.map(|price| FoundPrice { price: Arc::clone(price), model: served });
+        }
+        find((if circumstances.has_other_models { served } else { requested }, served), OwnPrices::Use)
+    }
+
+    fn rows(&self, outcome: &Outcome<'_>, billing: &Billing, stated: Option<Amount>) -> Charge {
+        let Outcome { mut counted, details, assumed_audio_ms, .. } = *outcome;
+        let (key, source, is_priced) =
+            (Arc::clone(&billing.key), billing.source, self.price.is_some() || stated.is_some());
+        let (prices, certainty) = (self.price_version_hash() | u32::from(is_priced), counted.certainty);
+        let row = |usage, cost_nano_usd| match (
+            Row { usage, cost_nano_usd, prices, ..Row::default() },
+            certainty,
+        ) {
+            (row, Certainty::Reported) => row,
+            (row, Certainty::Estimated) => Row { estimated_usage: usage, ..row },
+            (row, Certainty::Unknown) => Row { unknown_usage: usage, ..row },
+        };
+        let searches = std::mem::take(&mut counted.extra.searches);
+        if details.includes_main_call {
+            (counted.usage, counted.extra) = (Usage::default(), ExtraUsage::default());
+        }
+        let audio_ms = details.audio_ms.unwrap_or(assumed_audio_ms);
+        let main = Row {
+            requests: 1,
+            estimated_requests: u64::from(certainty == Certainty::Estimated),
+            unknown_requests: u64::from(certainty == Certainty::Unknown),
+            ..row(counted.usage, stated.unwrap_or_else(|| self.cost(None, (&counted, audio_ms), source)))
+        };
+        let mut charge = Charge { key, main, others: Vec::new(), is_priced };
+        for call in &details.calls {
+            let (model, counted) = (call.model.as_deref(), meter::count_call(call));
+            let own = model.and_then(|_| self.price(model)).filter(|_| stated.is_none());
+            let source = own.map_or(source, |price| source_of(Some(&price)));
+            let cost = if stated.is_some() { 0 } else { self.cost(model, (&counted, call.audio_ms), source) };
+            charge.add(model, source, row(counted.usage, cost));
+        }
+        if stated.is_none() {
+            self.report_unknown(details, source);
+            let fees = self.price.map_or(0, |price| search_fees(price, searches));
+            if fees > 0 {
+                charge.add(Some(SEARCH), source, row(Usage::default(), fees));
+            }
+        }
+        charge
+    }
+
+    /// The cost of one model call in nano-dollars. A model without a price is charged at the main model's price, or 0
+    /// if that is missing too.
+    fn cost(
+        &self,
+        model: Option<&str>,
+        (counted, audio_ms): (&MeteredUsage, u64),
+        source: PriceSource,
+    ) -> Amount {
+        let price = self.price(model);
+        if price.is_none() && counted.usage.total > 0 {
+            let main = self.candidate.model(&self.account.key.model);
+            billing::record_unpriced(&self.candidate.backend.name, model.unwrap_or(&main));
+        }
+        let Some(price) = price.or(self.price(None)) else { return 0 };
+        // Provisioned throughput is paid in advance: <https://cloud.google.com/vertex-ai/generative-ai/docs/provisioned-throughput>
+        let prepaid = (source == PriceSource::Provisioned && !price.has_term(self.terms.tier)).then_some(0);
+        let (window, mut prices) = (self.window_factor(&price), price.for_terms(self.terms));
+        for factor in [prepaid, window, price.off_peak_factor(self.account.key.hour)].into_iter().flatten() {
+            prices = Cow::Owned(prices.times(factor));
+        }
+        let (full, cached_input) = (prices.cost(&counted.usage, &counted.extra), counted.usage.cached_input);
+        let tokens = if window.is_some() || !self.lacks_discount(&price) {
+            full
+        } else if self.candidate.backend.schema == Schema::Anthropic {
+            full.div_ceil(2)
+        } else {
+            let cached = Usage { input: cached_input, cached_input, total: cached_input, ..Usage::default() };
+            full.midpoint(prices.cost(&cached, &ExtraUsage::default()))
+        };
+        tokens.saturating_add(price.audio_cost(audio_ms)).min(MAX_AMOUNT)
+    }
+
+    /// Reports the parts of a response's usage that no price covers.
+    fn report_unknown(&self, details: &UsageDetails, source: PriceSource) {
+        let is_unpriced = self.price.is_some_and(|price| {
+            !price.has_term(self.terms.tier)
+                && source != PriceSource::Provisioned
+                && !self.lacks_discount(price)
+                && self.window_factor(price).is_none()
+        });
+        let tier = is_unpriced.then(|| format!("service_tier={}", self.terms.tier.as_str()));
+        for field in details.unknown_fields.iter().chain(&tier) {
+            billing::record_unknown_usage(&self.candidate.backend.name, field);
+        }
+    }
+
+    /// Records the token prices of a response, if they exceed those that its reservation was based on.
+    fn learn(&self, usage: &Usage, stated: Option<Amount>) {
+        let (requested, learned) = (self.account.price.as_ref(), &self.account.learned);
+        let is_expected = self.price.map(Arc::as_ptr) == requested.map(Arc::as_ptr)
+            && stated.is_none()
+            && self.terms.tier.as_str() != SPILLOVER;
+        if usage.total == 0 || self.is_batch || is_expected && learned.is_empty() {
+            return;
+        }
+        let tokens = [usage.input.max(1), usage.output.max(1)];
+        let mut prices = token_prices(self.price, self.terms, tokens);
+        let covered = prices
+            .iter()
+            .zip(tokens)
+            .map(|(price, count)| u128::from(*price) * u128::from(count))
+            .sum::<u128>();
+        if let Some(charged) =
+            stated.map(|stated| u128::from(stated) * 1_000_000).filter(|charged| *charged > covered)
+        {
+            let evenly = charged.div_ceil(u128::from(usage.total));
+            let raised = |price| {
+                if covered == 0 {
+                    evenly
+                } else {
+                    charged.saturating_mul(u128::from(price)).div_ceil(covered)
+                }
+            };
+            prices = prices.map(|price| PerMillion::try_from(raised(price)).unwrap_or(PerMillion::MAX));
+        }
+        let tier = Some(self.terms.tier).filter(|tier| tier.as_str() != SPILLOVER).unwrap_or_default();
+        let expected = token_prices(requested, BillingTerms { tier, ..self.terms }, tokens);
+        learned.record(if prices.iter().zip(expected).any(|(price, expected)| *price > expected) {
+            prices
+        } else {
+            [0; 2]
+        });
+    }
+}
+
+/// The highest prices of input and of output in a request with so many tokens.
+fn token_prices(
+    price: Option<&Arc<Price>>,
+    terms: BillingTerms,
+    [input, output]: [u64; 2],
+) -> [PerMillion; 2] {
+    let Some(prices) = price.map(|price| price.for_terms(terms)) else { return [0; 2] };
+    let [prompt, all] =
+        [0, output].map(|output| prices.max_cost(&UsageBounds { input, output, ..UsageBounds::default() }));
+    [(prompt, input), (all - prompt, output)]
+        .map(|(cost, count)| cost.saturating_mul(1_000_000).div_ceil(count))
+}
+
+/// Service tiers and factors do not affect these.
+fn search_fees(price: &Price, searches: Searches) -> Amount {
+    if searches == Searches::default() {
+        return 0;
+    }
+    let extra = ExtraUsage { searches, ..ExtraUsage::default() };
+    price.prices.cost(&Usage::default(), &extra).saturating_sub(price.prices.request)
+}
