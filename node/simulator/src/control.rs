@@ -10,7 +10,8 @@ use super::server::Server;
 
 /// Returns the response, or `None` if the path is not under `/simulate/`.
 pub(crate) fn handle(server: &Server, method: &Method, uri: &Uri) -> Option<(StatusCode, Bytes)> {
-    let name = uri.path().strip_prefix("/simulate/")?;
+    let name =
+        uri.path().strip_prefix("/simulate/").filter(|name| *name != "bill" || server.bill.is_none())?;
     let (status, body) = match (method, name) {
         (&Method::GET, "stats") => (StatusCode::OK, stats(server)),
         (&Method::GET, "requests") => (StatusCode::OK, server.stats.requests_to_json()),

@@ -72,6 +72,12 @@ pub struct Options {
     #[arg(long, value_name = "VENDOR:LIMITS")]
     pub(crate) rate_limit: Option<RateLimit>,
 
+    /// Keep a bill, and serve it through the usage and cost APIs of OpenAI and Anthropic
+    ///
+    /// They accept any key that contains `admin`. POST /simulate/bill sets prices, and adds usage and fees.
+    #[arg(long)]
+    pub(crate) bill: bool,
+
     /// Model to list and accept (repeatable). By default, any model name is accepted
     #[arg(long, value_name = "NAME")]
     pub(crate) model: Vec<String>,
@@ -146,6 +152,7 @@ pub struct Behaviour {
     pub(crate) token_interval: Duration,
     pub(crate) script: Script,
     pub(crate) rate_limit: Option<RateLimit>,
+    pub(crate) keeps_bill: bool,
     /// The accepted models. `None` accepts any name.
     pub(crate) models: Option<Vec<String>>,
 }
@@ -186,6 +193,7 @@ impl Default for Behaviour {
             token_interval: Duration::ZERO,
             script: Script::default(),
             rate_limit: None,
+            keeps_bill: false,
             models: None,
         }
     }
@@ -213,6 +221,7 @@ impl From<&Options> for Behaviour {
             },
             script: options.fail.clone(),
             rate_limit: options.rate_limit,
+            keeps_bill: options.bill,
             models: Some(options.model.clone()).filter(|models| !models.is_empty()),
         }
     }

@@ -15,6 +15,7 @@ use serde_json::Value;
 use super::connection::ResetFlag;
 use super::error::{ApiError, html};
 use super::generate::GenerationOptions;
+use super::generate::Usage;
 use super::hidden_work::insert_silence;
 use super::playback::{Playback, PlaybackConfig};
 use super::prepare::{AcceptedRequest, Prepared, ReplySource, prepare};
@@ -23,11 +24,11 @@ use super::response_body::ResponseBody;
 use super::route::{Dialect, Endpoint};
 use super::script::{Action, FaultKind, ResponseOptions};
 use super::server::Server;
-use super::stats::{Outcome, RecordedRequest};
+use super::stats::{Outcome, RecordedRequest, RequestTracker};
 use super::text::{fingerprint, mix};
 use super::{
-    accounts, anthropic, bedrock, cohere, control, count_tokens, embeddings, gemini, openai, route, throttle,
-    typesafe,
+    accounts, anthropic, bedrock, cohere, control, count_tokens, embeddings, gemini, openai, reports, route,
+    throttle, typesafe,
 };
 
 const MAX_BODY_BYTES: usize = 64 << 20;
@@ -62,6 +63,14 @@ pub(crate) async fn respond(
         headers: head.headers,
         body,
     });
+    if let Some((status, body)) = server.bill.as_ref().and_then(|bill| reports::respond(bill, &request)) {
+        let mut response = plain(status, JSON, body.to_string().into());
+        response.headers_mut().extend(
+            (status == StatusCode::TOO_MANY_REQUESTS)
+                .then_some((http::header::RETRY_AFTER, HeaderValue::from(1))),
+        );
+        return Ok(response);
+    }
     server.stats.record(request.clone());
     let exchange = Exchange { server: &server, request: &request, reset_flag };
     if let Some(result) = exchange.stored_object() {
@@ -101,6 +110,12 @@ impl Exchange<'_> {
         batch.or_else(|| accounts.respond(self.request))
     }
 
+    fn record_input(&self, tracker: &mut RequestTracker, model: &str, usage: &Usage) {
+        tracker.record_input(usage);
+        tracker.meter =
+            self.server.bill.as_ref().map(|bill| bill.open(reports::key_of(self.request), model, usage));
+    }
+
     fn run_in_batch(&self, path: &str, body: &Value) -> Result<Value, ApiError> {
         let invalid = || ApiError::bad_request("invalid request in a batch");
         let (uri, body) = (path.parse().map_err(|_| invalid())?, body.to_string().into());
@@ -112,7 +127,7 @@ impl Exchange<'_> {
         let reply = exchange.reply(&accepted, &accepted.schedule.script.options)?;
         let Payload::Json(response) = &reply.payload else { return Err(invalid()) };
         let mut tracker = self.server.stats.track(&accepted.model);
-        tracker.record_input(&reply.usage);
+        self.record_input(&mut tracker, &accepted.model, &reply.usage);
         tracker.record_output(&reply.usage);
         tracker.end(Outcome::Completed);
         serde_json::from_slice(response).map_err(|_| invalid())
@@ -158,7 +173,7 @@ impl Exchange<'_> {
                 return Ok(self.refusal(&error));
             }
         };
-        tracker.record_input(&reply.usage);
+        self.record_input(&mut tracker, &accepted.model, &reply.usage);
         if options.ignores_disconnect {
             tracker.bill_in_advance(&reply.usage);
         }

@@ -15,6 +15,7 @@ use tokio::task::JoinSet;
 
 use super::accounts::Accounts;
 use super::batches::Batches;
+use super::bill::Bill;
 use super::canned::Canned;
 use super::connection::{ResetFlag, ResettableStream};
 use super::options::{Behaviour, Dialects, Options, ResponseMode, StartError};
@@ -36,6 +37,7 @@ pub(crate) struct Server {
     pub(crate) stats: Stats,
     pub(crate) accounts: Option<Accounts>,
     pub(crate) batches: Batches,
+    pub(crate) bill: Option<Bill>,
     pub(crate) rate_limiter: Option<Mutex<RateLimiter>>,
     pub(crate) cache: Mutex<PrefixCache>,
     schedule: RwLock<Arc<Schedule>>,
@@ -97,6 +99,7 @@ impl Server {
             stats: Stats::default(),
             accounts: behaviour.has_accounts.then(Accounts::default),
             batches: Batches::default(),
+            bill: behaviour.keeps_bill.then(Bill::default),
             rate_limiter: behaviour.rate_limit.map(|limit| Mutex::new(RateLimiter::new(limit))),
             cache: Mutex::default(),
             schedule: RwLock::new(Arc::new(Schedule::new(behaviour.script.clone()))),

@@ -8,6 +8,7 @@ use bytes::Bytes;
 use http::{HeaderMap, Method, Uri, Version};
 use serde_json::{Map, Value, json};
 
+use super::bill::Meter;
 use super::generate::Usage;
 use super::reply::TokenCount;
 
@@ -68,7 +69,7 @@ impl Stats {
     pub(crate) fn track(&self, model: &str) -> RequestTracker {
         let counts = self.counts(model);
         counts.requests.fetch_add(1, Relaxed);
-        RequestTracker { counts, state: State::Open, is_output_billed: false }
+        RequestTracker { counts, meter: None, state: State::Open, is_output_billed: false }
     }
 
     pub(crate) fn record(&self, request: Arc<RecordedRequest>) {
@@ -121,6 +122,8 @@ impl Stats {
 #[derive(Debug)]
 pub(crate) struct RequestTracker {
     counts: Arc<Counts>,
+    /// Where the output is billed.
+    pub(crate) meter: Option<Arc<Meter>>,
     state: State,
     /// The whole output was billed in advance.
     is_output_billed: bool,
@@ -162,6 +165,7 @@ impl RequestTracker {
 
     pub(crate) fn record_output(&self, usage: &Usage) {
         if !self.is_output_billed {
+            self.meter.as_ref().inspect(|meter| meter.add(0, [0, 0, 0, usage.output]));
             self.counts.output.fetch_add(usage.output, Relaxed);
             self.counts.reasoning.fetch_add(usage.reasoning, Relaxed);
         }

@@ -1,0 +1,148 @@
+//! The provider's own bill, by day, key and model. `POST /simulate/bill` changes it with a JSON object:
+//!
+//! | Field | Effect |
+//! | --- | --- |
+//! | `prices` | By model, the USD per million input, cached, cache write and output tokens. Defaults to 1, 0.1, 1.25 and 4 |
+//! | `add` | Usage that no request made: `days_ago`, `key`, `model`, `requests`, and `tokens` in the same order |
+//! | `fees` | `days_ago`, `name` and `usd` |
+//! | `late` | If true, the reports leave out the requests that arrive from now on. If false, they catch up |
+//! | `fail` | The statuses of the next report requests. 200 stands for one that succeeds |
+
+use std::collections::{BTreeMap, VecDeque};
+use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+
+use serde::Deserialize;
+
+use super::generate::Usage;
+
+const DEFAULT_PRICES: [f64; 4] = [1.0, 0.1, 1.25, 4.0];
+/// Further combinations are not billed.
+const MAX_METERS: usize = 10_000;
+
+#[derive(Debug, Default)]
+pub(crate) struct Bill(Mutex<Books>);
+
+#[derive(Debug, Default)]
+pub(crate) struct Books {
+    /// By day, key, model, and whether the reports leave it out for now.
+    meters: BTreeMap<(i64, String, String, bool), Arc<Meter>>,
+    prices: BTreeMap<String, [f64; 4]>,
+    /// The day, the name and the dollars.
+    pub(crate) fees: Vec<(i64, String, f64)>,
+    is_late: bool,
+    pub(crate) statuses: VecDeque<u16>,
+}
+
+#[derive(Debug, Default)]
+pub(crate) struct Meter {
+    requests: AtomicU64,
+    tokens: [AtomicU64; 4],
+}
+
+/// A row of the reports.
+pub(crate) struct Charge<'a> {
+    pub(crate) day: i64,
+    pub(crate) key: &'a str,
+    pub(crate) model: &'a str,
+    pub(crate) requests: u64,
+    pub(crate) tokens: [u64; 4],
+    pub(crate) usd: [f64; 4],
+}
+
+#[derive(Default, Deserialize)]
+#[serde(default, deny_unknown_fields)]
+pub(crate) struct Change {
+    prices: BTreeMap<String, [f64; 4]>,
+    add: Vec<Addition>,
+    fees: Vec<Fee>,
+    late: Option<bool>,
+    fail: Vec<u16>,
+}
+
+#[derive(Deserialize)]
+struct Addition {
+    days_ago: u16,
+    key: String,
+    model: String,
+    requests: u64,
+    tokens: [u64; 4],
+}
+
+#[derive(Deserialize)]
+struct Fee {
+    days_ago: u16,
+    name: String,
+    usd: f64,
+}
+
+pub(crate) fn today() -> i64 {
+    jiff::Timestamp::now().as_second() / 86_400
+}
+
+impl Bill {
+    pub(crate) fn books(&self) -> MutexGuard<'_, Books> {
+        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    /// Bills a request and its input. Its output is added as it is generated.
+    pub(crate) fn open(&self, key: &str, model: &str, usage: &Usage) -> Arc<Meter> {
+        let meter = self.books().meter(today(), key, model);
+        meter.add(
+            1,
+            [
+                usage.input.saturating_sub(usage.cached + usage.cache_written),
+                usage.cached,
+                usage.cache_written,
+                0,
+            ],
+        );
+        meter
+    }
+}
+
+impl Meter {
+    pub(crate) fn add(&self, requests: u64, tokens: [u64; 4]) {
+        self.requests.fetch_add(requests, Relaxed);
+        for (sum, count) in self.tokens.iter().zip(tokens) {
+            sum.fetch_add(count, Relaxed);
+        }
+    }
+}
+
+impl Books {
+    fn meter(&mut self, day: i64, key: &str, model: &str) -> Arc<Meter> {
+        let name = (day, key.to_owned(), model.to_owned(), self.is_late);
+        if self.meters.len() >= MAX_METERS {
+            self.meters.get(&name).cloned().unwrap_or_default()
+        } else {
+            Arc::clone(self.meters.entry(name).or_default())
+        }
+    }
+
+    pub(crate) fn apply(&mut self, Change { prices, add, fees, late, fail }: Change) {
+        self.prices.extend(prices);
+        for Addition { days_ago, key, model, requests, tokens } in add {
+            self.meter(today() - i64::from(days_ago), &key, &model).add(requests, tokens);
+        }
+        self.fees.extend(
+            fees.into_iter().map(|Fee { days_ago, name, usd }| (today() - i64::from(days_ago), name, usd)),
+        );
+        self.is_late = late.unwrap_or(self.is_late);
+        self.statuses = fail.into();
+    }
+
+    #[expect(clippy::cast_precision_loss, reason = "the reports have floats")]
+    pub(crate) fn charges(&self) -> impl Iterator<Item = Charge<'_>> {
+        self.meters.iter().filter(|((.., was_late), _)| !(self.is_late && *was_late)).map(
+            |((day, key, model, _), meter)| {
+                let (tokens, prices) = (
+                    meter.tokens.each_ref().map(|count| count.load(Relaxed)),
+                    self.prices.get(model).unwrap_or(&DEFAULT_PRICES),
+                );
+                let usd = std::array::from_fn(|index| tokens[index] as f64 * prices[index] / 1e6);
+                Charge { day: *day, key, model, requests: meter.requests.load(Relaxed), tokens, usd }
+            },
+        )
+    }
+}
