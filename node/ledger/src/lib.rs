@@ -5,6 +5,7 @@
 //!    │                                    ├▶ export      a folder, or S3
 //!    ├────────────────────────────────────┼▶ backup      a folder, or S3
 //!    ├────────────────────────────────────┴▶ query       usage and cost
+//!    │                                         └▶ reconcile ◀─ providers' reports, focus
 //!    └────▶ survey ─▶ warn                               forecasts, webhooks
 //!  requests ─▶ incidents                                 refused, truncated, failed over
 //! ```
@@ -17,13 +18,16 @@ pub mod cluster;
 pub mod counters;
 pub mod exhausted;
 pub mod export;
+pub mod focus;
 pub mod folder;
 pub mod incidents;
 pub mod outbound;
 pub mod pseudonym;
 pub mod query;
+pub mod reconcile;
 mod rollup;
 pub mod spikes;
+pub mod spreadsheet;
 mod store;
 pub mod survey;
 pub mod threads;

@@ -65,6 +65,16 @@ pub const VOLUMES_MISSING: (&str, &str) =
     ("tollgate.ledger.volumes_missing", "Ledger volumes that are missing on this node.");
 pub const VOLUMES_UNEXPORTED: (&str, &str) =
     ("tollgate.ledger.volumes_unexported", "Ledger volumes that this node has not exported yet.");
+pub const RECONCILIATION_SUCCESS: (&str, &str) = (
+    "tollgate.reconciliation.success",
+    "1 if the leader's last daily comparison with a provider's reports succeeded, or else 0.",
+);
+pub const RECONCILIATION_BILLED: (&str, &str) =
+    ("tollgate.reconciliation.billed_usd", "What the provider has billed for the last seven closed days.");
+pub const RECONCILIATION_DIFFERENCE: (&str, &str) = (
+    "tollgate.reconciliation.difference_usd",
+    "The provider's amount minus the ledger's for the last seven closed days, by cause.",
+);
 pub const FILES_DAMAGED: (&str, &str) = (
     "tollgate.ledger.files_damaged",
     "Volumes, summaries and rollups that failed verification on this node.",

@@ -1,0 +1,131 @@
+//! Tells what a row charges for. FOCUS has no column for the token type, so it is read from the clouds' descriptions, such
+//! as Azure's `gpt-4o-0806-Inp-glbl`, AWS's `USE1-NovaPro-output-tokens` and Google's `Gemini 2.5 Flash Input Text Caching`.
+
+use super::{Column, Record};
+use crate::reconcile::invoice::{Day, Invoice, InvoiceLine, Item, ProviderKey, whole};
+use crate::reconcile::models::words;
+
+/// One of these is in the name of each service that serves models.
+const SERVICES: [&str; 11] = [
+    "bedrock",
+    "openai",
+    "foundry",
+    "azure ai",
+    "cognitive",
+    "vertex",
+    "gemini",
+    "generative",
+    "claude",
+    "anthropic",
+    "inference",
+];
+/// Charges with one of these words are not for single requests, even if they name a model or tokens.
+const FEES: [&str; 10] = [
+    "provisioned",
+    "ptu",
+    "reserved",
+    "storage",
+    "training",
+    "tuning",
+    "hosting",
+    "guardrail",
+    "guardrails",
+    "customization",
+];
+const WRITES: [&str; 4] = ["write", "writes", "creation", "wr"];
+const CACHES: [&str; 5] = ["cache", "cached", "caching", "cchd", "cd"];
+const OUTPUTS: [&str; 7] = ["output", "outp", "outpt", "opt", "out", "response", "completion"];
+const INPUTS: [&str; 6] = ["input", "inp", "inpt", "prompt", "embedding", "embeddings"];
+const OTHER_UNITS: [&str; 6] = ["second", "seconds", "minute", "minutes", "characters", "images"];
+
+/// The provider, the category, the model's ID, the service, the description, the meter, the unit and the key.
+pub(super) type Values<'a> = [&'a str; 8];
+
+pub(super) fn is_ai_service(record: &Record<'_>) -> bool {
+    let service = record.get(Column::ServiceName).to_ascii_lowercase();
+    SERVICES.iter().any(|name| service.contains(name)) || !model_id(record).is_empty()
+}
+
+pub(super) fn values<'a>(record: &Record<'a>) -> Values<'a> {
+    let [provider, category, service, description, meter, unit] = [
+        Column::Provider,
+        Column::ChargeCategory,
+        Column::ServiceName,
+        Column::ChargeDescription,
+        Column::SkuMeter,
+        Column::PricingUnit,
+    ]
+    .map(|column| record.get(column));
+    // At Azure, keys belong to a resource. Elsewhere a resource is a model.
+    let resource = if provider.starts_with("Microsoft") { record.get(Column::ResourceName) } else { "" };
+    let key = [record.get(Column::Principal), resource, record.get(Column::SubAccountId)]
+        .into_iter()
+        .find(|key| !key.is_empty());
+    [provider, category, model_id(record), service, description, meter, unit, key.unwrap_or_default()]
+}
+
+/// FOCUS 1.4 has `ModelId` in the JSON object `SkuPriceDetails`.
+fn model_id<'a>(record: &Record<'a>) -> &'a str {
+    let after = record.get(Column::SkuPriceDetails).split_once("\"ModelId\"").map_or("", |(_, after)| after);
+    after
+        .trim_start_matches([' ', ':', '-', '>'])
+        .strip_prefix('"')
+        .and_then(|rest| rest.split('"').next())
+        .unwrap_or_default()
+}
+
+/// Adds the sum of the rows that have the same values.
+pub(super) fn add(invoice: &mut Invoice, day: Day, values: Values<'_>, (quantity, nano_usd): (f64, i64)) {
+    let [_, category, model_id, service, description, meter, unit, key] = values;
+    let parts: Vec<&str> =
+        [service, description, meter].into_iter().filter(|part| !part.is_empty()).collect();
+    let (text, unit) = (words(&format!("{description} {meter}")), words(unit));
+    let has = |names: &[&str]| text.iter().any(|word| names.contains(&&**word));
+    let rules = [
+        (!(category.is_empty() || category.eq_ignore_ascii_case("usage")) || has(&FEES), Item::Fee),
+        (has(&["grounding", "grounded"]) || has(&["search"]) && has(&["web", "file", "fees"]), Item::Search),
+        (has(&CACHES) && has(&WRITES), Item::CacheWrite),
+        (has(&CACHES), Item::CachedInput),
+        (has(&OUTPUTS), Item::Output),
+        (has(&INPUTS), Item::Input),
+        (!model_id.is_empty() || has(&OTHER_UNITS) || has(&["tokens"]), Item::OtherUsage),
+    ];
+    let item = rules.into_iter().find(|(applies, _)| *applies).map_or(Item::Fee, |(_, item)| item);
+    let is_named = item != Item::Fee && !model_id.is_empty();
+    let is_in_tokens = !unit.iter().any(|word| OTHER_UNITS.contains(&&**word));
+    // Google's projects and Azure's resources are in the ledger by name, and AWS's roles by their account.
+    let identity = key.split(':').nth(4).filter(|_| key.starts_with("arn:")).unwrap_or(key).to_lowercase();
+    invoice.keys.insert(
+        key.to_owned(),
+        ProviderKey { name: String::new(), identity: Some(identity).filter(|name| !name.is_empty()) },
+    );
+    invoice.lines.push(InvoiceLine {
+        day,
+        model: if is_named { model_id.to_owned() } else { parts.join(": ") },
+        is_description: !is_named,
+        key: key.to_owned(),
+        item,
+        tokens: if is_in_tokens { whole(quantity * unit_size(&unit, &text)) } else { 0 },
+        requests: 0,
+        nano_usd,
+    });
+}
+
+/// The tokens in a unit such as `1K tokens` or `1,000,000 Units`. AWS Marketplace has the unit `Units`, and the size in the
+/// description.
+fn unit_size(unit: &[String], text: &[String]) -> f64 {
+    let size = |word: &String| match &**word {
+        "k" | "thousand" => Some(1e3),
+        "m" | "million" => Some(1e6),
+        _ => None,
+    };
+    let digits: String = unit
+        .iter()
+        .filter(|word| word.bytes().all(|byte| byte.is_ascii_digit()))
+        .map(String::as_str)
+        .collect();
+    match (digits.parse::<f64>().ok(), unit.iter().find_map(size)) {
+        (None, None) if unit == ["units"] && text.iter().any(|word| word == "million") => 1e6,
+        (number, size) => number.unwrap_or(1.0) * size.unwrap_or(1.0),
+    }
+}

@@ -1,0 +1,60 @@
+//! Reads a CSV file in UTF-8 or UTF-16, whose fields are separated by commas, semicolons, tabs or bars.
+
+use std::borrow::Cow;
+use std::io::{BufRead as _, BufReader, Read};
+
+use csv::{ByteRecord, ReaderBuilder};
+use encoding_rs_io::DecodeReaderBytesBuilder;
+
+use super::values::Decimals;
+use super::{Record, Sums};
+
+const SEPARATORS: [u8; 4] = *b"|\t;,";
+/// A longer row probably has a quote that is never closed.
+const MAX_ROW_BYTES: u64 = 1 << 20;
+
+pub(super) fn read(input: impl Read, sums: &mut Sums) -> Result<(), String> {
+    let decoded = DecodeReaderBytesBuilder::new().utf8_passthru(true).strip_bom(true).build(input);
+    let (mut input, mut first, mut skipped) = (BufReader::new(decoded).take(MAX_ROW_BYTES), Vec::new(), 0);
+    // Excel reads, and some programs write, a first line such as `sep=;`.
+    while first.trim_ascii().is_empty() || first.starts_with(b"sep=") {
+        skipped += u64::from(!first.is_empty());
+        first.clear();
+        if input.read_until(b'\n', &mut first).map_err(|error| error.to_string())? == 0 {
+            return Ok(()); // A part without rows.
+        }
+    }
+    let separator = SEPARATORS
+        .into_iter()
+        .max_by_key(|separator| first.split(|byte| byte == separator).count())
+        .unwrap_or(b',');
+    let decimals = if separator == b',' { Decimals::Point } else { Decimals::Comma };
+    let mut reader = ReaderBuilder::new().delimiter(separator).flexible(true).from_reader(first.chain(input));
+    let header = reader.byte_headers().map_err(|error| error.to_string())?.clone();
+    let names: Vec<_> = header.iter().map(String::from_utf8_lossy).collect();
+    let (positions, mut row) =
+        (sums.positions(&names.iter().map(|name| &**name).collect::<Vec<_>>())?, ByteRecord::new());
+    loop {
+        reader.get_mut().get_mut().1.set_limit(MAX_ROW_BYTES);
+        let line = reader.position().line() + skipped;
+        let at_line = |error: String| format!("line {line}: {error}");
+        let has_row = reader.read_byte_record(&mut row).map_err(|error| at_line(error.to_string()))?;
+        if reader.get_ref().get_ref().1.limit() == 0 {
+            return Err(at_line("the row is longer than 1 MiB; is a quote not closed?".to_owned()));
+        } else if !has_row {
+            return Ok(());
+        } else if row.as_slice().trim_ascii().is_empty() || row.iter().skip(1).eq(header.iter().skip(1)) {
+            continue; // Parts that were joined repeat the header.
+        } else if row.len() != header.len() {
+            return Err(at_line(format!(
+                "expected {} fields, as in the header, got {}",
+                header.len(),
+                row.len()
+            )));
+        }
+        let text =
+            |bytes| std::str::from_utf8(bytes).map_or_else(|_| String::from_utf8_lossy(bytes), Cow::Borrowed);
+        let values = positions.map(|position| position.map_or(Cow::Borrowed(""), |index| text(&row[index])));
+        sums.add(&Record(values.each_ref().map(|value| &**value)), decimals).map_err(at_line)?;
+    }
+}

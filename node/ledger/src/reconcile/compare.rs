@@ -1,0 +1,231 @@
+//! Splits the difference between an invoice and the ledger by cause, for each day and model.
+//!
+//! Fees and the charges of other keys are set aside first. For the rest, the tokens that only one side has are valued at
+//! the provider's prices. That is the difference in quantity, and what remains is one in price.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use tollgate_ratelimit::ledger::rows::SEARCH;
+use tollgate_ratelimit::price::PerMillion;
+
+use super::invoice::{Day, Invoice, InvoiceLine, Item, PerType, date_of};
+use super::models::{Finder, family};
+use super::recorded::{Metered, Recorded};
+use super::report::{Amounts, Causes, ReportLine};
+
+/// A batch is recorded when it starts, and billed when it runs.
+const MAX_DELAY_DAYS: Day = 2;
+const NO_KEY: &str = "(no key)";
+
+/// Both sides of one day and model.
+#[derive(Debug, Default)]
+pub(super) struct Pair {
+    pub(super) ours: Metered,
+    /// What the provider has billed to keys that may be the gateway's.
+    pub(super) theirs: Billed,
+    pub(super) line: ReportLine,
+}
+
+#[derive(Debug, Default)]
+pub(super) struct Billed {
+    pub(super) nano_usd: PerType<i64>,
+    pub(super) tokens: PerType<u64>,
+    other_nano_usd: i64,
+    requests: u64,
+    keys: BTreeSet<String>,
+}
+
+/// By model and day.
+pub(super) type Pairs = BTreeMap<(String, Day), Pair>;
+
+/// `list_prices` values the token types that the provider has not billed at all.
+pub(super) fn compare(
+    recorded: &Recorded,
+    invoice: &Invoice,
+    list_prices: impl Fn(&Metered) -> PerType<PerMillion>,
+) -> Pairs {
+    let pair = |ours: &Metered| Pair { ours: ours.clone(), ..Pair::default() };
+    let mut pairs: Pairs =
+        recorded.usage.iter().map(|((day, model), ours)| ((model.clone(), *day), pair(ours))).collect();
+    let families: BTreeSet<&str> =
+        recorded.usage.keys().map(|(_, model)| &**model).filter(|model| *model != SEARCH).collect();
+    let (finder, is_foreign) = (Finder::new(families.into_iter()), foreign_keys(recorded, invoice));
+    let mut names: BTreeMap<&str, String> = BTreeMap::new();
+    for line @ InvoiceLine { day, model, key, item, nano_usd, .. } in &invoice.lines {
+        let find = || {
+            if line.is_description { finder.find(model).unwrap_or(model).to_owned() } else { family(model) }
+        };
+        let model = match item {
+            Item::Fee => model.clone(),
+            Item::Search => SEARCH.to_owned(),
+            Item::Input | Item::CachedInput | Item::CacheWrite | Item::Output | Item::OtherUsage => {
+                names.entry(model).or_insert_with(find).clone()
+            }
+        };
+        let Pair { theirs, line: report, .. } = pairs.entry((model, *day)).or_default();
+        report.amounts.provider_nano_usd += nano_usd;
+        if *item == Item::Fee {
+            report.amounts.difference_nano_usd.fees += nano_usd;
+        } else if is_foreign(key) {
+            report.add_bypass(label(invoice, key), *nano_usd);
+        } else {
+            theirs.add(line);
+            theirs.keys.extend((*nano_usd != 0).then(|| label(invoice, key)));
+        }
+    }
+    let mut excesses = BTreeMap::new();
+    for ((model, day), pair) in &mut pairs {
+        (pair.line.day, pair.line.model) = (date_of(*day).to_string(), model.clone());
+        pair.line.amounts.ledger_nano_usd = pair.ours.nano_usd;
+        let excess = pair.split(&list_prices(&pair.ours), *day >= invoice.open_from);
+        excesses.insert((model.clone(), *day), excess);
+    }
+    explain_excesses(&mut pairs, excesses);
+    pairs.retain(|_, pair| pair.line.amounts != Amounts::default());
+    pairs
+}
+
+/// Tells the keys that the gateway certainly has not used. That takes knowing each key that it has used.
+fn foreign_keys<'a>(recorded: &'a Recorded, invoice: &'a Invoice) -> impl Fn(&str) -> bool + use<'a> {
+    let identity = |key: &str| invoice.keys.get(key).and_then(|key| key.identity.clone());
+    let billed: BTreeSet<_> = invoice
+        .lines
+        .iter()
+        .filter(|line| line.nano_usd != 0)
+        .filter_map(|line| identity(&line.key))
+        .collect();
+    let is_found = |own: &Option<String>| own.as_ref().is_some_and(|own| billed.contains(own));
+    let are_all_found = recorded.identities.iter().all(is_found);
+    // A key that shows other characters is none of ours, whether or not ours have been billed.
+    let is_key =
+        |identity: &Option<String>| identity.as_ref().is_some_and(|identity| identity.starts_with("key-"));
+    let are_all_keys = recorded.identities.iter().all(is_key);
+    move |key| {
+        let identity = identity(key);
+        (are_all_found || are_all_keys && is_key(&identity)) && !recorded.identities.contains(&identity)
+    }
+}
+
+fn label(invoice: &Invoice, key: &str) -> String {
+    match invoice.keys.get(key).filter(|known| !known.name.is_empty()) {
+        _ if key.is_empty() => NO_KEY.to_owned(),
+        Some(known) => format!("{key} ({})", known.name),
+        None => key.to_owned(),
+    }
+}
+
+/// What the provider has billed beyond the ledger is bypass, unless the ledger has it on one of the days before.
+fn explain_excesses(pairs: &mut Pairs, excesses: BTreeMap<(String, Day), i64>) {
+    for (key, mut excess) in excesses.into_iter().filter(|(_, excess)| *excess > 0) {
+        let mut delayed = 0;
+        for (_, earlier) in
+            pairs.range_mut((key.0.clone(), key.1.saturating_sub(MAX_DELAY_DAYS))..key.clone())
+        {
+            let Causes { unexplained, open, timing, .. } = &mut earlier.line.amounts.difference_nano_usd;
+            for missing in [unexplained, open] {
+                let moved = (-*missing).clamp(0, excess);
+                (*missing, *timing, excess, delayed) =
+                    (*missing + moved, *timing - moved, excess - moved, delayed + moved);
+            }
+        }
+        if let Some(Pair { theirs, line, .. }) = pairs.get_mut(&key) {
+            line.amounts.difference_nano_usd.timing += delayed;
+            line.add_bypass(theirs.keys.iter().map(String::as_str).collect::<Vec<_>>().join(" or "), excess);
+        }
+    }
+}
+
+impl ReportLine {
+    fn add_bypass(&mut self, key: String, nano_usd: i64) {
+        if nano_usd != 0 {
+            self.amounts.difference_nano_usd.bypass += nano_usd;
+            *self.bypass_by_key.entry(key).or_default() += nano_usd;
+        }
+    }
+}
+
+impl Billed {
+    fn add(&mut self, InvoiceLine { item, tokens, requests, nano_usd, .. }: &InvoiceLine) {
+        self.requests = self.requests.saturating_add(*requests);
+        *self.nano_usd.get_mut(*item as usize).unwrap_or(&mut self.other_nano_usd) += nano_usd;
+        if let Some(sum) = self.tokens.get_mut(*item as usize) {
+            *sum = sum.saturating_add(*tokens);
+        }
+    }
+
+    /// Whether each charge has its tokens, so that its price is known.
+    pub(super) fn has_prices(&self) -> bool {
+        let is_counted = self.nano_usd.iter().zip(self.tokens).all(|(cost, tokens)| *cost == 0 || tokens > 0);
+        is_counted && self.other_nano_usd == 0 && self.tokens != [0; _]
+    }
+
+    /// What these tokens cost at the provider's prices.
+    fn value(&self, tokens: PerType<u64>, list: &PerType<PerMillion>) -> i64 {
+        let value = |index: usize| match self.tokens[index] {
+            0 => scale(tokens[index].try_into().unwrap_or(i64::MAX), list[index], 1_000_000),
+            billed => scale(self.nano_usd[index], tokens[index], billed),
+        };
+        (0..tokens.len()).map(value).fold(0, i64::saturating_add).clamp(-MAX_NANO_USD, MAX_NANO_USD)
+    }
+}
+
+/// An invoice's charges may add up to this, without their signs. Sums and differences then cannot overflow.
+pub(super) const MAX_NANO_USD: i64 = 1_000_000_000_000_000_000;
+
+/// Multiplies by a fraction, and rounds.
+pub(super) fn scale(amount: i64, numerator: u64, denominator: u64) -> i64 {
+    let (product, denominator) = (i128::from(amount) * i128::from(numerator), i128::from(denominator.max(1)));
+    i64::try_from((product + denominator / 2).div_euclid(denominator)).unwrap_or(i64::MAX)
+}
+
+impl Pair {
+    /// Assigns the difference to its causes. Returns what the provider has billed for usage that the ledger lacks.
+    fn split(&mut self, list: &PerType<PerMillion>, is_open: bool) -> i64 {
+        let Self { ours, theirs, line } = self;
+        let (billed, causes) = (
+            theirs.nano_usd.iter().sum::<i64>() + theirs.other_nano_usd,
+            &mut line.amounts.difference_nano_usd,
+        );
+        let has_estimates = ours.estimated_tokens != [0; _];
+        let (worth, estimated) = if theirs.has_prices() {
+            (theirs.value(ours.tokens, list), theirs.value(ours.estimated_tokens, list))
+        } else {
+            let [part, all] = [ours.estimated_tokens, ours.tokens]
+                .map(|tokens| tokens.into_iter().fold(0, u64::saturating_add));
+            (ours.nano_usd, scale(ours.nano_usd, part, all))
+        };
+        causes.price = worth.saturating_sub(ours.nano_usd);
+        let quantity = billed.saturating_sub(worth);
+        let has_all_requests = theirs.requests > 0 && theirs.requests >= ours.requests;
+        if quantity < 0 && is_open && !has_all_requests {
+            causes.open = quantity;
+        } else if line.model == SEARCH {
+            // The ledger has no count of searches.
+            line.is_approximate = ours.nano_usd != 0 && quantity != 0;
+            *(if ours.nano_usd == 0 { &mut causes.fees } else { &mut causes.price }) += quantity;
+        } else if quantity < 0 {
+            causes.estimates = quantity.max(-estimated.max(0));
+            causes.unexplained = quantity - causes.estimates;
+        } else if has_estimates {
+            let (others, own) =
+                (theirs.requests.saturating_sub(ours.requests), ours.estimated_requests.max(1));
+            // Without request counts, an estimate is assumed to be at least half of the truth.
+            causes.estimates = if theirs.requests == 0 {
+                quantity.min(estimated.max(0))
+            } else {
+                scale(quantity, own, own.saturating_add(others))
+            };
+            line.is_approximate = quantity > 0 && !(has_all_requests && others == 0);
+            return quantity - causes.estimates;
+        } else if theirs.has_prices() || ours.tokens == [0; _] || theirs.requests > ours.requests {
+            return quantity;
+        } else {
+            causes.unexplained = quantity;
+        }
+        0
+    }
+}
+
+#[cfg(test)]
+#[path = "compare_test.rs"]
+mod tests;

@@ -1,0 +1,155 @@
+//! The leader's daily comparison. Nothing is replicated, so a new leader compares again. It may then repeat an alert, with
+//! the same ID.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::time::Duration;
+
+use ring::digest::{SHA256, digest};
+use serde_json::{Value, json};
+use tollgate_cluster::state::State;
+use tollgate_crds::{BillingAccount, Snapshot, Threshold};
+use tollgate_runtime::clock;
+
+use super::invoice::{Day, date_of, format_dollars, today};
+use super::report::{AccountReport, Amounts, Causes, ReportLine};
+use super::{Reconciler, fetch};
+use crate::archiver::Archiver;
+use crate::webhook::Webhook;
+use crate::{outbound, threads};
+
+const INTERVAL: Duration = Duration::from_secs(2);
+/// This many closed days are compared, in case the provider corrects them.
+const CHECKED_DAYS: Day = 7;
+const RETRY_MS: u64 = 15 * 60_000;
+
+/// The latest comparison of an account.
+pub struct Check {
+    account: BillingAccount,
+    day: Day,
+    /// When it was made.
+    pub at_ms: u64,
+    /// Its result.
+    pub report: AccountReport,
+}
+
+/// The latest comparisons, by account. Empty on a node that is not the leader.
+#[derive(Default)]
+pub struct Checks(Mutex<BTreeMap<String, Arc<Check>>>);
+
+struct Checker {
+    archiver: Arc<Archiver>,
+    webhook: Option<Arc<Webhook>>,
+    checks: Arc<Checks>,
+    /// The IDs of the alerts that were delivered: at most two per account and day.
+    sent: BTreeSet<String>,
+}
+
+/// Starts the thread.
+pub fn start(
+    archiver: Arc<Archiver>,
+    webhook: Option<Arc<Webhook>>,
+    snapshot: impl Fn() -> Snapshot + Send + 'static,
+) -> Result<Arc<Checks>, String> {
+    let checks = Arc::<Checks>::default();
+    let mut checker = Checker { archiver, webhook, checks: Arc::clone(&checks), sent: BTreeSet::new() };
+    threads::spawn_periodic("reconciliation", INTERVAL, move || checker.tick(&snapshot()))?;
+    Ok(checks)
+}
+
+impl Checks {
+    /// All of them.
+    pub fn all(&self) -> Vec<Arc<Check>> {
+        self.lock().values().cloned().collect()
+    }
+
+    fn lock(&self) -> MutexGuard<'_, BTreeMap<String, Arc<Check>>> {
+        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+}
+
+impl Checker {
+    fn tick(&mut self, snapshot: &Snapshot) -> Result<(), String> {
+        let is_leader = self.archiver.setup.cluster.node().is_leader();
+        let accounts =
+            || snapshot.billing_accounts.iter().filter(|account| is_leader && account.daily.is_some());
+        self.checks.lock().retain(|_, check| accounts().any(|account| *account == check.account));
+        for account in accounts() {
+            let (name, day, at_ms) = (account.name.to_string(), today(), clock::unix_ms());
+            let is_current = |check: &Arc<Check>| {
+                check.day == day && (check.report.error.is_none() || at_ms < check.at_ms + RETRY_MS)
+            };
+            if self.checks.lock().get(&name).is_some_and(is_current) {
+                continue;
+            }
+            let (reconciler, end) =
+                (Reconciler { archiver: &self.archiver, snapshot }, fetch::open_from(account.provider));
+            let report = outbound::runtime()?
+                .block_on(reconciler.check_account(account, end.saturating_sub(CHECKED_DAYS)..end));
+            if let Some(error) = &report.error {
+                tracing::warn!(
+                    account = name,
+                    "cannot compare the ledger with the provider's reports: {error}"
+                );
+            }
+            self.checks.lock().insert(name, Arc::new(Check { account: account.clone(), day, at_ms, report }));
+        }
+        let Some(webhook) = self.webhook.as_ref().filter(|_| is_leader) else { return Ok(()) };
+        let cluster = self.archiver.setup.cluster.with_state(State::cluster_id);
+        for alert in self.checks.all().iter().flat_map(|check| check.alerts(cluster)) {
+            let id = alert["id"].as_str().unwrap_or_default();
+            if !self.sent.contains(id) {
+                webhook.deliver(&alert)?;
+                self.sent.insert(id.to_owned());
+            }
+        }
+        Ok(())
+    }
+}
+
+impl Check {
+    /// One for a failure, or one for each day that is past the threshold.
+    fn alerts(&self, cluster: [u8; 16]) -> Vec<Value> {
+        let AccountReport { account, error, comparison, .. } = &self.report;
+        let alert = |kind: &str, day: &str, text: String| {
+            let id = hex::encode(
+                &digest(&SHA256, format!("{cluster:?} {kind} {account} {day}").as_bytes()).as_ref()[..16],
+            );
+            json!({"id": id, "type": kind, "account": account, "day": day, "at_ms": self.at_ms, "text": Webhook::plain_text(&text)})
+        };
+        let Some((comparison, threshold)) = comparison.as_ref().zip(self.account.daily) else {
+            let text = format!(
+                "The ledger was not compared with {account}: {}",
+                error.as_deref().unwrap_or_default()
+            );
+            return vec![alert("reconciliation_failed", &date_of(self.day).to_string(), text)];
+        };
+        let days = comparison.lines.chunk_by(|one, other| one.day == other.day);
+        let alerts = days.filter(|lines| is_past(threshold, lines)).map(|lines| {
+            let (day, amounts) = (&lines[0].day, Amounts::sum(lines.iter().map(|line| line.amounts)));
+            let causes = amounts.difference_nano_usd.named().into_iter().filter(|(_, amount)| *amount != 0);
+            let causes: Vec<_> =
+                causes.map(|(cause, amount)| format!("{cause} {}", format_dollars(amount))).collect();
+            let [provider, ledger] = [amounts.provider_nano_usd, amounts.ledger_nano_usd].map(format_dollars);
+            let text = format!(
+                "On {day}, {account} billed {provider} USD and the ledger has {ledger} USD ({}).",
+                causes.join(", ")
+            );
+            let mut alert = alert("reconciliation_difference", day, text);
+            alert["amounts"] = json!(amounts);
+            alert
+        });
+        alerts.collect()
+    }
+}
+
+/// Differences count without their signs, so that two faults cannot hide each other.
+fn is_past(Threshold { nano_percent, nano_usd }: Threshold, lines: &[ReportLine]) -> bool {
+    let causes = lines
+        .iter()
+        .flat_map(|line| Causes { open: 0, timing: 0, ..line.amounts.difference_nano_usd }.named());
+    let difference: u128 = causes.map(|(_, amount)| u128::from(amount.unsigned_abs())).sum();
+    let total = Amounts::sum(lines.iter().map(|line| line.amounts));
+    let cost = u128::from(total.provider_nano_usd.max(total.ledger_nano_usd).unsigned_abs());
+    difference > u128::from(nano_usd) && difference * 100_000_000_000 > cost * u128::from(nano_percent)
+}

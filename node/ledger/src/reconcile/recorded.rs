@@ -1,0 +1,128 @@
+//! The ledger's side of a comparison.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::ops::Range;
+
+use tollgate_crds::{Backend, BackendScope, CLIENT_IDENTITY, Snapshot};
+use tollgate_ratelimit::ledger::rows::{Column, PriceSource};
+use tollgate_ratelimit::{Row, Usage};
+
+use super::invoice::{Day, PerType, date_of};
+use super::models::family;
+use super::report::TeamUsage;
+use crate::archiver::Archiver;
+use crate::query::{Field, Period, Query};
+
+const COLUMNS: [Column; 7] = [
+    Column::Team,
+    Column::Backend,
+    Column::Account,
+    Column::Model,
+    Column::ServedModel,
+    Column::BilledModel,
+    Column::PriceSource,
+];
+
+/// What the ledger has for some backends and days.
+#[derive(Debug, Default)]
+pub(super) struct Recorded {
+    /// By day and model family.
+    pub(super) usage: BTreeMap<(Day, String), Metered>,
+    pub(super) teams: BTreeMap<String, TeamUsage>,
+    /// The identities of the credentials that have been used. `None` stands for an unknown one.
+    pub(super) identities: BTreeSet<Option<String>>,
+}
+
+/// One day of one model.
+#[derive(Clone, Debug, Default)]
+pub(super) struct Metered {
+    pub(super) nano_usd: i64,
+    pub(super) requests: u64,
+    pub(super) tokens: PerType<u64>,
+    /// The parts that the provider did not report.
+    pub(super) estimated_requests: u64,
+    pub(super) estimated_tokens: PerType<u64>,
+    /// Each backend, with the model that was sent to it and the model that it billed.
+    pub(super) sources: BTreeSet<[String; 3]>,
+}
+
+impl Recorded {
+    pub(super) fn read(
+        archiver: &Archiver,
+        snapshot: &Snapshot,
+        scope: &BackendScope,
+        days: &Range<Day>,
+    ) -> Result<Self, String> {
+        let hours = (days.start.saturating_mul(24), days.end.saturating_mul(24));
+        let query = Query {
+            hours,
+            group_by: COLUMNS.map(Field::Column).into(),
+            period: Some(Period::Day),
+            ..Query::default()
+        };
+        let found = query.run(archiver).map_err(|error| format!("cannot read the ledger: {error}"))?;
+        if let Some(hour) = found.expired_before {
+            return Err(format!(
+                "the ledger's retention has deleted its rows before {}",
+                date_of(hour.div_ceil(24))
+            ));
+        }
+        let backends: BTreeMap<String, &Backend> =
+            snapshot.backends.iter().map(|one| (one.name.to_string(), &**one)).collect();
+        let mut recorded = Self::default();
+        for line in &found.lines {
+            let mut values = line.values();
+            let [team, backend, account, requested, sent, billed, source] =
+                COLUMNS.map(|_| values.next().unwrap_or_default());
+            let (prefix, identity) =
+                account.split_once(':').map_or((account, None), |(name, rest)| (name, Some(rest)));
+            let (known, row, day) = (backends.get(backend), line.counters.row(), line.hours.0 / 24);
+            let vendor =
+                known.and_then(|backend| backend.vendor()).filter(|_| prefix.is_empty()).unwrap_or(prefix);
+            if !scope.covers_name(backend, vendor) || identity == Some(CLIENT_IDENTITY) {
+                continue;
+            }
+            // Older rows lack the columns that are empty here.
+            let sent = if sent.is_empty() { requested } else { sent };
+            let billed = if billed.is_empty() { sent } else { billed };
+            let metered = recorded.usage.entry((day, family(billed))).or_default();
+            metered.add(&row, source != PriceSource::Provisioned.name());
+            metered.sources.insert([backend, sent, billed].map(str::to_owned));
+            let of_team = recorded.teams.entry(team.to_owned()).or_default();
+            of_team.nano_usd = of_team.nano_usd.saturating_add(row.cost_nano_usd);
+            of_team.tokens = of_team.tokens.saturating_add(row.usage.total);
+            recorded.identities.extend(match (identity, known) {
+                (None, Some(backend)) => backend.identities(),
+                _ => vec![identity.map(str::to_owned)],
+            });
+        }
+        Ok(recorded)
+    }
+}
+
+impl Metered {
+    /// `is_billed` is false for tokens that were paid in advance, and that an invoice does not list.
+    fn add(&mut self, row: &Row, is_billed: bool) {
+        self.nano_usd = self.nano_usd.saturating_add_unsigned(row.cost_nano_usd);
+        if !is_billed {
+            return;
+        }
+        self.requests += row.requests;
+        self.estimated_requests += row.estimated_requests + row.unknown_requests;
+        for (sums, usage) in [
+            (&mut self.tokens, row.usage),
+            (&mut self.estimated_tokens, row.estimated_usage.plus(row.unknown_usage)),
+        ] {
+            sums.iter_mut().zip(by_type(usage)).for_each(|(sum, count)| *sum = sum.saturating_add(count));
+        }
+    }
+}
+
+const fn by_type(Usage { input, cached_input, cache_creation_input, output, .. }: Usage) -> PerType<u64> {
+    [
+        input.saturating_sub(cached_input).saturating_sub(cache_creation_input),
+        cached_input,
+        cache_creation_input,
+        output,
+    ]
+}
