@@ -37,6 +37,8 @@ fn main() -> ExitCode {
         Command::Volume(command) => commands::ledger::volumes(&command),
         Command::Doctor(args) => commands::doctor::run(&args),
         Command::Offboard(args) => commands::offboard::run(&args),
+        Command::Reconcile(args) => commands::reconcile::run(&args),
+        Command::Statement(args) => commands::statement::run(&args),
         Command::Pseudonymize(args) => commands::pseudonymize::run(&args),
         Command::Explain(args) => commands::explain::run(&args),
         Command::Audit(args) => commands::audit::run(&args),

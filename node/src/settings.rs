@@ -28,7 +28,8 @@ pub(crate) use import::{ImportCommand, LitellmArgs};
 pub(crate) use keys::{CreateKeyArgs, KeyCommand};
 pub(crate) use kubernetes::{KubernetesArgs, KubernetesCommand};
 pub(crate) use ledger::{
-    AuditArgs, Explain, HistoryArgs, LedgerArgs, PseudonymizeArgs, TimeRange, VolumeCommand,
+    AuditArgs, Explain, HistoryArgs, InvoiceArgs, LedgerArgs, PseudonymizeArgs, ReconcileArgs, StatementArgs,
+    TimeRange, VolumeCommand,
 };
 pub(crate) use login::{CreateTokenArgs, LoginArgs, OffboardArgs, TokenArgs, TokenCommand};
 pub(crate) use nodes::{NodeCommand, RegionCommand};
@@ -112,6 +113,10 @@ pub(crate) enum Command {
     Doctor(DoctorArgs),
     /// End a person's sessions, tokens and keys on all nodes.
     Offboard(OffboardArgs),
+    /// Compare the ledger with providers' reports or billing exports, and explain the difference.
+    Reconcile(ReconcileArgs),
+    /// Divide a month's cost, or an invoice's total, among the teams.
+    Statement(StatementArgs),
     /// Replace a person's names in the ledger and in incidents, and keep the totals.
     Pseudonymize(PseudonymizeArgs),
     /// Explain why requests were refused, truncated or failed over, or dry-run one with --model.

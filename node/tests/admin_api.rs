@@ -57,6 +57,8 @@ const CALLS: &[(&str, &str, &str, u16)] = &[
     ("POST /v1/volumes/retention",   "", r#"{"keep": "400d"}"#, 409), // It is not confirmed.
     ("POST /v1/volumes/retention",   "", r#"{"keep": "1d", "confirm": true}"#, 422),
     ("POST /v1/volumes/retention",   "", r#"{"keep": "400d", "confirm": true}"#, 200),
+    ("GET /v1/ledger/reconciliation", "", "", 404), // There is no BillingAccount.
+    ("POST /v1/ledger/reconciliation", "", r#"{"exports": [{"provider": "AWS", "accounts": [], "days": [20000, 20001], "invoice": {"lines": [], "keys": {}, "open_from": 0, "notes": []}}]}"#, 200),
     ("POST /v1/ledger/pseudonymize", "", r#"{"names": []}"#, 400),
     ("POST /v1/ledger/pseudonymize", "", r#"{"names": ["nobody"], "confirm": true}"#, 200),
     ("GET /v1/volumes",              "", "", 200),

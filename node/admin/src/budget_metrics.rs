@@ -1,4 +1,4 @@
-//! Budget and volume metrics. Each scrape uses a new recorder, so a bucket's series ends when the bucket is no longer
+//! Budget, volume and reconciliation metrics. Each scrape uses a new recorder, so a bucket's series ends when the bucket is no longer
 //! among the most used.
 
 #![expect(clippy::cast_precision_loss, reason = "Prometheus values are floats")]
@@ -12,11 +12,12 @@ use tollgate_pipeline::history::History;
 use tollgate_ratelimit::unit::Unit;
 use tollgate_telemetry::metrics::{
     BUDGET_FORECAST, BUDGET_LEFT, BUDGET_LIMIT, BUDGET_SPENT, FILES_DAMAGED, INCIDENTS_DROPPED, LEDGER_ROWS,
-    METADATA, VOLUMES, VOLUMES_MISSING, VOLUMES_UNEXPORTED, WARNINGS_WAITING,
+    METADATA, RECONCILIATION_BILLED, RECONCILIATION_DIFFERENCE, RECONCILIATION_SUCCESS, VOLUMES,
+    VOLUMES_MISSING, VOLUMES_UNEXPORTED, WARNINGS_WAITING,
 };
 
 /// Renders the metrics in the Prometheus text format.
-pub(crate) fn render(History { cluster, archiver, incidents, exported, .. }: &History) -> String {
+pub(crate) fn render(History { cluster, archiver, incidents, exported, checks, .. }: &History) -> String {
     let recorder = PrometheusBuilder::new().with_recommended_naming(true).build_recorder();
     let set = |(name, help): (&'static str, &'static str), labels: &[Label], value: f64| {
         recorder.describe_gauge(name.into(), None, help.into());
@@ -37,6 +38,21 @@ pub(crate) fn render(History { cluster, archiver, incidents, exported, .. }: &Hi
             [(BUDGET_LIMIT, *allowed), (BUDGET_SPENT, *spent), (BUDGET_LEFT, allowed.saturating_sub(*spent))];
         for (metric, amount) in amounts.into_iter().chain(forecast) {
             set(metric, &labels, amount as f64 / scale);
+        }
+    }
+    for check in checks.all() {
+        let (account, comparison) =
+            ([Label::new("account", check.report.account.clone())], check.report.comparison.as_ref());
+        set(RECONCILIATION_SUCCESS, &account, f64::from(u8::from(comparison.is_some())));
+        if let Some(amounts) = comparison.map(|comparison| comparison.amounts) {
+            set(RECONCILIATION_BILLED, &account, amounts.provider_nano_usd as f64 / 1e9);
+            for (cause, amount) in amounts.difference_nano_usd.named() {
+                set(
+                    RECONCILIATION_DIFFERENCE,
+                    &[account[0].clone(), Label::new("cause", cause)],
+                    amount as f64 / 1e9,
+                );
+            }
         }
     }
     let (archive, setup) = (archiver.archive(), &archiver.setup);

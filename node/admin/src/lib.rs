@@ -28,6 +28,7 @@ mod params;
 pub mod port;
 mod principal;
 mod pseudonymize;
+mod reconciliation;
 pub mod refusals;
 mod regions;
 mod reply;

@@ -9,8 +9,8 @@ use super::route::Access::{Admins, AllRoles, Managers, Public, Readers, Writers}
 use super::route::{Kind, Route};
 use super::{
     adjustments, audit, backup, budgets, doctor, explain, forecast, incidents, keys, kubernetes, listing,
-    nodes, offboard, openapi, principal, pseudonymize, refusals, regions, resources, retention, secrets,
-    sign_in, spending, status, tokens, volumes,
+    nodes, offboard, openapi, principal, pseudonymize, reconciliation, refusals, regions, resources,
+    retention, secrets, sign_in, spending, status, tokens, volumes,
 };
 
 pub(super) static ROUTES: LazyLock<Vec<Route>> = LazyLock::new(|| {
@@ -64,6 +64,10 @@ fn usage() -> Vec<Route> {
             .kind(Kind::LedgerQuery).query(spending::parameters()),
         Route::new(Method::POST, pseudonymize::PATH, Admins, pseudonymize::pseudonymize, "Replace a person's names in the ledger and in incidents.")
             .kind(Kind::LedgerQuery).body([Content::of::<pseudonymize::PseudonymizeRequest>(JSON)]),
+        Route::new(Method::GET, reconciliation::PATH, Readers, reconciliation::with_reports, "Compare the ledger with providers' usage and cost reports.")
+            .kind(Kind::LedgerQuery).query(reconciliation::REPORT_PARAMETERS),
+        Route::new(Method::POST, reconciliation::PATH, Readers, reconciliation::with_exports, "Compare the ledger with the sums of billing exports. Changes nothing.")
+            .kind(Kind::LedgerQuery).query(reconciliation::EXPORT_PARAMETERS).body([Content::of::<reconciliation::Exports>(JSON)]),
         Route::new(Method::GET, "/v1/volumes", Readers, volumes::list, "List the files that hold older ledger rows."),
         Route::new(Method::POST, "/v1/volumes/close", Admins, volumes::close, "Write all current ledger rows to a volume.")
             .audited(),

@@ -1,5 +1,6 @@
 //! Usage and cost reports from the ledger. Any node can serve this endpoint.
 
+mod focus;
 mod lines;
 mod request;
 
@@ -10,8 +11,9 @@ use serde::Serialize;
 use tollgate_cluster::wallet::clock;
 use tollgate_crds::Snapshot;
 use tollgate_ledger::query::{Filter, LedgerQueryError, Query, QueryResult, time};
-use tollgate_ratelimit::ledger::rows::Column;
+use tollgate_ratelimit::ledger::rows::{Column, PriceSource};
 
+use self::request::Format;
 pub(super) use self::request::parameters;
 use super::Admin;
 use super::missing_regions::{self, MissingRegion};
@@ -102,7 +104,10 @@ pub(super) async fn ledger(Call { admin, principal, uri, .. }: Call) -> Result<L
     })?;
     let expired_before = found.expired_before.map(format_hour);
     let rows = found.lines.iter().map(|line| lines::to_json(query, line));
-    if request.is_csv {
+    if request.format == Format::Focus {
+        let text = join_rows(focus::header(), found.lines.iter().map(focus::row), "")?;
+        return Ok(LedgerReply { media_type: CSV, text, expired_before });
+    } else if request.format == Format::Csv {
         let columns = lines::csv_columns(query);
         let text =
             join_rows(lines::csv_header(&columns), rows.map(|row| lines::csv_line(&columns, &row)), "")?;
@@ -210,6 +215,8 @@ fn configured(snapshot: &Snapshot, column: Column) -> Vec<String> {
         Column::Route => rules.map(|rule| rule.route.to_string()).collect(),
         Column::Backend => snapshot.backends.iter().map(|one| one.name.to_string()).collect(),
         Column::Tags => rules.map(|rule| rule.tags.to_json(&http::HeaderMap::new())).collect(),
-        Column::EndUser | Column::Region => Vec::new(),
+        Column::Account => snapshot.backends.iter().map(|one| one.account(None)).collect(),
+        Column::PriceSource => PriceSource::ALL.map(|source| source.name().to_owned()).into(),
+        Column::EndUser | Column::Region | Column::BilledModel => Vec::new(),
     }
 }

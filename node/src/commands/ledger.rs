@@ -34,10 +34,17 @@ fn report(args: &LedgerArgs) -> Result<ExitCode, String> {
         serde_json::from_str::<LedgerResponse>(text)
             .map_err(|error| format!("invalid admin API response: {error}"))
     };
-    let text = get(if args.csv { "&format=csv" } else { "" })?;
+    let is_csv = args.csv || args.focus;
+    let text = get(if args.focus {
+        "&format=focus"
+    } else if is_csv {
+        "&format=csv"
+    } else {
+        ""
+    })?;
     // CSV cannot carry the report's notes, so a second, ungrouped query fetches them.
-    let response = if args.csv { read(&get("&group_by=")?)? } else { read(&text)? };
-    let printed = print(&if args.csv || args.query_args.json { text } else { format_report(&response) });
+    let response = if is_csv { read(&get("&group_by=")?)? } else { read(&text)? };
+    let printed = print(&if is_csv || args.query_args.json { text } else { format_report(&response) });
     for note in &response.notes {
         super::report(&format!("tollgate: note: {note}"));
     }
@@ -56,6 +63,9 @@ fn path(args: &LedgerArgs) -> String {
         ("model", &args.model),
         ("served_model", &args.served_model),
         ("backend", &args.backend),
+        ("account", &args.account),
+        ("billed_model", &args.billed_model),
+        ("price_source", &args.price_source),
         ("route", &args.route),
         ("region", &args.region),
         ("top", &args.top),

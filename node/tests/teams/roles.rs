@@ -69,6 +69,8 @@ const RULES: &[(&str, Rule)] = &[
     ("DELETE /v1/resources/{kind}/{namespace}/{name}", ADMINS),
     ("POST /v1/users/offboard",                        ADMINS),
     ("POST /v1/budgets/reset",                         ADMINS),
+    ("GET /v1/ledger/reconciliation",                  READERS),
+    ("POST /v1/ledger/reconciliation",                 READERS),
     ("POST /v1/ledger/pseudonymize",                   ADMINS),
     ("POST /v1/volumes/close",                         ADMINS),
     ("POST /v1/volumes/retention",                     ADMINS),

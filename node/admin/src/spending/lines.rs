@@ -1,12 +1,12 @@
 //! Formats ledger rows as JSON and CSV.
 
-use std::borrow::Cow;
 use std::collections::BTreeMap;
 
 use schemars::JsonSchema;
 use serde::Serialize;
 use serde_json::{Value, json};
 use tollgate_ledger::query::{Line, Period, Query, time};
+use tollgate_ledger::spreadsheet::quoted;
 use tollgate_ratelimit::Usage;
 use tollgate_ratelimit::ledger::rows::Change;
 use tollgate_ratelimit::money::format_usd;
@@ -126,22 +126,6 @@ pub(super) fn csv_line(columns: &[String], line: &Value) -> String {
 
 fn dollars(nano_usd: u64) -> String {
     format_usd(nano_usd).trim_end_matches(" USD").to_owned()
-}
-
-/// Quotes a field that contains a separator (RFC 4180). Prefixes an apostrophe to text that a spreadsheet would
-/// evaluate as a formula. Replaces the control characters that a terminal would act on.
-fn quoted(text: &str) -> String {
-    let text = &*text.replace(|c: char| c.is_control() && !matches!(c, '\t' | '\n' | '\r'), " ");
-    let text = &*if text.starts_with(['=', '+', '-', '@', '\t', '\r']) {
-        Cow::Owned(format!("'{text}"))
-    } else {
-        Cow::Borrowed(text)
-    };
-    if text.contains([',', ';', '\t', '"', '\n', '\r']) {
-        format!("\"{}\"", text.replace('"', "\"\""))
-    } else {
-        text.to_owned()
-    }
 }
 
 #[cfg(test)]

@@ -14,9 +14,17 @@ const MAX_FIELDS: usize = 32;
 #[derive(Debug, Default)]
 pub(super) struct LedgerRequest {
     pub(super) query: Query,
-    pub(super) is_csv: bool,
+    pub(super) format: Format,
     /// Whether to read the local replica immediately, without catching up with the leader.
     pub(super) reads_replica: bool,
+}
+
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub(super) enum Format {
+    #[default]
+    Json,
+    Csv,
+    Focus,
 }
 
 /// Why the parameters are not a ledger query.
@@ -45,7 +53,11 @@ pub(crate) fn parameters() -> Vec<Parameter> {
         ),
         Parameter::new("top", Values::PositiveInteger, "Return only this number of the largest rows."),
         Parameter::new("partial", Values::Boolean, "Respond even if this node lacks some volumes."),
-        Parameter::new("format", Values::OneOf(&["json", "csv"]), "The response format."),
+        Parameter::new(
+            "format",
+            Values::OneOf(&["json", "csv", "focus"]),
+            "The response format. `focus` is CSV with fixed columns, by UTC day or hour.",
+        ),
         Parameter::new(
             "freshness",
             Values::OneOf(&["current", "replica"]),
@@ -73,7 +85,14 @@ pub(super) fn parse(query: Option<&str>) -> Result<LedgerRequest, RequestError> 
             "group_by" => group(query, value)?,
             "top" => query.top = Some(params::count(name, value)?),
             "partial" => query.allow_partial = either("false", "true")?,
-            "format" => request.is_csv = either("json", "csv")?,
+            "format" => {
+                request.format = match value.as_str() {
+                    "json" => Format::Json,
+                    "csv" => Format::Csv,
+                    "focus" => Format::Focus,
+                    _ => return Err(ParamError::invalid_value(name, value, "json, csv or focus").into()),
+                };
+            }
             "freshness" => request.reads_replica = either("current", "replica")?,
             _ => {
                 let field =
@@ -84,6 +103,9 @@ pub(super) fn parse(query: Option<&str>) -> Result<LedgerRequest, RequestError> 
     }
     if query.filters.len() + query.group_by.len() > MAX_FIELDS {
         return Err(RequestError::TooManyFields);
+    }
+    if request.format == Format::Focus {
+        super::focus::prepare(query);
     }
     Ok(request)
 }

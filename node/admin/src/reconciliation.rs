@@ -1,0 +1,174 @@
+//! Compares the ledger with providers' reports, or with billing exports. Any node can serve these endpoints.
+
+use std::collections::BTreeMap;
+use std::ops::Range;
+
+use futures_util::future::join_all;
+use schemars::JsonSchema;
+use serde::{Deserialize, Serialize};
+use tollgate_crds::{BackendScope, Severity};
+use tollgate_ledger::focus::Export;
+use tollgate_ledger::query::matches_name;
+use tollgate_ledger::reconcile::invoice::{Day, date_of, day_of, start_of, today};
+use tollgate_ledger::reconcile::report::AccountReport;
+use tollgate_ledger::reconcile::{MAX_DAYS, Reconciler};
+
+use super::Admin;
+use super::missing_regions::{self, MissingRegion};
+use super::nodes::catch_up;
+use super::params::{self, ParamError};
+use super::reply::{ApiError, Json, JsonResult};
+use super::route::{Call, Parameter, Values};
+
+pub(super) const PATH: &str = "/v1/ledger/reconciliation";
+pub(super) const REPORT_PARAMETERS: [Parameter; 3] = [
+    params::SINCE,
+    params::UNTIL,
+    Parameter::new("account", Values::Text, "The BillingAccounts. `*` is a wildcard. Defaults to all."),
+];
+pub(super) const EXPORT_PARAMETERS: [Parameter; 3] = [
+    params::SINCE,
+    params::UNTIL,
+    Parameter::new(
+        "backend",
+        Values::Text,
+        "Comma-separated backends that the export covers. Defaults to those of its provider.",
+    ),
+];
+const DEFAULT_DAYS: Day = 30;
+const MAX_BODY_BYTES: usize = 128 << 20;
+/// Each takes a query of the ledger.
+const MAX_EXPORTS: usize = 20;
+
+/// The sums of billing exports, as `tollgate reconcile` sends them.
+#[derive(Deserialize, JsonSchema)]
+#[serde(deny_unknown_fields)]
+pub(super) struct Exports {
+    /// One per provider.
+    exports: Vec<Export>,
+}
+
+#[derive(Serialize, JsonSchema)]
+pub(super) struct Reconciliation {
+    accounts: Vec<AccountReport>,
+    /// The regions whose recent usage the ledger lacks.
+    missing_regions: Vec<MissingRegion>,
+}
+
+/// The query parameters. Times are widened to whole UTC days.
+#[derive(Default)]
+struct Selection {
+    since: Option<Day>,
+    until: Option<Day>,
+    names: Option<String>,
+}
+
+pub(super) async fn with_reports(Call { admin, uri, .. }: Call) -> JsonResult<Reconciliation> {
+    let selection = Selection::parse(uri.query(), "account").map_err(ApiError::bad_request)?;
+    let until = selection.until.unwrap_or(Day::MAX).min(today() + 1);
+    let days = checked(selection.since.unwrap_or(until.saturating_sub(DEFAULT_DAYS))..until)?;
+    let missing_regions = refresh(&admin).await?;
+    let (config, pattern) = (admin.gateway.config.latest(), selection.names.as_deref().unwrap_or("*"));
+    let all = config.snapshot.billing_accounts.iter();
+    let accounts: Vec<_> = all.filter(|account| matches_name(pattern, &account.name.to_string())).collect();
+    let invalid = config.problems.iter().filter(|problem| problem.severity == Severity::Rejected).filter_map(
+        |problem| {
+            let name = problem.resource.strip_prefix("BillingAccount ")?.to_owned();
+            let is_selected = matches_name(pattern, &name)
+                && !accounts.iter().any(|account| account.name.to_string() == name);
+            is_selected.then(|| (name, problem.to_string()))
+        },
+    );
+    let invalid: BTreeMap<String, String> = invalid.collect();
+    if accounts.is_empty() && invalid.is_empty() {
+        return Err(ApiError::not_found(format!(
+            "no BillingAccount matches `{pattern}`; apply one, or compare with a billing export"
+        )));
+    }
+    let reconciler = Reconciler { archiver: &admin.gateway.history.archiver, snapshot: &config.snapshot };
+    let mut accounts =
+        join_all(accounts.into_iter().map(|account| reconciler.check_account(account, days.clone()))).await;
+    accounts.extend(invalid.into_iter().map(|(name, error)| AccountReport::new(&name, &days, Err(error))));
+    Ok(Json(Reconciliation { accounts, missing_regions }))
+}
+
+pub(super) async fn with_exports(Call { admin, uri, body, .. }: Call) -> JsonResult<Reconciliation> {
+    let Selection { since, until, names } =
+        Selection::parse(uri.query(), "backend").map_err(ApiError::bad_request)?;
+    let Exports { exports } =
+        serde_json::from_slice(&body.bytes(MAX_BODY_BYTES).await.map_err(ApiError::bad_request)?)
+            .map_err(|error| ApiError::bad_request(format!("invalid request body: {error}")))?;
+    if exports.len() > if names.is_some() { 1 } else { MAX_EXPORTS } {
+        let message = format!(
+            "the exports are from {} providers; expected at most {MAX_EXPORTS}, or one if backends are named",
+            exports.len()
+        );
+        return Err(ApiError::bad_request(message));
+    }
+    let missing_regions = refresh(&admin).await?;
+    let config = admin.gateway.config.latest();
+    let reconciler = Reconciler { archiver: &admin.gateway.history.archiver, snapshot: &config.snapshot };
+    let qualified =
+        |name: &str| if name.contains('/') { name.trim().to_owned() } else { format!("*/{}", name.trim()) };
+    let named = names.map(|names| BackendScope::Names(names.split(',').map(qualified).collect()));
+    let accounts = exports.into_iter().map(|mut export| {
+        let ((first, end), scope) =
+            (export.days, named.clone().unwrap_or_else(|| BackendScope::Vendors(export.vendors())));
+        let (days, covered) =
+            (since.unwrap_or(0).max(first)..until.unwrap_or(Day::MAX).min(end), coverage(first..end));
+        if days.is_empty() {
+            return Err(ApiError::bad_request(format!("the period has no day of the export: {covered}")));
+        }
+        let is_shortened = since.is_some_and(|since| since < first)
+            || until.is_some_and(|until| end < until.min(today() + 1));
+        export.invoice.notes.extend(is_shortened.then_some(covered));
+        let name = format!("{} {}", export.provider, export.accounts.join(", "));
+        Ok(reconciler.check(name.trim(), &scope, &checked(days)?, Ok(export.invoice)))
+    });
+    Ok(Json(Reconciliation { accounts: accounts.collect::<Result<_, _>>()?, missing_regions }))
+}
+
+fn coverage(days: Range<Day>) -> String {
+    format!(
+        "the export covers only the days from {} to {}",
+        date_of(days.start),
+        date_of(days.end.saturating_sub(1))
+    )
+}
+
+fn checked(days: Range<Day>) -> Result<Range<Day>, ApiError> {
+    if days.is_empty() || days.end - days.start > MAX_DAYS {
+        let [since, until] = [days.start, days.end].map(date_of);
+        return Err(ApiError::bad_request(format!(
+            "expected a period of 1 to {MAX_DAYS} days that has begun, got {since} until {until}"
+        )));
+    }
+    Ok(days)
+}
+
+async fn refresh(admin: &Admin) -> Result<Vec<MissingRegion>, ApiError> {
+    let member = &admin.gateway.member;
+    catch_up(member)
+        .await
+        .map_err(|reason| ApiError::unavailable(format!("cannot read the latest state: {reason}")))?;
+    Ok(missing_regions::in_current_state(member))
+}
+
+impl Selection {
+    /// `filter` is the parameter that has names.
+    fn parse(query: Option<&str>, filter: &str) -> Result<Self, ParamError> {
+        let (now, mut selection) = (params::now(&[])?, Self::default());
+        for (name, value) in &params::pairs(query) {
+            match name.as_str() {
+                "since" => selection.since = Some(day_of(params::parse_time(name, value, &now)?)),
+                "until" => {
+                    let at = params::parse_time(name, value, &now)?;
+                    selection.until = Some(day_of(at) + Day::from(start_of(day_of(at)) < at));
+                }
+                _ if name == filter => selection.names = Some(params::pattern(name, value)?),
+                _ => return Err(ParamError::unknown_name(name, format!("since, until or {filter}"))),
+            }
+        }
+        Ok(selection)
+    }
+}

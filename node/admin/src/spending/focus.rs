@@ -1,0 +1,133 @@
+//! Writes the ledger as a FOCUS cost and usage dataset, version 1.2, with the provider columns of version 1.3 as well:
+//! <https://focus.finops.org/>.
+
+use jiff::tz::TimeZone;
+use serde_json::{Map, Value, json};
+use tollgate_ledger::counters::Counters;
+use tollgate_ledger::query::{Field, Line, Period, Query, time};
+use tollgate_ledger::reconcile::invoice::format_dollars;
+use tollgate_ledger::spreadsheet::quoted;
+use tollgate_ratelimit::ledger::rows::{Column, SEARCH};
+
+const GROUPS: [Column; 11] = [
+    Column::Organization,
+    Column::Team,
+    Column::User,
+    Column::Consumer,
+    Column::Tags,
+    Column::Backend,
+    Column::Account,
+    Column::Model,
+    Column::ServedModel,
+    Column::BilledModel,
+    Column::PriceSource,
+];
+
+/// The columns and their values.
+type Cells = Vec<(&'static str, String)>;
+
+/// Makes a query return the rows of the dataset: one per UTC day or hour.
+pub(super) fn prepare(query: &mut Query) {
+    query.group_by = GROUPS.map(Field::Column).into();
+    query.period = Some(query.period.unwrap_or(Period::Day).min(Period::Day));
+    (query.zone, query.top) = (TimeZone::UTC, None);
+}
+
+pub(super) fn header() -> String {
+    cells(Default::default(), (0, 0), &Counters::default())
+        .into_iter()
+        .map(|(name, _)| name)
+        .collect::<Vec<_>>()
+        .join(",")
+}
+
+pub(super) fn row(line: &Line) -> String {
+    let mut values = line.values();
+    let cells = cells(GROUPS.map(|_| values.next().unwrap_or_default()), line.hours, &line.counters);
+    cells.into_iter().map(|(_, value)| quoted(&value)).collect::<Vec<_>>().join(",")
+}
+
+fn cells(values: [&str; GROUPS.len()], (first, end): (u32, u32), counters: &Counters) -> Cells {
+    let [organization, team, user, consumer, tags, backend, account, requested, sent, billed, source] =
+        values;
+    let model = [billed, sent, requested].into_iter().find(|name| !name.is_empty()).unwrap_or("unknown");
+    let account = [account, backend].into_iter().find(|name| !name.is_empty()).unwrap_or("unknown");
+    let (provider, row) = (account.split(':').next().unwrap_or_default(), counters.row());
+    let instant = |hour| time::local(hour, &TimeZone::UTC).timestamp().to_string();
+    let (month, cost) = (
+        Period::Month.bounds(first, &TimeZone::UTC),
+        format_dollars(row.cost_nano_usd.try_into().unwrap_or(i64::MAX)),
+    );
+    let (quantity, unit, what) = match row.usage.total {
+        _ if model == SEARCH => (1, "Units", "fees"),
+        0 => (row.requests, "Requests", "requests"),
+        tokens => (tokens, "Tokens", "tokens"),
+    };
+    let mut tags: Map<String, Value> = serde_json::from_str(tags).unwrap_or_default();
+    let attributes = [("organization", organization), ("team", team), ("user", user), ("consumer", consumer)];
+    tags.extend(
+        attributes
+            .into_iter()
+            .filter(|(_, value)| !value.is_empty())
+            .map(|(name, value)| (format!("tollgate/{name}"), json!(value))),
+    );
+    let text: [(&[&'static str], &str); 23] = [
+        (&["BilledCost", "EffectiveCost", "ListCost", "ContractedCost"], &cost),
+        (&["BillingAccountId", "BillingAccountName"], account),
+        (&["BillingCurrency"], "USD"),
+        (&["BillingPeriodStart"], &instant(month.0)),
+        (&["BillingPeriodEnd"], &instant(month.1)),
+        (&["ChargeCategory"], "Usage"),
+        (&["ChargeClass"], ""),
+        (&["ChargeDescription"], &format!("{model} {what}")),
+        (&["ChargeFrequency"], "Usage-Based"),
+        (&["ChargePeriodStart"], &instant(first)),
+        (&["ChargePeriodEnd"], &instant(end)),
+        (&["PricingQuantity", "ConsumedQuantity"], &format!("{quantity}.0")),
+        (&["PricingUnit", "ConsumedUnit"], unit),
+        (&["ServiceCategory"], "AI and Machine Learning"),
+        (&["ServiceSubcategory"], "Generative AI"),
+        (&["ServiceName"], "Model inference"),
+        (
+            &[
+                "InvoiceIssuerName",
+                "ProviderName",
+                "PublisherName",
+                "ServiceProviderName",
+                "HostProviderName",
+            ],
+            provider,
+        ),
+        (&["InvoiceId"], ""),
+        (&["SubAccountId", "SubAccountName"], team),
+        (&["Tags"], &Value::Object(tags).to_string()),
+        (&["x_Model"], model),
+        (&["x_Backend"], backend),
+        (&["x_PriceSource"], source),
+    ];
+    let own = [
+        ("x_Organization", organization),
+        ("x_Team", team),
+        ("x_User", user),
+        ("x_Consumer", consumer),
+        ("x_RequestedModel", requested),
+    ];
+    let text =
+        text.into_iter().flat_map(|(names, value)| names.iter().map(move |name| (*name, value))).chain(own);
+    text.map(|(name, value)| (name, value.to_owned()))
+        .chain(counts(counters).map(|(name, count)| (name, count.to_string())))
+        .collect()
+}
+
+fn counts(counters: &Counters) -> [(&'static str, u64); 7] {
+    let row = counters.row();
+    [
+        ("x_Requests", row.requests),
+        ("x_EstimatedRequests", row.estimated_requests + row.unknown_requests),
+        ("x_UnpricedRequests", counters.unpriced_requests()),
+        ("x_InputTokens", row.usage.input),
+        ("x_CachedInputTokens", row.usage.cached_input),
+        ("x_CacheCreationInputTokens", row.usage.cache_creation_input),
+        ("x_OutputTokens", row.usage.output),
+    ]
+}

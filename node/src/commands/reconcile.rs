@@ -1,0 +1,179 @@
+//! `tollgate reconcile`: compares the ledger with what providers have billed.
+
+use std::collections::BTreeMap;
+use std::fmt::Write as _;
+use std::process::ExitCode;
+
+use http::Method;
+use serde::{Deserialize, Serialize};
+use serde_json::Value;
+use tollgate_ledger::focus::{self, Export};
+use tollgate_ledger::reconcile::invoice::{Item, format_dollars};
+use tollgate_ledger::reconcile::report::{AccountReport, Amounts, Comparison, ReportLine};
+
+use super::admin_client::{RequestBody, call_admin_with_body};
+use super::inspect::{align, print_warnings, sanitize};
+use super::{fail, print, report};
+use crate::settings::{AdminArgs, InvoiceArgs, ReconcileArgs, TimeRange};
+
+/// The table rounds to a millionth of a dollar.
+const SHOWN_NANO_USD: i64 = 1_000;
+
+/// The response of the admin API.
+#[derive(Deserialize)]
+pub(super) struct Reconciliation {
+    pub(super) accounts: Vec<AccountReport>,
+    missing_regions: Value,
+}
+
+#[derive(Serialize)]
+struct Exports {
+    exports: Vec<Export>,
+}
+
+pub(crate) fn run(args: &ReconcileArgs) -> ExitCode {
+    let times = TimeRange { since: args.since.clone(), until: args.until.clone(), time_zone: None };
+    let (text, result) = match request(&args.query_args.target, &args.invoice, &times) {
+        Ok(response) => response,
+        Err(message) => return fail(&message),
+    };
+    let comparisons =
+        || result.accounts.iter().filter_map(|account| Some((account, account.comparison.as_ref()?)));
+    let printed = print(&if args.query_args.json {
+        text
+    } else if args.price_list {
+        comparisons()
+            .filter_map(|(_, comparison)| comparison.price_list.as_deref())
+            .collect::<Vec<_>>()
+            .join("---\n")
+    } else {
+        comparisons()
+            .map(|(account, comparison)| describe(account, comparison))
+            .collect::<Vec<_>>()
+            .join("\n")
+    });
+    result.print_notes();
+    result.check().map_or_else(|message| fail(&message), |()| printed)
+}
+
+/// Returns the response as text, and parsed.
+pub(super) fn request(
+    target: &AdminArgs,
+    invoice: &InvoiceArgs,
+    times: &TimeRange,
+) -> Result<(String, Reconciliation), String> {
+    let InvoiceArgs { files, account, backend, model: aliases } = invoice;
+    let path =
+        format!("/v1/ledger/reconciliation?{}", times.query(&[("account", account), ("backend", backend)]));
+    let text = if files.is_empty() {
+        if backend.is_some() {
+            return Err(
+                "--backend needs a billing export; a BillingAccount names its backends itself".to_owned()
+            );
+        }
+        call_admin_with_body(target, Method::GET, &path, None)?
+    } else {
+        let mut exports = focus::read(files)?;
+        for line in exports
+            .iter_mut()
+            .flat_map(|export| &mut export.invoice.lines)
+            .filter(|line| line.item != Item::Fee)
+        {
+            if let Some((_, model)) =
+                aliases.iter().find(|(text, _)| line.model.to_lowercase().contains(text))
+            {
+                (line.model, line.is_description) = (model.clone(), false);
+            }
+        }
+        let body = serde_json::to_vec(&Exports { exports }).map_err(|error| error.to_string())?.into();
+        call_admin_with_body(
+            target,
+            Method::POST,
+            &path,
+            Some(RequestBody { content_type: "application/json", body }),
+        )?
+    };
+    let parsed =
+        serde_json::from_str(&text).map_err(|error| format!("invalid admin API response: {error}"))?;
+    Ok((text, parsed))
+}
+
+impl Reconciliation {
+    pub(super) fn print_notes(&self) {
+        for AccountReport { account, comparison, .. } in &self.accounts {
+            for note in comparison.iter().flat_map(|comparison| &comparison.notes) {
+                report(&format!("tollgate: note: {account}: {note}"));
+            }
+        }
+        print_warnings(&self.missing_regions);
+    }
+
+    /// Fails if any account was not compared.
+    pub(super) fn check(&self) -> Result<(), String> {
+        let errors = self
+            .accounts
+            .iter()
+            .filter_map(|one| Some(format!("{} was not compared: {}", one.account, one.error.as_ref()?)));
+        let errors: Vec<_> = errors.collect();
+        if errors.is_empty() { Ok(()) } else { Err(errors.join("; ")) }
+    }
+}
+
+fn describe(AccountReport { account, since, until, .. }: &AccountReport, comparison: &Comparison) -> String {
+    let Comparison { amounts: total, open_from, lines, price_list, .. } = comparison;
+    let causes = |amounts: &Amounts| amounts.difference_nano_usd.named();
+    let is_used = |index: &usize| lines.iter().any(|line| rounded(causes(&line.amounts)[*index].1) != 0);
+    let used: Vec<usize> = (0..causes(total).len()).filter(is_used).collect();
+    let names: Vec<String> = used.iter().map(|index| causes(total)[*index].0.to_uppercase()).collect();
+    let headings: Vec<&str> = ["DAY", "MODEL", "PROVIDER", "LEDGER", "DIFFERENCE"]
+        .into_iter()
+        .chain(names.iter().map(String::as_str))
+        .collect();
+    let row = |day: &str,
+               model: &str,
+               amounts @ Amounts { provider_nano_usd, ledger_nano_usd, .. }: &Amounts,
+               is_approximate: bool| {
+        let sides =
+            [*provider_nano_usd, *ledger_nano_usd, provider_nano_usd.saturating_sub(*ledger_nano_usd)]
+                .map(dollars);
+        let part = |index: &usize| match causes(amounts)[*index].1 {
+            amount if rounded(amount) == 0 => String::new(),
+            amount => format!("{}{}", if is_approximate { "~" } else { "" }, dollars(amount)),
+        };
+        [day.to_owned(), model.to_owned()]
+            .into_iter()
+            .chain(sides)
+            .chain(used.iter().map(part))
+            .collect::<Value>()
+    };
+    let rows = lines.iter().map(|line| row(&line.day, &line.model, &line.amounts, line.is_approximate));
+    let table =
+        align(&headings, rows.chain([row("total", "", total, lines.iter().any(|line| line.is_approximate))]));
+    let mut text = format!("{}, from {since} until {until}, in USD\n{table}", sanitize(account));
+    if open_from < until {
+        let _ = writeln!(text, "\nThe provider may still add usage to the days from {open_from}.");
+    }
+    let mut by_key = BTreeMap::<&str, i64>::new();
+    for (key, amount) in lines.iter().flat_map(|ReportLine { bypass_by_key, .. }| bypass_by_key) {
+        *by_key.entry(key).or_default() += amount;
+    }
+    by_key.retain(|_, amount| rounded(*amount) != 0);
+    if !by_key.is_empty() {
+        let rows =
+            by_key.into_iter().map(|(key, amount)| [key.to_owned(), dollars(amount)].into_iter().collect());
+        text.extend(["\n", &align(&["PROVIDER KEY", "BYPASS"], rows)]);
+    }
+    if let Some(yaml) = price_list {
+        text.push_str("\nThis PriceList gives the provider's prices:\n");
+        text.extend(yaml.lines().map(|line| sanitize(line) + "\n"));
+    }
+    text
+}
+
+const fn rounded(nano_usd: i64) -> i64 {
+    nano_usd.saturating_add(SHOWN_NANO_USD / 2).div_euclid(SHOWN_NANO_USD) * SHOWN_NANO_USD
+}
+
+fn dollars(nano_usd: i64) -> String {
+    format_dollars(rounded(nano_usd))
+}

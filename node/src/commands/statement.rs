@@ -1,0 +1,222 @@
+//! `tollgate statement`: divides a month's cost among the teams, in whole cents that add up to it.
+
+use std::collections::BTreeMap;
+use std::process::ExitCode;
+
+use http::Method;
+use jiff::ToSpan as _;
+use jiff::civil::Date;
+use serde_json::{Value, json};
+use tollgate_crds::CLIENT_IDENTITY;
+use tollgate_ledger::query::matches_name;
+use tollgate_ledger::reconcile::invoice::{date_of, format_dollars, today};
+use tollgate_ledger::reconcile::report::TeamUsage;
+use tollgate_ledger::spreadsheet::quoted;
+
+use super::admin_client::call_admin;
+use super::inspect::{align, parse_response, print_warnings};
+use super::{fail, print, reconcile, report};
+use crate::settings::{StatementArgs, TimeRange};
+
+const CENT: i64 = 10_000_000;
+const NO_TEAM: &str = "(no team)";
+/// Has the total of an account that no team has used.
+const UNALLOCATED: &str = "(unallocated)";
+
+/// An amount, and the usage to divide it by.
+struct Bill {
+    account: String,
+    nano_usd: i64,
+    teams: BTreeMap<String, TeamUsage>,
+}
+
+/// One team's part of one bill.
+struct Part {
+    team: String,
+    account: String,
+    usage: TeamUsage,
+    cents: i64,
+}
+
+pub(crate) fn run(args: &StatementArgs) -> ExitCode {
+    statement(args).map_or_else(|message| fail(&message), |text| print(&text))
+}
+
+fn statement(args: &StatementArgs) -> Result<String, String> {
+    let first = match &args.month {
+        Some(text) => format!("{}-01", text.trim())
+            .parse::<Date>()
+            .map_err(|_| format!("--month: expected a month such as 2026-11, got `{text}`"))?,
+        None => date_of(today()).first_of_month().saturating_sub(1.month()),
+    };
+    let end = first.saturating_add(1.month());
+    let times = TimeRange { since: Some(first.to_string()), until: Some(end.to_string()), time_zone: None };
+    let has_invoice = args.invoice.account.is_some() || !args.invoice.files.is_empty();
+    let bills = if has_invoice { invoiced(args, &times)? } else { vec![recorded(args, &times)?] };
+    let mut parts: Vec<Part> = bills.into_iter().flat_map(Bill::divide).collect();
+    parts.sort_by(|one, other| one.team.cmp(&other.team));
+    let (month, total) =
+        (first.strftime("%Y-%m").to_string(), usd(parts.iter().map(|part| part.cents).sum()));
+    let ledger = |part: &Part| format_dollars(part.usage.nano_usd.try_into().unwrap_or(i64::MAX));
+    let rows = parts.iter().map(|part| {
+        [
+            part.team.clone(),
+            part.account.clone(),
+            part.usage.tokens.to_string(),
+            ledger(part),
+            usd(part.cents),
+        ]
+    });
+    Ok(if args.query_args.json {
+        let part = |part: &Part| json!({"team": part.team, "account": part.account, "tokens": part.usage.tokens, "ledger_usd": ledger(part), "charge_usd": usd(part.cents), "charge_cents": part.cents});
+        format!(
+            "{:#}\n",
+            json!({"month": month, "total_usd": total, "parts": parts.iter().map(part).collect::<Vec<_>>()})
+        )
+    } else if args.csv {
+        let line = |[team, account, tokens, ledger, charge]: [String; 5]| {
+            [&*month, &quoted(&team), &quoted(&account), &tokens, &ledger, &charge].join(",") + "\n"
+        };
+        "month,team,account,tokens,ledger_usd,charge_usd\n".to_owned() + &rows.map(line).collect::<String>()
+    } else {
+        let rows =
+            rows.map(Value::from_iter).chain([json!([format!("total for {month}"), "", "", "", total])]);
+        align(&["TEAM", "ACCOUNT", "TOKENS", "LEDGER USD", "CHARGE USD"], rows)
+    })
+}
+
+/// One bill per provider account.
+fn invoiced(args: &StatementArgs, times: &TimeRange) -> Result<Vec<Bill>, String> {
+    let (_, result) = reconcile::request(&args.query_args.target, &args.invoice, times)?;
+    result.check()?;
+    result.print_notes();
+    let bills = result.accounts.into_iter().filter_map(|one| {
+        let comparison = one.comparison?;
+        if Some(&comparison.open_from) < times.until.as_ref() {
+            report(&format!(
+                "tollgate: warning: {}: the provider has not closed the days from {}",
+                one.account, comparison.open_from
+            ));
+        }
+        Some(Bill {
+            account: one.account,
+            nano_usd: comparison.amounts.provider_nano_usd,
+            teams: comparison.teams,
+        })
+    });
+    Ok(bills.collect())
+}
+
+/// The total that was given, or else the ledger's.
+fn recorded(args: &StatementArgs, times: &TimeRange) -> Result<Bill, String> {
+    let path = format!("/v1/ledger?{}&group_by=team,backend,account", times.query(&[]));
+    let response = parse_response(&call_admin(&args.query_args.target, Method::GET, &path)?)?;
+    let list = |name: &str| response[name].as_array().into_iter().flatten();
+    list("notes").filter_map(Value::as_str).for_each(|note| report(&format!("tollgate: note: {note}")));
+    print_warnings(&response["missing_regions"]);
+    let (backends, mut teams, mut unpriced) =
+        (args.invoice.backend.as_deref().unwrap_or("*"), BTreeMap::<_, TeamUsage>::new(), 0);
+    for row in list("rows") {
+        let (text, number) = (
+            |name: &str| row[name].as_str().unwrap_or_default(),
+            |value: &Value| value.as_u64().unwrap_or(0),
+        );
+        if backends.split(',').any(|pattern| matches_name(pattern.trim(), text("backend")))
+            && !text("account").ends_with(CLIENT_IDENTITY)
+        {
+            let usage = teams.entry(text("team").to_owned()).or_default();
+            usage.nano_usd = usage.nano_usd.saturating_add(number(&row["cost_nano_usd"]));
+            usage.tokens = usage.tokens.saturating_add(number(&row["usage"]["total"]));
+            unpriced += number(&row["unpriced_requests"]);
+        }
+    }
+    if unpriced > 0 {
+        report(&format!("tollgate: warning: {unpriced} requests have no price in the ledger"));
+    }
+    let total =
+        args.total.unwrap_or_else(|| teams.values().map(|usage| usage.nano_usd).fold(0, u64::saturating_add));
+    Ok(Bill {
+        account: args.invoice.backend.as_deref().unwrap_or("all").to_owned(),
+        nano_usd: total.try_into().unwrap_or(i64::MAX),
+        teams,
+    })
+}
+
+impl Bill {
+    /// By cost in the ledger, or by tokens if all usage was free.
+    fn divide(self) -> Vec<Part> {
+        let (cents, has_cost) = (
+            self.nano_usd.saturating_add(CENT / 2).div_euclid(CENT),
+            self.teams.values().any(|usage| usage.nano_usd > 0),
+        );
+        let weights: Vec<u64> =
+            self.teams.values().map(|usage| if has_cost { usage.nano_usd } else { usage.tokens }).collect();
+        let part = |team: &str, usage, cents| Part {
+            team: team.to_owned(),
+            account: self.account.clone(),
+            usage,
+            cents,
+        };
+        let Some(shares) = apportion(cents, &weights) else {
+            return (cents != 0)
+                .then(|| part(UNALLOCATED, TeamUsage::default(), cents))
+                .into_iter()
+                .collect();
+        };
+        self.teams
+            .iter()
+            .zip(shares)
+            .map(|((team, usage), cents)| part(if team.is_empty() { NO_TEAM } else { team }, *usage, cents))
+            .collect()
+    }
+}
+
+/// The largest remainder method. `None` if all weights are 0.
+fn apportion(total: i64, weights: &[u64]) -> Option<Vec<i64>> {
+    let sum = Some(weights.iter().map(|weight| i128::from(*weight)).sum::<i128>()).filter(|sum| *sum > 0)?;
+    let exact = |index: usize| i128::from(total) * i128::from(weights[index]);
+    let mut shares: Vec<i64> = (0..weights.len())
+        .map(|index| exact(index).div_euclid(sum).try_into().ok())
+        .collect::<Option<_>>()?;
+    let mut order: Vec<usize> = (0..weights.len()).collect();
+    order.sort_by_key(|index| std::cmp::Reverse(exact(*index).rem_euclid(sum)));
+    let left = usize::try_from(total - shares.iter().sum::<i64>()).ok()?;
+    order.into_iter().take(left).for_each(|index| shares[index] += 1);
+    Some(shares)
+}
+
+fn usd(cents: i64) -> String {
+    format_dollars(cents.saturating_mul(CENT))
+}
+
+#[cfg(test)]
+mod tests {
+    use rand::rngs::StdRng;
+    use rand::{RngExt as _, SeedableRng as _};
+
+    use super::*;
+
+    #[test]
+    fn the_parts_add_up_and_are_each_within_a_cent() {
+        assert_eq!(apportion(100, &[1, 1, 1, 0]), Some(vec![34, 33, 33, 0]));
+        assert_eq!(apportion(100, &[0, 0]), None);
+        for seed in 0..500 {
+            let mut rng = StdRng::seed_from_u64(seed);
+            let total = rng.random_range(-1_000..100_000_000_000);
+            let weights: Vec<u64> = (0..rng.random_range(1..50))
+                .map(|_| 1 + (rng.random::<u64>() >> rng.random_range(1..64)))
+                .collect();
+            let (shares, sum) = (
+                apportion(total, &weights).unwrap(),
+                weights.iter().map(|one| i128::from(*one)).sum::<i128>(),
+            );
+            assert_eq!(shares.iter().sum::<i64>(), total, "seed {seed}");
+            for (share, weight) in shares.into_iter().zip(weights) {
+                assert!(
+                    (i128::from(share) * sum - i128::from(total) * i128::from(weight)).abs() < sum,
+                    "seed {seed}"
+                );
+            }
+        }
+    }
+}
