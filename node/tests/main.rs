@@ -7,6 +7,7 @@ mod agents;
 mod ample_budgets;
 mod azure;
 mod bedrock;
+mod billing;
 mod broken_responses;
 mod budget_overrides;
 mod budget_reservations;

@@ -33,6 +33,23 @@ impl Venv {
     /// Returns the environment for `tests/python/requirements/<name>.txt`, creating it if needed. An error is a reason
     /// to skip the test.
     pub fn prepare(name: &str) -> Result<Self, String> {
+        Self::prepare_with(name, Path::new("python3"))
+    }
+
+    /// Like `prepare`, for packages that need Python 3.12. If that is not installed, micromamba gets it from conda-forge.
+    pub fn prepare_with_python_3_12(name: &str) -> Result<Self, String> {
+        if run(Command::new("python3.12").arg("--version")).is_ok() {
+            return Self::prepare_with(name, Path::new("python3.12"));
+        }
+        let prefix = ensure_installed(&cache_path(VENVS, "python", "3.12")?, |folder| {
+            run(Command::new("micromamba")
+                .args(["create", "-y", "-c", "conda-forge", "python=3.12", "-p"])
+                .arg(folder.join("env")))
+        })?;
+        Self::prepare_with(name, &python(&prefix.join("env")))
+    }
+
+    fn prepare_with(name: &str, interpreter: &Path) -> Result<Self, String> {
         let file = scripts().join("requirements").join(format!("{name}.txt"));
         let mut requirements =
             fs::read_to_string(&file).map_err(|error| format!("{}: {error}", file.display()))?;
@@ -42,7 +59,7 @@ impl Venv {
             run(Command::new(python(folder)).args(["-m", "pip", "install", UV]))
         })?;
         let venv = ensure_installed(&cache_path(VENVS, name, &requirements)?, |folder| {
-            run(Command::new("python3").args(["-m", "venv", "--without-pip"]).arg(folder))?;
+            run(Command::new(interpreter).args(["-m", "venv", "--without-pip"]).arg(folder))?;
             let mut install = Command::new(uv.join("bin/uv"));
             install.args(["pip", "install", "--python"]).arg(python(folder)).arg("-r").arg(&file);
             run(&mut install)

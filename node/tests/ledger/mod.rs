@@ -7,7 +7,7 @@ mod pseudonymize;
 mod retention;
 mod spikes;
 mod volumes;
-mod warnings;
+pub(crate) mod warnings;
 
 use std::sync::{Arc, Mutex};
 

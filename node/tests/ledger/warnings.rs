@@ -46,7 +46,7 @@ async fn say(gateway: &Gateway, team: &str, tokens: usize) -> u16 {
     gateway.send(&TestRequest::chat("gpt-5").with("messages", messages).header("x-team", team)).await.status
 }
 
-pub(super) async fn hook() -> (StubServer, Arc<Mutex<Vec<StubRequest>>>) {
+pub(crate) async fn hook() -> (StubServer, Arc<Mutex<Vec<StubRequest>>>) {
     let requests = Arc::new(Mutex::new(Vec::new()));
     let kept = Arc::clone(&requests);
     let server = StubServer::start(move |request| {
