@@ -116,10 +116,10 @@ impl MediaRequest {
                         .map_or([MIN_AUDIO_BYTES_PER_SECOND, TYPICAL_AUDIO_BYTES_PER_SECOND], |rate| {
                             [rate; 2]
                         });
-                    // Providers round up to a second.
-                    let [max_ms, typical_ms] = rates.map(|rate| length(value).div_ceil(rate) * 1_000);
-                    contents.audio.max_ms += max_ms;
-                    contents.audio.typical_ms += typical_ms;
+                    // Providers bill whole seconds.
+                    let [slowest, typical] = rates;
+                    contents.audio.max_ms += length(value).div_ceil(slowest) * 1_000;
+                    contents.audio.typical_ms += ((length(value) + typical / 2) / typical).max(1) * 1_000;
                     contents.audio_bytes += length(value);
                 }
                 // Voice samples for speaker identification.

@@ -207,6 +207,8 @@ def main():
         provider = next(provider for provider in providers if provider.id == provider_id)
         extracts = next(one for one in providers if one.id == ("openai" if flavor == "chat" else provider_id))
         for model in provider.models[:: SAMPLING.get(provider_id, 1)]:
+            if "realtime" in model.id:
+                continue  # None of these endpoints serves them.
             for at, name in enumerate(priced_names(provider, model, only)):
                 for counts in (SHORT, LONG)[: 1 if at else 2]:
                     answer = body(name, counts)

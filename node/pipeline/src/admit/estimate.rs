@@ -352,6 +352,7 @@ impl<'a> CostEstimate<'a> {
         let peek = &self.routed.call.peek;
         let is_visible = self.account.facts.is_stoppable() && !self.prompt.request.has_hidden_output;
         is_visible
+            && self.account.learned.is_empty() // Otherwise another model may serve, of which the facts say nothing.
             && self.routed.gateway.can_grow_reservations()
             && !self.is_full
             && !peek.background
