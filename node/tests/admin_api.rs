@@ -151,7 +151,8 @@ async fn documented_query_parameters_are_accepted_and_unknown_operations_are_not
     let (gateway, _simulator) = node_with_traffic().await;
     let document = send(&gateway, TestRequest::get("/openapi.json")).await.json();
     for (path, item) in document["paths"].as_object().unwrap() {
-        let status = if path.starts_with("/auth/") { 404 } else { 200 }; // There is no SignIn.
+        // There is no SignIn, and no BillingAccount.
+        let status = if path.starts_with("/auth/") || path.ends_with("/reconciliation") { 404 } else { 200 };
         let parameters = item["get"]["parameters"].as_array().into_iter().flatten();
         for parameter in parameters.filter(|parameter| parameter["in"] == "query") {
             let (name, schema) = (parameter["name"].as_str().unwrap(), &parameter["schema"]);

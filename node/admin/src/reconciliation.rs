@@ -112,7 +112,7 @@ pub(super) async fn with_exports(Call { admin, uri, body, .. }: Call) -> JsonRes
         |name: &str| if name.contains('/') { name.trim().to_owned() } else { format!("*/{}", name.trim()) };
     let named = names.map(|names| BackendScope::Names(names.split(',').map(qualified).collect()));
     let accounts = exports.into_iter().map(|mut export| {
-        let ((first, end), scope) =
+        let ([first, end], scope) =
             (export.days, named.clone().unwrap_or_else(|| BackendScope::Vendors(export.vendors())));
         let (days, covered) =
             (since.unwrap_or(0).max(first)..until.unwrap_or(Day::MAX).min(end), coverage(first..end));

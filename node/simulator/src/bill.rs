@@ -25,13 +25,31 @@ pub(crate) struct Bill(Mutex<Books>);
 
 #[derive(Debug, Default)]
 pub(crate) struct Books {
-    /// By day, key, model, and whether the reports leave it out for now.
-    meters: BTreeMap<(i64, String, String, bool), Arc<Meter>>,
+    meters: BTreeMap<MeterName, Arc<Meter>>,
     prices: BTreeMap<String, [f64; 4]>,
     /// The day, the name and the dollars.
     pub(crate) fees: Vec<(i64, String, f64)>,
     is_late: bool,
     pub(crate) statuses: VecDeque<u16>,
+}
+
+#[derive(Debug, PartialEq, Eq, PartialOrd, Ord)]
+struct MeterName {
+    day: i64,
+    key: String,
+    model: String,
+    origin: Origin,
+    /// Whether the reports leave it out while they are late.
+    is_late: bool,
+}
+
+/// How usage has reached the provider.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
+pub(crate) struct Origin {
+    /// `None` for usage that the reports of both providers have.
+    pub(crate) is_anthropic: Option<bool>,
+    /// Batches cost half.
+    pub(crate) is_batch: bool,
 }
 
 #[derive(Debug, Default)]
@@ -86,8 +104,8 @@ impl Bill {
     }
 
     /// Bills a request and its input. Its output is added as it is generated.
-    pub(crate) fn open(&self, key: &str, model: &str, usage: &Usage) -> Arc<Meter> {
-        let meter = self.books().meter(today(), key, model);
+    pub(crate) fn open(&self, key: &str, model: &str, origin: Origin, usage: &Usage) -> Arc<Meter> {
+        let meter = self.books().meter(today(), key, model, origin);
         meter.add(
             1,
             [
@@ -111,8 +129,9 @@ impl Meter {
 }
 
 impl Books {
-    fn meter(&mut self, day: i64, key: &str, model: &str) -> Arc<Meter> {
-        let name = (day, key.to_owned(), model.to_owned(), self.is_late);
+    fn meter(&mut self, day: i64, key: &str, model: &str, origin: Origin) -> Arc<Meter> {
+        let name =
+            MeterName { day, key: key.to_owned(), model: model.to_owned(), origin, is_late: self.is_late };
         if self.meters.len() >= MAX_METERS {
             self.meters.get(&name).cloned().unwrap_or_default()
         } else {
@@ -123,7 +142,7 @@ impl Books {
     pub(crate) fn apply(&mut self, Change { prices, add, fees, late, fail }: Change) {
         self.prices.extend(prices);
         for Addition { days_ago, key, model, requests, tokens } in add {
-            self.meter(today() - i64::from(days_ago), &key, &model).add(requests, tokens);
+            self.meter(today() - i64::from(days_ago), &key, &model, Origin::default()).add(requests, tokens);
         }
         self.fees.extend(
             fees.into_iter().map(|Fee { days_ago, name, usd }| (today() - i64::from(days_ago), name, usd)),
@@ -133,14 +152,18 @@ impl Books {
     }
 
     #[expect(clippy::cast_precision_loss, reason = "the reports have floats")]
-    pub(crate) fn charges(&self) -> impl Iterator<Item = Charge<'_>> {
-        self.meters.iter().filter(|((.., was_late), _)| !(self.is_late && *was_late)).map(
-            |((day, key, model, _), meter)| {
-                let (tokens, prices) = (
-                    meter.tokens.each_ref().map(|count| count.load(Relaxed)),
+    pub(crate) fn charges(&self, is_anthropic: bool) -> impl Iterator<Item = Charge<'_>> {
+        let is_shown = move |name: &MeterName| {
+            !(self.is_late && name.is_late) && name.origin.is_anthropic != Some(!is_anthropic)
+        };
+        self.meters.iter().filter(move |(name, _)| is_shown(name)).map(
+            |(MeterName { day, key, model, origin, .. }, meter)| {
+                let tokens = meter.tokens.each_ref().map(|count| count.load(Relaxed));
+                let (prices, factor) = (
                     self.prices.get(model).unwrap_or(&DEFAULT_PRICES),
+                    if origin.is_batch { 0.5 } else { 1.0 },
                 );
-                let usd = std::array::from_fn(|index| tokens[index] as f64 * prices[index] / 1e6);
+                let usd = std::array::from_fn(|index| tokens[index] as f64 * prices[index] * factor / 1e6);
                 Charge { day: *day, key, model, requests: meter.requests.load(Relaxed), tokens, usd }
             },
         )

@@ -148,7 +148,7 @@ fn openai_report(books: &Books, path: &str, query: &Query) -> Option<Value> {
     let fee = |(_, name, usd): &(i64, String, f64)| json!({"object": "organization.costs.result", "amount": {"value": usd, "currency": "usd"}, "line_item": query.grouped("line_item", &**name)});
     let bucket = |day: i64| {
         let (charges, fees) = (
-            books.charges().filter(|charge| charge.day == day),
+            books.charges(false).filter(|charge| charge.day == day),
             books.fees.iter().filter(|fee| fee.0 == day),
         );
         let results: Vec<_> = if path == "/costs" {
@@ -173,7 +173,7 @@ fn anthropic_report(books: &Books, path: &str, query: &Query) -> Option<Value> {
     };
     let mut rows = Vec::new();
     for Charge { day, key, model, requests, tokens, usd } in
-        books.charges().filter(|charge| days.contains(&charge.day))
+        books.charges(true).filter(|charge| days.contains(&charge.day))
     {
         let mut group = json!({"model": query.grouped("model", model), "api_key_id": query.grouped("api_key_id", key_id(key))});
         if path.ends_with("usage") {
@@ -202,8 +202,11 @@ fn anthropic_report(books: &Books, path: &str, query: &Query) -> Option<Value> {
 
 /// One key per page.
 fn keys(books: &Books, after: Option<&str>, describe: fn(&str) -> Value) -> Value {
-    let all: BTreeSet<(String, &str)> =
-        books.charges().map(|charge| (key_id(charge.key), charge.key)).collect();
+    let all: BTreeSet<(String, &str)> = books
+        .charges(false)
+        .chain(books.charges(true))
+        .map(|charge| (key_id(charge.key), charge.key))
+        .collect();
     let mut rest = all.iter().filter(|(id, _)| Some(&**id) > after);
     let first = rest.next();
     let (id, data) = (first.map(|(id, _)| id), Vec::from_iter(first.map(|(_, key)| describe(key))));

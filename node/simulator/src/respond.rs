@@ -12,6 +12,7 @@ use http_body_util::{BodyExt, Full, LengthLimitError, Limited};
 use hyper::body::Incoming;
 use serde_json::Value;
 
+use super::bill::Origin;
 use super::connection::ResetFlag;
 use super::error::{ApiError, html};
 use super::generate::GenerationOptions;
@@ -110,10 +111,15 @@ impl Exchange<'_> {
         batch.or_else(|| accounts.respond(self.request))
     }
 
-    fn record_input(&self, tracker: &mut RequestTracker, model: &str, usage: &Usage) {
+    fn record_input(&self, tracker: &mut RequestTracker, model: &str, usage: &Usage, is_batch: bool) {
+        let origin =
+            || Origin { is_anthropic: Some(self.request.uri.path().contains("/messages")), is_batch };
         tracker.record_input(usage);
-        tracker.meter =
-            self.server.bill.as_ref().map(|bill| bill.open(reports::key_of(self.request), model, usage));
+        tracker.meter = self
+            .server
+            .bill
+            .as_ref()
+            .map(|bill| bill.open(reports::key_of(self.request), model, origin(), usage));
     }
 
     fn run_in_batch(&self, path: &str, body: &Value) -> Result<Value, ApiError> {
@@ -127,7 +133,7 @@ impl Exchange<'_> {
         let reply = exchange.reply(&accepted, &accepted.schedule.script.options)?;
         let Payload::Json(response) = &reply.payload else { return Err(invalid()) };
         let mut tracker = self.server.stats.track(&accepted.model);
-        self.record_input(&mut tracker, &accepted.model, &reply.usage);
+        self.record_input(&mut tracker, &accepted.model, &reply.usage, true);
         tracker.record_output(&reply.usage);
         tracker.end(Outcome::Completed);
         serde_json::from_slice(response).map_err(|_| invalid())
@@ -173,7 +179,7 @@ impl Exchange<'_> {
                 return Ok(self.refusal(&error));
             }
         };
-        self.record_input(&mut tracker, &accepted.model, &reply.usage);
+        self.record_input(&mut tracker, &accepted.model, &reply.usage, false);
         if options.ignores_disconnect {
             tracker.bill_in_advance(&reply.usage);
         }

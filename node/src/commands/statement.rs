@@ -109,8 +109,16 @@ fn invoiced(args: &StatementArgs, times: &TimeRange) -> Result<Vec<Bill>, String
 
 /// The total that was given, or else the ledger's.
 fn recorded(args: &StatementArgs, times: &TimeRange) -> Result<Bill, String> {
+    let get = |path: &str| parse_response(&call_admin(&args.query_args.target, Method::GET, path)?);
+    if args.total.is_some()
+        && !["admin", "viewer"].contains(&get("/v1/me")?["role"].as_str().unwrap_or_default())
+    {
+        return Err(
+            "--total needs the role admin or viewer, because others see only a part of the usage".to_owned()
+        );
+    }
     let path = format!("/v1/ledger?{}&group_by=team,backend,account", times.query(&[]));
-    let response = parse_response(&call_admin(&args.query_args.target, Method::GET, &path)?)?;
+    let response = get(&path)?;
     let list = |name: &str| response[name].as_array().into_iter().flatten();
     list("notes").filter_map(Value::as_str).for_each(|note| report(&format!("tollgate: note: {note}")));
     print_warnings(&response["missing_regions"]);
@@ -130,7 +138,9 @@ fn recorded(args: &StatementArgs, times: &TimeRange) -> Result<Bill, String> {
             unpriced += number(&row["unpriced_requests"]);
         }
     }
-    if unpriced > 0 {
+    if teams.is_empty() && args.invoice.backend.is_some() {
+        return Err(format!("no backend that matches `{backends}` was used in this month"));
+    } else if unpriced > 0 {
         report(&format!("tollgate: warning: {unpriced} requests have no price in the ledger"));
     }
     let total =

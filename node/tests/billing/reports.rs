@@ -58,10 +58,12 @@ async fn each_planted_difference_is_named_with_its_amount() {
         let estimates = company.billed().await - before - recorded;
         let direct = Client::new(&format!("http://{}", company.provider.address()));
         let before = company.billed().await;
-        direct
-            .send(&chat("small", &mut rng).header("authorization", &format!("Bearer {KEY}")))
-            .await
-            .expect(200);
+        let request = if vendor == "OpenAI" {
+            TestRequest::chat("small").header("authorization", &format!("Bearer {KEY}"))
+        } else {
+            TestRequest::messages("small").header("x-api-key", KEY).header("anthropic-version", "2023-06-01")
+        };
+        direct.send(&request).await.expect(200);
         let same_key = company.billed().await - before;
         let (tokens, fee) = (rng.random_range(1..1_000_000), rng.random_range(1..1_000));
         let add = json!([{"days_ago": 35, "key": OTHER_KEY, "model": "small", "requests": 9, "tokens": [tokens, 0, 0, 0]}]);
@@ -105,16 +107,21 @@ async fn the_suggested_price_list_ends_a_price_difference() {
             cli(&company.gateway, &["reconcile", "--price-list"]).await,
         );
         assert!(yaml.contains(r#""perMillionTokens":{"output":"6.50"}"#), "{yaml}");
-        std::fs::write(&file, yaml).unwrap();
+        std::fs::write(&file, &yaml).unwrap();
         let applied = cli(&company.gateway, &["apply", "-f", file.path().to_str().unwrap()]).await;
         assert_eq!(applied.0, 0, "{}", applied.1);
         assert_eq!(company.call("red", request()).await, before + 250_000);
+        plant(&company.provider, json!({"prices": {"large": [1, 0.1, 1.25, 6.5]}})).await;
         let after = company.comparison().await;
         assert_eq!(
             (causes(&after), &after["price_list"]),
             (json!({"price": 250_000}), &Value::Null),
             "rows are not rewritten"
         );
+        company.call("red", TestRequest::chat("large").simulate("tokens=100")).await;
+        let second = company.comparison().await["price_list"].take();
+        let name = |yaml: &str| yaml.lines().find(|line| line.starts_with("metadata")).unwrap().to_owned();
+        assert_ne!(name(second.as_str().unwrap()), name(&yaml), "it must not replace the first");
     }
 }
 

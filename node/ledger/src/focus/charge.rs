@@ -56,6 +56,10 @@ pub(super) fn values<'a>(record: &Record<'a>) -> Values<'a> {
         Column::PricingUnit,
     ]
     .map(|column| record.get(column));
+    // A correction is for another period, and says nothing about prices.
+    let category = Some(record.get(Column::ChargeClass))
+        .filter(|class| class.eq_ignore_ascii_case("correction"))
+        .unwrap_or(category);
     // At Azure, keys belong to a resource. Elsewhere a resource is a model.
     let resource = if provider.starts_with("Microsoft") { record.get(Column::ResourceName) } else { "" };
     let key = [record.get(Column::Principal), resource, record.get(Column::SubAccountId)]
@@ -74,12 +78,12 @@ fn model_id<'a>(record: &Record<'a>) -> &'a str {
         .unwrap_or_default()
 }
 
-/// Adds the sum of the rows that have the same values.
-pub(super) fn add(invoice: &mut Invoice, day: Day, values: Values<'_>, (quantity, nano_usd): (f64, i64)) {
-    let [_, category, model_id, service, description, meter, unit, key] = values;
-    let parts: Vec<&str> =
-        [service, description, meter].into_iter().filter(|part| !part.is_empty()).collect();
-    let (text, unit) = (words(&format!("{description} {meter}")), words(unit));
+pub(super) fn is_tokens(record: &Record<'_>) -> bool {
+    item(values(record)).is_tokens()
+}
+
+fn item([_, category, model_id, _, description, meter, ..]: Values<'_>) -> Item {
+    let text = words(&format!("{description} {meter}"));
     let has = |names: &[&str]| text.iter().any(|word| names.contains(&&**word));
     let rules = [
         (!(category.is_empty() || category.eq_ignore_ascii_case("usage")) || has(&FEES), Item::Fee),
@@ -90,7 +94,15 @@ pub(super) fn add(invoice: &mut Invoice, day: Day, values: Values<'_>, (quantity
         (has(&INPUTS), Item::Input),
         (!model_id.is_empty() || has(&OTHER_UNITS) || has(&["tokens"]), Item::OtherUsage),
     ];
-    let item = rules.into_iter().find(|(applies, _)| *applies).map_or(Item::Fee, |(_, item)| item);
+    rules.into_iter().find(|(applies, _)| *applies).map_or(Item::Fee, |(_, item)| item)
+}
+
+/// Adds the sum of the rows that have the same values.
+pub(super) fn add(invoice: &mut Invoice, day: Day, values: Values<'_>, (quantity, nano_usd): (f64, i64)) {
+    let [_, _, model_id, service, description, meter, unit, key] = values;
+    let parts: Vec<&str> =
+        [service, description, meter].into_iter().filter(|part| !part.is_empty()).collect();
+    let (text, unit, item) = (words(&format!("{description} {meter}")), words(unit), item(values));
     let is_named = item != Item::Fee && !model_id.is_empty();
     let is_in_tokens = !unit.iter().any(|word| OTHER_UNITS.contains(&&**word));
     // Google's projects and Azure's resources are in the ledger by name, and AWS's roles by their account.

@@ -28,25 +28,25 @@ pub(super) fn read(input: impl Read, sums: &mut Sums) -> Result<(), String> {
         .into_iter()
         .max_by_key(|separator| first.split(|byte| byte == separator).count())
         .unwrap_or(b',');
-    let decimals = if separator == b',' { Decimals::Point } else { Decimals::Comma };
+    let mut decimals = if separator == b',' { Decimals::POINT } else { Decimals::default() };
     let mut reader = ReaderBuilder::new().delimiter(separator).flexible(true).from_reader(first.chain(input));
     let header = reader.byte_headers().map_err(|error| error.to_string())?.clone();
     let names: Vec<_> = header.iter().map(String::from_utf8_lossy).collect();
     let (positions, mut row) =
         (sums.positions(&names.iter().map(|name| &**name).collect::<Vec<_>>())?, ByteRecord::new());
-    loop {
+    // Rows are numbered as in a spreadsheet.
+    for number in skipped + 2.. {
         reader.get_mut().get_mut().1.set_limit(MAX_ROW_BYTES);
-        let line = reader.position().line() + skipped;
-        let at_line = |error: String| format!("line {line}: {error}");
-        let has_row = reader.read_byte_record(&mut row).map_err(|error| at_line(error.to_string()))?;
+        let at_row = |error: String| format!("row {number}: {error}");
+        let has_row = reader.read_byte_record(&mut row).map_err(|error| at_row(error.to_string()))?;
         if reader.get_ref().get_ref().1.limit() == 0 {
-            return Err(at_line("the row is longer than 1 MiB; is a quote not closed?".to_owned()));
+            return Err(at_row("the row is longer than 1 MiB; is a quote not closed?".to_owned()));
         } else if !has_row {
-            return Ok(());
+            break;
         } else if row.as_slice().trim_ascii().is_empty() || row.iter().skip(1).eq(header.iter().skip(1)) {
             continue; // Parts that were joined repeat the header.
         } else if row.len() != header.len() {
-            return Err(at_line(format!(
+            return Err(at_row(format!(
                 "expected {} fields, as in the header, got {}",
                 header.len(),
                 row.len()
@@ -55,6 +55,7 @@ pub(super) fn read(input: impl Read, sums: &mut Sums) -> Result<(), String> {
         let text =
             |bytes| std::str::from_utf8(bytes).map_or_else(|_| String::from_utf8_lossy(bytes), Cow::Borrowed);
         let values = positions.map(|position| position.map_or(Cow::Borrowed(""), |index| text(&row[index])));
-        sums.add(&Record(values.each_ref().map(|value| &**value)), decimals).map_err(at_line)?;
+        sums.add(&Record(values.each_ref().map(|value| &**value)), &mut decimals).map_err(at_row)?;
     }
+    Ok(())
 }

@@ -141,10 +141,10 @@ fn an_error_names_its_cause() {
     for (changes, expected) in [
         (
             &[("BillingCurrency", "EUR")][..],
-            "line 2: BillingCurrency: expected USD, the ledger's currency, got `EUR`",
+            "row 2: BillingCurrency: expected USD, the ledger's currency, got `EUR`",
         ),
-        (&[("BilledCost", "n/a")], "line 2: BilledCost: expected an amount, got `n/a`"),
-        (&[("BilledCost", "1,5")], "line 2: expected 9 fields, as in the header, got 10"),
+        (&[("BilledCost", "n/a")], "row 2: BilledCost: expected an amount, got `n/a`"),
+        (&[("BilledCost", "1,5")], "row 2: expected 9 fields, as in the header, got 10"),
         (&[("ChargePeriodStart", "soon")], "ChargePeriodStart: expected a date"),
         (&[("ChargePeriodStart", "3/4/2026"), ("BillingPeriodStart", "")], "day and month can be told apart"),
         (&[("ServiceName", "Amazon S3")], "none of the 1 rows"),
@@ -188,21 +188,40 @@ fn a_description_tells_the_item_and_a_unit_the_tokens() {
 
 #[test]
 fn numbers_may_be_formatted() {
-    use Decimals::{Comma, Point};
-    for (decimals, text, expected) in [
-        (Point, "1.5E-7", Some(1.5e-7)),
-        (Point, "$1,234.50", Some(1234.5)),
-        (Point, "1,234", Some(1234.0)),
-        (Point, "0,125", Some(0.125)),
-        (Point, "(2.50)", Some(-2.5)),
-        (Comma, "1,234", Some(1.234)),
-        (Comma, "-1.234,5", Some(-1234.5)),
-        (Comma, "1.234.567", Some(1_234_567.0)),
-        (Comma, "1,5E-07", Some(1.5e-7)),
-        (Comma, "1,2,3", None),
-        (Point, "NaN", None),
-        (Point, "", None),
+    // The first number is another one of the same file.
+    for (before, text, expected) in [
+        ("", "1.5E-7", Some(1.5e-7)),
+        ("", "2.000", Some(2.0)),
+        ("0.5", "$1,234.50", Some(1234.5)),
+        ("0.5", "1,234", Some(1234.0)),
+        ("0.5", "0,125", Some(0.125)),
+        ("0.5", "(2.50)", Some(-2.5)),
+        ("5,00", "1,234", Some(1.234)),
+        ("5,00", "2.000", Some(2_000.0)),
+        ("5,00", "-1.234,5", Some(-1234.5)),
+        ("", "1.234.567", Some(1_234_567.0)),
+        ("", "1,5E-07", Some(1.5e-7)),
+        ("", "1,2,3", None),
+        ("", "NaN", None),
+        ("", "", None),
     ] {
+        let mut decimals = Decimals::default();
+        assert!(decimals.observe(before));
         assert_eq!(decimals.parse(text), expected, "{text}");
     }
+    let mut decimals = Decimals::default();
+    assert!(decimals.parse("2.000").is_some() && !decimals.observe("5,25"), "the first was misread");
+}
+
+#[test]
+fn corrections_are_fees_and_tokens_must_have_a_day() {
+    let read = |end: &str, class: &str, description: &str| {
+        let row = format!("2026-11-01,2026-11-01,AWS,Amazon Bedrock,{description},2,1K,1,USD,{end},{class}");
+        let text = format!("{},ChargePeriodEnd,ChargeClass\n{row}", HEADER.join(","));
+        read_parts(&[text.into_bytes()]).map(|exports| exports[0].invoice.lines[0].item)
+    };
+    assert_eq!(read("2026-11-02", "", "input"), Ok(Item::Input));
+    assert_eq!(read("2026-11-02", "Correction", "input"), Ok(Item::Fee));
+    assert_eq!(read("2026-12-01", "", "provisioned"), Ok(Item::Fee));
+    assert!(read("2026-12-01", "", "input").unwrap_err().ends_with("by day or by hour"));
 }

@@ -43,7 +43,9 @@ enum Column {
     BillingAccountId,
     BillingPeriodStart,
     BillingPeriodEnd,
+    ChargePeriodEnd,
     ChargeCategory,
+    ChargeClass,
     ChargeDescription,
     PricingQuantity,
     PricingUnit,
@@ -64,7 +66,9 @@ const NAMES: [&[&str]; Column::SubAccountId as usize + 1] = [
     &["BillingAccountId"],
     &["BillingPeriodStart"],
     &["BillingPeriodEnd"],
+    &["ChargePeriodEnd"],
     &["ChargeCategory"],
+    &["ChargeClass"],
     &["ChargeDescription"],
     &["PricingQuantity"],
     &["PricingUnit"],
@@ -91,7 +95,7 @@ pub struct Export {
     /// Its billing accounts.
     pub accounts: Vec<String>,
     /// The first day that the export covers, and the day after the last, counted from 1970-01-01.
-    pub days: (Day, Day),
+    pub days: [Day; 2],
     /// The charges.
     pub invoice: Invoice,
 }
@@ -103,7 +107,7 @@ struct Sums {
     /// By the values that [`charge::add`] reads: the quantity and the cost in nano-dollars.
     charges: HashMap<(Day, Box<str>), (f64, i64)>,
     key: String,
-    dates: [Dates; 2],
+    dates: [Dates; 3],
     rows: u64,
     notes: BTreeSet<String>,
 }
@@ -187,7 +191,7 @@ impl Sums {
         Ok(positions)
     }
 
-    fn add(&mut self, record: &Record<'_>, decimals: Decimals) -> Result<(), String> {
+    fn add(&mut self, record: &Record<'_>, decimals: &mut Decimals) -> Result<(), String> {
         use Column::{
             BilledCost, BillingCurrency, BillingPeriodEnd, BillingPeriodStart, ChargePeriodStart,
             PricingQuantity,
@@ -195,7 +199,7 @@ impl Sums {
         let invalid = |column: Column, expected: &str| {
             format!("{}: expected {expected}, got `{}`", NAMES[column as usize][0], cut(record.get(column)))
         };
-        let [starts, ends] = &mut self.dates;
+        let [starts, charge_ends, ends] = &mut self.dates;
         let day = starts
             .day(record.get(ChargePeriodStart), record.get(BillingPeriodStart))
             .map_err(|expected| invalid(ChargePeriodStart, expected))?;
@@ -214,6 +218,11 @@ impl Sums {
         (coverage.first_day, coverage.last_day) = (coverage.first_day.min(day), coverage.last_day.max(day));
         coverage.period_end = coverage.period_end.max(period_end);
         self.rows += 1;
+        let is_consistent =
+            [BilledCost, PricingQuantity].into_iter().all(|column| decimals.observe(record.get(column)));
+        if !is_consistent {
+            return Err("earlier rows have numbers such as 1.234 that were read with another decimal separator; save the file without thousands separators".to_owned());
+        }
         if !charge::is_ai_service(record) {
             return Ok(());
         } else if !record.get(BillingCurrency).eq_ignore_ascii_case("USD") {
@@ -234,6 +243,10 @@ impl Sums {
             .filter(|text| !text.is_empty())
             .map_or(Some(0.0), |text| decimals.parse(text));
         let quantity = quantity.ok_or_else(|| invalid(PricingQuantity, "a number"))?;
+        let end = charge_ends.day(record.get(Column::ChargePeriodEnd), record.get(BillingPeriodStart));
+        if end.is_ok_and(|end| end > day + 1) && charge::is_tokens(record) {
+            return Err("the charge spans several days; export the costs by day or by hour".to_owned());
+        }
         self.key.clear();
         for value in charge::values(record) {
             self.key.extend(cut(value).split(SEPARATOR));
@@ -267,7 +280,7 @@ impl Sums {
                     notes: self.notes.iter().cloned().collect(),
                     ..invoices.remove(&provider)?
                 };
-                let days = (first_day, period_end.min(today + 1).max(last_day + 1));
+                let days = [first_day, period_end.min(today + 1).max(last_day + 1)];
                 Some(Export { provider, accounts: accounts.into_iter().collect(), days, invoice })
             },
         );

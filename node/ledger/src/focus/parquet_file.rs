@@ -14,7 +14,12 @@ use super::values::Decimals;
 use super::{Column, Record, Sums};
 use crate::reconcile::invoice::DAY_S;
 
-const TIMES: [Column; 3] = [Column::ChargePeriodStart, Column::BillingPeriodStart, Column::BillingPeriodEnd];
+const TIMES: [Column; 4] = [
+    Column::ChargePeriodStart,
+    Column::ChargePeriodEnd,
+    Column::BillingPeriodStart,
+    Column::BillingPeriodEnd,
+];
 
 pub(super) fn read(file: File, sums: &mut Sums) -> Result<(), String> {
     let invalid = |error: ParquetError| error.to_string();
@@ -33,7 +38,7 @@ pub(super) fn read(file: File, sums: &mut Sums) -> Result<(), String> {
                 .and_then(|_| fields.next())
                 .map_or(Cow::Borrowed(""), |field| text(field, is_time))
         });
-        sums.add(&Record(values.each_ref().map(|value| &**value)), Decimals::Point)
+        sums.add(&Record(values.each_ref().map(|value| &**value)), &mut { Decimals::POINT })
             .map_err(|error| format!("row {number}: {error}"))?;
     }
     Ok(())

@@ -1,5 +1,7 @@
 //! Reads numbers and dates, also as a spreadsheet has saved them.
 
+use std::borrow::Cow;
+
 use jiff::Timestamp;
 use jiff::civil::{Date, DateTime};
 use jiff::tz::Offset;
@@ -9,50 +11,73 @@ use crate::reconcile::invoice::{Day, day_of};
 const A_DATE: &str = "a date such as 2026-11-23 or 2026-11-23T14:00:00Z";
 const AMBIGUOUS: &str = "a date whose day and month can be told apart, or the column BillingPeriodStart";
 
-/// What a single comma in a number means.
-#[derive(Clone, Copy, PartialEq, Eq)]
-pub(super) enum Decimals {
-    /// It groups thousands if it can, as in files whose fields are separated by commas.
-    Point,
-    /// It is the decimal separator.
-    Comma,
+/// Reads the numbers of one file. `1.234` and `1,234` can each be a thousand or about one, which other numbers tell.
+#[derive(Default)]
+pub(super) struct Decimals {
+    /// The file's decimal separator, once it is known.
+    known: Option<char>,
+    /// The one that a number was read with before that.
+    assumed: Option<char>,
 }
 
 impl Decimals {
-    pub(super) fn parse(self, text: &str) -> Option<f64> {
-        if let Ok(number) = text.parse::<f64>() {
-            return number.is_finite().then_some(number);
-        }
-        let (sign, text) = text
-            .strip_prefix('(')
-            .and_then(|rest| rest.strip_suffix(')'))
-            .map_or((1.0, text), |inner| (-1.0, inner));
-        let text = text.replace(['$', ' ', '\'', '\u{a0}', '\u{202f}'], "").replace('\u{2212}', "-");
-        let are_thousands = |whole: &str, separator| {
-            let mut groups = whole.trim_start_matches('-').split(separator);
-            groups.next().is_some_and(|first: &str| (1..=3).contains(&first.len()) && !first.starts_with('0'))
-                && groups.all(|group| group.len() == 3)
-        };
-        let ungrouped = |whole: &str, separator: char| {
-            (!whole.contains(separator) || are_thousands(whole, separator))
-                .then(|| whole.replace(separator, ""))
-        };
-        let plain = match text.rfind([',', '.']).map(|at| (&text[..at], &text[at..=at], &text[at + 1..])) {
-            Some((whole, ",", _))
-                if (self == Self::Point || whole.contains(','))
-                    && !whole.contains('.')
-                    && are_thousands(&text, ',') =>
-            {
-                text.replace(',', "")
-            }
-            Some((whole, ".", _)) if whole.contains('.') => ungrouped(&text, '.')?,
-            Some((whole, point, fraction)) => {
-                format!("{}.{fraction}", ungrouped(whole, if point == "," { '.' } else { ',' })?)
-            }
-            None => text.clone(),
-        };
-        plain.parse::<f64>().ok().filter(|number| number.is_finite()).map(|number| sign * number)
+    /// For files that need the comma between their fields, and for typed ones.
+    pub(super) const POINT: Self = Self { known: Some('.'), assumed: None };
+
+    /// Learns the separator from a number. Returns false if it shows that earlier ones were misread.
+    pub(super) fn observe(&mut self, text: &str) -> bool {
+        self.known = self.known.or_else(|| Self::separator(&plain(text).1));
+        self.known.zip(self.assumed).is_none_or(|(known, assumed)| known == assumed)
     }
+
+    pub(super) fn parse(&mut self, text: &str) -> Option<f64> {
+        let (sign, text) = plain(text);
+        let last = text.chars().rfind(|c| matches!(c, ',' | '.'));
+        let point = Self::separator(&text)
+            .or(self.known)
+            .or_else(|| last.map(|last| *self.assumed.get_or_insert(last)))
+            .unwrap_or('.');
+        let ((whole, fraction), group) = (text.split_once(point).unwrap_or((&text, "")), other(point));
+        let number = if point == '.' && !whole.contains(group) {
+            text.parse::<f64>()
+        } else if whole.contains(group) && !are_thousands(whole, group) {
+            return None;
+        } else {
+            format!("{}.{fraction}", whole.replace(group, "")).trim_end_matches('.').parse()
+        };
+        number.ok().filter(|number| number.is_finite()).map(|number| sign * number)
+    }
+
+    /// The decimal separator, if the number alone shows it.
+    fn separator(text: &str) -> Option<char> {
+        let last = text.chars().rfind(|c| matches!(c, ',' | '.'))?;
+        match text.matches(last).count() {
+            1 if are_thousands(text, last) && !text.contains(other(last)) => None,
+            1 => Some(last),
+            _ => Some(other(last)),
+        }
+    }
+}
+
+const fn other(separator: char) -> char {
+    if separator == '.' { ',' } else { '.' }
+}
+
+fn are_thousands(text: &str, separator: char) -> bool {
+    let mut groups = text.trim_start_matches('-').split(separator);
+    groups.next().is_some_and(|first| (1..=3).contains(&first.len()) && !first.starts_with('0'))
+        && groups.all(|group| group.len() == 3 && group.bytes().all(|byte| byte.is_ascii_digit()))
+}
+
+/// The sign that parentheses give, and the text without a currency symbol and spaces.
+fn plain(text: &str) -> (f64, Cow<'_, str>) {
+    if text.bytes().all(|byte| byte.is_ascii_alphanumeric() || b".,-+".contains(&byte)) {
+        return (1.0, text.into());
+    }
+    let inner = text.strip_prefix('(').and_then(|rest| rest.strip_suffix(')'));
+    let text =
+        inner.unwrap_or(text).replace(['$', ' ', '\'', '\u{a0}', '\u{202f}'], "").replace('\u{2212}', "-");
+    (if inner.is_some() { -1.0 } else { 1.0 }, text.into())
 }
 
 /// Reads the dates of one column. Neighboring rows mostly have the same.

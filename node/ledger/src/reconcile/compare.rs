@@ -77,6 +77,9 @@ pub(super) fn compare(
     for ((model, day), pair) in &mut pairs {
         (pair.line.day, pair.line.model) = (date_of(*day).to_string(), model.clone());
         pair.line.amounts.ledger_nano_usd = pair.ours.nano_usd;
+        if invoice.is_skewed && *day >= invoice.open_from {
+            (pair.theirs.tokens, pair.theirs.requests) = Default::default();
+        }
         let excess = pair.split(&list_prices(&pair.ours), *day >= invoice.open_from);
         excesses.insert((model.clone(), *day), excess);
     }
@@ -153,10 +156,10 @@ impl Billed {
         }
     }
 
-    /// Whether each charge has its tokens, so that its price is known.
+    /// Whether each charge has its tokens, so that its price is known. Tokens without any charge are not taken as free.
     pub(super) fn has_prices(&self) -> bool {
         let is_counted = self.nano_usd.iter().zip(self.tokens).all(|(cost, tokens)| *cost == 0 || tokens > 0);
-        is_counted && self.other_nano_usd == 0 && self.tokens != [0; _]
+        is_counted && self.other_nano_usd == 0 && self.nano_usd != [0; _]
     }
 
     /// What these tokens cost at the provider's prices.
@@ -196,7 +199,7 @@ impl Pair {
         };
         causes.price = worth.saturating_sub(ours.nano_usd);
         let quantity = billed.saturating_sub(worth);
-        let has_all_requests = theirs.requests > 0 && theirs.requests >= ours.requests;
+        let has_all_requests = billed != 0 && theirs.requests > 0 && theirs.requests >= ours.requests;
         if quantity < 0 && is_open && !has_all_requests {
             causes.open = quantity;
         } else if line.model == SEARCH {
@@ -220,7 +223,11 @@ impl Pair {
         } else if theirs.has_prices() || ours.tokens == [0; _] || theirs.requests > ours.requests {
             return quantity;
         } else {
-            causes.unexplained = quantity;
+            *(if is_open && theirs.requests == 0 && theirs.other_nano_usd == 0 {
+                &mut causes.open
+            } else {
+                &mut causes.unexplained
+            }) = quantity;
         }
         0
     }

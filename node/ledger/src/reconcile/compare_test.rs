@@ -170,3 +170,20 @@ fn no_key_is_blamed_while_one_of_the_gateways_is_unknown() {
     let line = books.compare().into_values().next().unwrap().line;
     assert_eq!(line.bypass_by_key, [("else or ours".to_owned(), bypass)].into());
 }
+
+#[test]
+fn tokens_without_their_cost_show_no_price() {
+    // The cost report has nothing yet, or is behind the usage report.
+    for (day, prices, is_skewed) in
+        [(1, [0; 4], false), (OPEN_FROM, [0; 4], false), (OPEN_FROM, [1; 4], true)]
+    {
+        let mut books = Books::new(0);
+        let tokens = books.tokens();
+        books.invoice.is_skewed = is_skewed;
+        books.record(("m", day), tokens);
+        let missing = books.bill(("m", day), "ours", tokens, prices) - cost(tokens, PRICES);
+        let (open, unexplained) = if day == OPEN_FROM { (missing, 0) } else { (0, missing) };
+        let line = books.compare().into_values().next().unwrap().line;
+        assert_eq!(line.amounts.difference_nano_usd, Causes { open, unexplained, ..Causes::default() });
+    }
+}

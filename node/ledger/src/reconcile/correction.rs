@@ -3,6 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
+use ring::digest::{SHA256, digest};
 use serde_json::{Map, Value, json};
 use tollgate_crds::{OwnPrices, Price, PriceOrigin, Snapshot};
 use tollgate_ratelimit::price::{NANO_USD, PerMillion};
@@ -75,7 +76,7 @@ pub(super) fn price_list(
         let models: Vec<_> = names(1).filter(|name| !name.contains('*')).take(MAX_NAMES).collect();
         let price = current_price(snapshot, &sample.ours, today);
         match sample.change(price.as_deref()) {
-            Some(Value::Null) => notes.push(format!("{model}: today's price is already the provider's")),
+            Some(Value::Null) => notes.push(format!("{model}: today's base price is already the provider's")),
             Some(mut entry) if !backends.is_empty() && !models.is_empty() => {
                 (entry["backends"], entry["models"]) = (json!(backends), json!(models));
                 entry["notBefore"] = json!(sample.first_day.map(|day| date_of(day).to_string()));
@@ -88,8 +89,10 @@ pub(super) fn price_list(
     let name: Vec<_> =
         name.split(|c: char| !c.is_ascii_alphanumeric()).filter(|word| !word.is_empty()).collect();
     let name = name.join("-").to_ascii_lowercase();
+    // Its name differs from that of an earlier correction, which it would otherwise replace.
+    let hash = hex::encode(&digest(&SHA256, entries.concat().as_bytes()).as_ref()[..4]);
     let head = format!(
-        "apiVersion: tollgate.dev/v1alpha1\nkind: PriceList\nmetadata: {{name: reconciled-{name}}}\nspec:\n  prices:\n"
+        "apiVersion: tollgate.dev/v1alpha1\nkind: PriceList\nmetadata: {{name: reconciled-{name}-{hash}}}\nspec:\n  prices:\n"
     );
     (!entries.is_empty()).then(|| head + &entries.concat())
 }
@@ -111,17 +114,11 @@ impl Sample {
     fn change(&self, price: Option<&Price>) -> Option<Value> {
         let known = price.filter(|price| !price.is_provisional());
         let list = base_prices(known).map(|price| i64::try_from(price).unwrap_or(i64::MAX));
-        let billed = (0..FIELDS.len()).filter(|index| self.billed_tokens[*index] > 0).map(|index| {
-            (
-                index,
-                scale(
-                    scale(self.billed_nano_usd[index], 1_000_000, self.billed_tokens[index]),
-                    1,
-                    PRICE_STEP.unsigned_abs(),
-                )
-                .saturating_mul(PRICE_STEP),
-            )
-        });
+        let billed = (0..FIELDS.len())
+            .filter(|index| self.billed_tokens[*index] > 0 && self.billed_nano_usd[*index] > 0)
+            .map(|index| {
+                (index, rounded(scale(self.billed_nano_usd[index], 1_000_000, self.billed_tokens[index])))
+            });
         let billed: Vec<(usize, i64)> = billed.collect();
         let differing =
             || billed.iter().filter(|(index, price)| known.is_none() || !is_near(*price, list[*index]));
@@ -142,16 +139,31 @@ impl Sample {
                 .iter()
                 .all(|(index, price)| is_near(*price, scale(list[*index], factor.unsigned_abs(), NANO_USD)));
         let has_list_price = known.is_some_and(|price| price.origin == PriceOrigin::Catalog);
-        if has_list_price && (is_mixed || is_even) && (0..1_000_000_000).contains(&factor) {
+        if has_list_price && (is_mixed || is_even) && (1..1_000_000_000).contains(&factor) {
             let percent = scale(1_000_000_000 - factor, 1, 10_000) * 1_000_000;
             return Some(json!({"discountPercent": format_dollars(percent)}));
+        }
+        if let Some(rates) =
+            known.filter(|_| has_list_price && is_mixed && factor > 0).map(|price| price.prices.rates)
+        {
+            let all = [
+                Some(rates.input),
+                rates.cached_input,
+                rates.cache_creation_input,
+                Some(rates.output),
+                rates.hour_cache_input,
+            ];
+            let scaled = |(name, price): (&str, Option<PerMillion>)| {
+                Some((name.to_owned(), json!(format_dollars(rounded(scale(factor, price?, NANO_USD))))))
+            };
+            let prices: Map<_, _> =
+                FIELDS.into_iter().chain(["hourCacheInput"]).zip(all).filter_map(scaled).collect();
+            return Some(json!({"inherit": true, "perMillionTokens": prices}));
         }
         let prices: Map<_, _> = differing()
             .map(|(index, price)| (FIELDS[*index].to_owned(), json!(format_dollars(*price))))
             .collect();
-        let is_valid = !is_mixed
-            && differing().all(|(_, price)| *price >= 0)
-            && (known.is_some() || prices.contains_key("input"));
+        let is_valid = !is_mixed && (known.is_some() || prices.contains_key("input"));
         is_valid.then(|| {
             if known.is_some() {
                 json!({"inherit": true, "perMillionTokens": prices})
@@ -160,6 +172,10 @@ impl Sample {
             }
         })
     }
+}
+
+fn rounded(price: i64) -> i64 {
+    scale(price, 1, PRICE_STEP.unsigned_abs()).saturating_mul(PRICE_STEP)
 }
 
 fn is_near(one: i64, other: i64) -> bool {

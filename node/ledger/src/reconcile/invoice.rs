@@ -22,6 +22,9 @@ pub struct Invoice {
     pub keys: BTreeMap<String, ProviderKey>,
     /// The first day for which the provider may still add usage, counted from 1970-01-01.
     pub open_from: Day,
+    /// Whether the costs and the tokens come from reports of different ages. Open days then show no prices.
+    #[serde(default)]
+    pub is_skewed: bool,
     /// Caveats for the reader.
     pub notes: Vec<String>,
 }
@@ -67,6 +70,13 @@ pub enum Item {
     /// Anything that the gateway does not meter.
     #[default]
     Fee,
+}
+
+impl Item {
+    /// Whether it is one of the token types.
+    pub(crate) const fn is_tokens(self) -> bool {
+        (self as usize) < Self::OtherUsage as usize
+    }
 }
 
 /// A number for each token type, in the order of [`Item`].

@@ -2,6 +2,7 @@
 //! version 2.25.
 
 use std::ops::Range;
+use std::time::Duration;
 
 use serde::Deserialize;
 use tollgate_crds::{BillingAccount, key_identity};
@@ -11,6 +12,8 @@ use crate::reconcile::invoice::{Day, Invoice, InvoiceLine, Item, ProviderKey, da
 
 /// The longest period of one report.
 const MAX_DAYS: Day = 31;
+/// Reports that were refreshed within this time of each other are taken to cover the same requests.
+const MAX_SKEW: Duration = Duration::from_secs(30);
 
 #[derive(Deserialize)]
 struct CostRow {
@@ -100,6 +103,11 @@ pub(super) async fn read(
             .flatten()
             .map(day_of)
             .fold(invoice.open_from, Day::min);
+        let gap = costs
+            .refreshed_at
+            .zip(usage.refreshed_at)
+            .map(|(one, other)| one.duration_since(other).unsigned_abs());
+        invoice.is_skewed |= gap.is_none_or(|gap| gap > MAX_SKEW);
         for row in costs.rows {
             invoice.lines.push(row.line()?);
         }

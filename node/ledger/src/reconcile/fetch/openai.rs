@@ -84,6 +84,8 @@ pub(super) async fn read(
         invoice.lines.push(cost.line(day)?);
     }
     // A cost and its own quantity are equally recent, so the usage report counts only where that is missing.
+    let is_tokens = |line: &&InvoiceLine| line.item.is_tokens() && line.nano_usd != 0;
+    invoice.is_skewed = invoice.lines.iter().filter(is_tokens).any(|line| line.tokens == 0);
     let counted: BTreeSet<_> = invoice
         .lines
         .iter()
@@ -166,7 +168,7 @@ impl Cost {
             model: model.filter(|_| item != Item::Fee).unwrap_or(line_item).to_owned(),
             key: self.api_key_id.unwrap_or_default(),
             item,
-            tokens: if (item as usize) < Item::OtherUsage as usize { tokens } else { 0 },
+            tokens: if item.is_tokens() { tokens } else { 0 },
             nano_usd,
             ..InvoiceLine::default()
         })
