@@ -84,6 +84,15 @@ pub(super) fn write(import: &mut Import<'_>, backends: &[Backend]) {
     for Backend { name, models, .. } in backends {
         for (model, mut entry) in models.iter().filter_map(|(model, entry)| Some((model, entry.clone()?))) {
             (entry["models"], entry["backends"]) = (json!([model]), json!([name]));
+            let prices = entry.get_mut("perMillionTokens");
+            if let Some(prices) = prices.filter(|prices| prices["output"].is_null() && prices["input"] != "0")
+            {
+                prices["output"] = "0".into();
+                import.report.changed(
+                    format!("The price of {model} at {name}"),
+                    "It has no output price, so output tokens are free",
+                );
+            }
             entries.push(entry);
         }
     }
