@@ -90,14 +90,13 @@ impl Account {
         let (backend, model, day) = (&request.candidate.backend, request.upstream_model(), row.hour / 24);
         let price =
             prices.find(backend, &model, day).filter(|price| row.is_model_call || !price.is_provisional());
-        let shares = Arc::clone(&covering);
         let consumer = request.consumer.map_or(ANONYMOUS, |consumer| &consumer.full_name);
         let mut key = row_key(consumer, request, row);
         if row.is_model_call {
             key = key.billed(Some(&backend.account(None)), &model, source_of(price.as_deref()));
         }
         Self {
-            shares: if price.as_deref().is_some_and(is_free) { shares.without_cost() } else { shares },
+            shares: charged(&covering, price.as_deref()),
             covering,
             facts: prices.facts(backend, &model, day),
             key: Arc::new(key),
@@ -136,6 +135,11 @@ impl Account {
         }
     }
 
+    /// Replaces the budgets.
+    pub(super) fn covered_by(self, covering: Arc<Shares>) -> Self {
+        Self { shares: charged(&covering, self.price.as_deref()), covering, ..self }
+    }
+
     /// Returns a copy for a request with the client's own credential.
     pub(crate) fn for_client(&self, backend: &Backend) -> Self {
         let (model, source) = (self.key.value(Column::BilledModel), source_of(self.price.as_deref()));
@@ -152,6 +156,11 @@ impl Account {
     pub(crate) fn without(&self, index: usize) -> Self {
         Self { shares: Arc::new(self.shares.without(index)), ..self.clone() }
     }
+}
+
+fn charged(covering: &Arc<Shares>, price: Option<&Price>) -> Arc<Shares> {
+    let shares = Arc::clone(covering);
+    if price.is_some_and(is_free) { shares.without_cost() } else { shares }
 }
 
 /// Whether all usage is free at this price. Cost budgets do not apply to free models.

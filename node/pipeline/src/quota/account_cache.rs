@@ -1,4 +1,4 @@
-//! Caches accounts by consumer, API key, model, route rule and candidate. The cache can be used only if no budget
+//! Caches accounts by consumer, API key, model, route rule and candidate. They have their budgets only if no budget
 //! depends on other request attributes.
 
 use std::hash::BuildHasher;

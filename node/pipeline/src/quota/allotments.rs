@@ -251,29 +251,30 @@ impl WorkerCache {
             self.accounts.clear();
         }
         // The cache is valid only for the newest revision. Other budgets may cover a request of an older one.
-        let is_cacheable = !quota.budgets.uses_request_attributes()
-            && !request.rule.tags.uses_headers()
-            && revision == self.revision;
-        if is_cacheable
-            && let Some(account) = self.accounts.find(
-                Pricing { prices: &quota.prices, usage_stats: &member.usage_stats },
-                request,
-                row,
-            )
-        {
+        let is_cacheable = !request.rule.tags.uses_headers() && revision == self.revision;
+        let pricing = Pricing { prices: &quota.prices, usage_stats: &member.usage_stats };
+        let cached = is_cacheable.then(|| self.accounts.find(pricing, request, row)).flatten();
+        // If budgets depend on more of the request, the cached account has only the price and the ledger row.
+        let has_own_shares = quota.budgets.uses_request_attributes();
+        let account = if let Some(account) = cached {
+            account
+        } else {
+            let shares = if has_own_shares {
+                Arc::default()
+            } else {
+                Arc::new(self.shares(member, &quota.budgets, request)?)
+            };
+            let account = Arc::new(Account::new(shares, pricing, request, row));
+            if is_cacheable {
+                self.accounts.insert(request, &account);
+            }
+            account
+        };
+        if !has_own_shares {
             return Ok(account);
         }
         let shares = Arc::new(self.shares(member, &quota.budgets, request)?);
-        let account = Arc::new(Account::new(
-            shares,
-            Pricing { prices: &quota.prices, usage_stats: &member.usage_stats },
-            request,
-            row,
-        ));
-        if is_cacheable {
-            self.accounts.insert(request, &account);
-        }
-        Ok(account)
+        Ok(Arc::new(Arc::unwrap_or_clone(account).covered_by(shares)))
     }
 
     /// Keeps the buckets of unchanged budgets, because keys may be created many times a second.
