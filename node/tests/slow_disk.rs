@@ -6,9 +6,12 @@ use futures_util::future::join_all;
 use tokio::time::sleep;
 
 use tollgate_harness::cluster::Cluster;
+use tollgate_harness::gateway::Settings;
 use tollgate_harness::manifest::{GATEWAY, openai, route, rule};
 use tollgate_harness::slow_disk::SlowDisks;
 use tollgate_harness::{Gateway, Simulator, TestRequest, TestResponse, until};
+
+use crate::every_route::resource;
 
 /// It has no hidden reasoning and stops on disconnect, so its reservations grow.
 const MODEL: &str = "gpt-4.1";
@@ -68,6 +71,26 @@ async fn a_follower_with_a_slow_disk_serves_its_clients() {
     for response in first_requests(&[follower]).await {
         response.expect(200);
     }
+}
+
+#[tokio::test]
+async fn a_request_waits_for_a_new_budget_as_long_as_for_a_lease() {
+    let (simulator, disks) = (Simulator::start(&[]).await, SlowDisks::build());
+    let routes = |model| {
+        GATEWAY.to_owned()
+            + &openai("openai", &simulator.address())
+            + &route("all", "", &rule(model, "{name: openai}", ""))
+    };
+    let settings =
+        Settings { manifest: &routes("other"), variables: &disks.variables(), ..Settings::default() };
+    let gateway = Gateway::with(settings).await;
+    disks.delay(&gateway, Duration::from_millis(1_500));
+    let (next, budget) =
+        (gateway.folder.path().join("next.txt"), "unit: requests, limit: 9, window: {lifetime: true}");
+    std::fs::write(&next, routes(MODEL) + &resource("Budget", "new", budget)).unwrap();
+    std::fs::rename(next, gateway.file()).unwrap();
+    let served = async || Some(gateway.send(&chat("first")).await).filter(|response| response.status != 404);
+    until("the new route", served).await.expect(200);
 }
 
 #[tokio::test]

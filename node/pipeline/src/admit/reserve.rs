@@ -143,17 +143,24 @@ pub(crate) async fn reserve_for(
     }
 }
 
-/// Estimates the request's cost. If one of its budgets is new, waits for the cluster to register it.
+/// Estimates the request's cost. If one of its budgets is new, waits for the cluster to register it, as long as
+/// for a lease.
 pub(crate) async fn estimate(routed: Routed<'_>, candidate: usize) -> Result<CostEstimate<'_>, Refusal> {
-    let mut wait = None;
+    let (gateway, mut wait) = (routed.gateway, None);
     loop {
         let estimate = CostEstimate::new(routed, candidate);
         let is_new = matches!(
             estimate,
             Err(Refusal::Budget(BudgetRefusal::Unavailable { cause: Unavailable::NotRegistered, .. }))
         );
-        let limit = || routed.gateway.admission_wait().max(MIN_NEW_BUDGET_WAIT);
-        if !is_new || !wait.get_or_insert_with(Wait::start).pause(limit()).await {
+        if !is_new {
+            return estimate;
+        }
+        let take_permit = || gateway.long_waiters.take(routed.call.memory.principal());
+        let (wait, permit) = wait.get_or_insert_with(|| (Wait::start(), take_permit()));
+        let is_long = permit.is_ok() && gateway.waits_for_election(wait.elapsed());
+        let extension = if is_long { gateway.limits.contention_wait } else { Duration::ZERO };
+        if !wait.pause((gateway.admission_wait() + extension).max(MIN_NEW_BUDGET_WAIT)).await {
             return estimate;
         }
     }

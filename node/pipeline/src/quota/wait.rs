@@ -18,6 +18,10 @@ impl Wait {
         Self { started: Instant::now() }
     }
 
+    pub(crate) fn elapsed(self) -> Duration {
+        self.started.elapsed()
+    }
+
     /// Pauses before the next try. Returns false at once if the wait has lasted for `limit`.
     pub(crate) async fn pause(self, limit: Duration) -> bool {
         let Some(pause) = next_pause(self.started.elapsed(), limit, rand::random()) else { return false };
