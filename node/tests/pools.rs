@@ -66,24 +66,27 @@ async fn the_least_loaded_server_gets_the_request() {
     for (busy, idle) in [(&one, &other), (&other, &one)] {
         busy.set_queue_length(20);
         idle.set_queue_length(0);
-        // The gateway learns the servers' metrics shortly after the first request.
+        // Only a pool with requests is scraped. A scrape begins after the previous one has been recorded.
+        let scrapes = [busy.scrapes(), idle.scrapes()];
         until("the metrics", async || {
-            for _ in 0..8 {
-                gateway.send(&TestRequest::chat("m")).await.expect(200);
-            }
-            (busy.chats().is_empty() && idle.chats().len() == 8).then_some(())
+            gateway.send(&TestRequest::chat("m")).await.expect(200);
+            (busy.scrapes() > scrapes[0] + 1 && idle.scrapes() > scrapes[1] + 1).then_some(())
         })
         .await;
+        drop((busy.chats(), idle.chats()));
+        for _ in 0..8 {
+            gateway.send(&TestRequest::chat("m")).await.expect(200);
+        }
         for request in
             [TestRequest::chat("m"), TestRequest::messages("m"), TestRequest::chat("n").with("user", "x")]
         {
             gateway.send(&request).await.expect(200);
         }
-        assert_eq!((busy.chats().len(), idle.chats().len()), (0, 3));
+        assert_eq!((busy.chats().len(), idle.chats().len()), (0, 11));
     }
     // A stopped server causes no request to fail.
     let port = one.port;
-    drop(one);
+    one.stop().await;
     other.set_queue_length(20);
     for _ in 0..5 {
         gateway.send(&TestRequest::chat("m")).await.expect(200);

@@ -12,6 +12,7 @@ use hyper_util::rt::TokioIo;
 use serde_json::{Value, json};
 use tokio::net::TcpListener;
 use tokio::task::{JoinHandle, JoinSet};
+use tollgate_harness::until;
 
 /// A running server. It stops on drop.
 pub(crate) struct Server {
@@ -23,6 +24,7 @@ pub(crate) struct Server {
 #[derive(Default)]
 struct ServerState {
     waiting: Mutex<u32>,
+    scrapes: Mutex<u32>,
     chats: Mutex<Vec<(HeaderMap, Value)>>,
 }
 
@@ -52,6 +54,18 @@ impl Server {
         *self.state.waiting.lock().unwrap() = waiting;
     }
 
+    /// How often its metrics were read.
+    pub(crate) fn scrapes(&self) -> u32 {
+        *self.state.scrapes.lock().unwrap()
+    }
+
+    /// Returns when the listener and all connections are closed.
+    pub(crate) async fn stop(self) {
+        let state = Arc::downgrade(&self.state);
+        drop(self);
+        until("the server to stop", async || (state.strong_count() == 0).then_some(())).await;
+    }
+
     /// Takes the chat requests received since the last call.
     pub(crate) fn chats(&self) -> Vec<(HeaderMap, Value)> {
         std::mem::take(&mut *self.state.chats.lock().unwrap())
@@ -69,6 +83,7 @@ async fn respond(
     request: Request<Incoming>,
 ) -> Result<Response<Full<Bytes>>, Infallible> {
     if request.method() == Method::GET {
+        *state.scrapes.lock().unwrap() += 1;
         let waiting = *state.waiting.lock().unwrap();
         let text = format!("vllm:num_requests_waiting{{model_name=\"m\"}} {waiting}\n");
         return Ok(Response::new(Full::from(text)));
