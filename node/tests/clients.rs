@@ -138,6 +138,7 @@ fn manifest(simulator: &str) -> Manifest {
         .backend(&backend("cohere", "Cohere", simulator, Key::Bearer(BACKEND_KEY)))
         .backend(&backend("bedrock", "AWSBedrock", simulator, Key::Amazon(BACKEND_KEY)))
         .backend(&backend("nowhere", "OpenAI", NOWHERE, Key::Bearer(BACKEND_KEY)))
+        .ledger_marker("openai")
         .rule("gpt-sim", &["openai"], "")
         .rule("gpt-badkey", &["openai-badkey"], "")
         .rule("gpt-hurried", &["openai"], ", timeouts: {request: 1s}")

@@ -39,6 +39,7 @@ fn the_ledger_agrees_with_the_servers_own_counters() {
         .backend(&backend("openai", "OpenAI", openai.url(0), bearer))
         .backend(&backend("anthropic", "Anthropic", anthropic.url(0), x_api_key))
         .backend(&backend("embeddings", "OpenAI", embeddings.url(0), bearer))
+        .ledger_marker("openai")
         .rule("llama-openai", &["openai"], "")
         .rule("llama-anthropic", &["anthropic"], "")
         .rule("llama-embeddings", &["embeddings"], "");

@@ -105,6 +105,25 @@ spec: {{targetRefs: [{{group: aigateway.envoyproxy.io, kind: AIServiceBackend, n
         self
     }
 
+    /// Adds the HTTPRoute through which `ledger.py` sends its markers. The simulator does not count that path.
+    pub fn ledger_marker(mut self, backend: &str) -> Self {
+        write!(
+            self.resources,
+            "---
+apiVersion: gateway.networking.k8s.io/v1
+kind: HTTPRoute
+metadata: {{name: marker}}
+spec:
+  parentRefs: [{{name: tollgate}}]
+  rules:
+  - matches: [{{path: {{type: Exact, value: /simulate/stats}}}}]
+    backendRefs: [{{group: gateway.envoyproxy.io, kind: Backend, name: {backend}}}]
+"
+        )
+        .expect("writing to a string cannot fail");
+        self
+    }
+
     /// Returns the manifest as YAML.
     pub fn text(&self) -> String {
         let routes = self.rules.chunks(MAX_RULES).enumerate();

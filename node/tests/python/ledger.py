@@ -1,11 +1,12 @@
 """The gateway's ledger, as its admin API shows it."""
 
 import os
-import time
 
 import httpx
+from expect import eventually
 
 ADMIN = os.environ["TEST_ADMIN"]
+GATEWAY = os.environ["TEST_GATEWAY"]
 
 # Each new client loads the CA certificates, which takes far longer than a request.
 _http = httpx.Client(trust_env=False)
@@ -23,16 +24,17 @@ def ledger():
     return sums
 
 
+def _markers() -> int:
+    rows = _http.get(f"{ADMIN}/v1/ledger", params={"group_by": "route"}).json()["rows"]
+    return sum(row["requests"] for row in rows if row["route"] == "default/marker")
+
+
 def ledger_at_rest():
-    """The ledger when it has heard of all that ended before: nodes tell it once a second."""
-    last = None
-    for _ in range(30):
-        now = ledger()
-        if now == last:
-            return now
-        last = now
-        time.sleep(1.3)
-    raise AssertionError("the ledger does not come to rest")
+    """The ledger with all requests that have ended. A node reports in order, so they are there when a later one is."""
+    before = _markers()
+    _http.get(f"{GATEWAY}/simulate/stats")
+    eventually(lambda: _markers() > before, "the marker is not in the ledger")
+    return ledger()
 
 
 def ledger_since(before, model):
