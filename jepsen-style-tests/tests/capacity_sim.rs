@@ -53,6 +53,22 @@ fn regions_and_a_lost_leader_change_nothing() {
 }
 
 #[test]
+fn each_side_of_a_partition_leaves_the_other_its_share() {
+    for (vendor, node) in
+        [(Vendor::OpenAi, 1), (Vendor::Bedrock, 2), (Vendor::Gemini, 1), (Vendor::Gemini, 2)]
+    {
+        let fault = Some(Fault::Partition(node));
+        assert_goals(&Scenario { round_trip_ms: 150, fault, ..Scenario::batch_and_interactive(vendor, 9) });
+    }
+}
+
+#[test]
+fn the_share_of_a_dead_node_follows_its_clients() {
+    let base = Scenario::batch_and_interactive(Vendor::Azure, 10);
+    assert_goals(&Scenario { fault: Some(Fault::LostLeader(2)), ..base });
+}
+
+#[test]
 fn a_seed_gives_the_same_result_again() {
     let scenario =
         Scenario { fault: Some(Fault::Partition(2)), ..Scenario::batch_and_interactive(Vendor::Bedrock, 8) };

@@ -241,8 +241,8 @@ impl<'a> World<'a> {
         for (meter, standing) in meters.iter().zip(standings).filter_map(|(meter, one)| Some((*meter, one?)))
         {
             let Standing { limit, remaining, reset_ms } = standing;
-            let status =
-                RateLimitStatus::new(counting(self.scenario), meter, (limit, remaining), Some(reset_ms));
+            let reset_ms = Some(reset_ms.next_multiple_of(1_000)); // Azure states whole seconds.
+            let status = RateLimitStatus::new(counting(self.scenario), meter, (limit, remaining), reset_ms);
             queue.record_status(&turn.admission, meter, status, now);
         }
         if let Err(wait_ms) = result {

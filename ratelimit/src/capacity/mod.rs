@@ -12,7 +12,7 @@
 //! balance when it is admitted, and the node then repays the balance from its leases. A request therefore waits for a
 //! lease only if the node's debt is too large, and one that ranks ahead of others may cause a larger debt.
 //!
-//! Reports decide only the order. If they are lost, the limit still holds.
+//! Reports decide only who gets the capacity. If they are lost, the limit still holds.
 
 mod balance;
 mod counting;
@@ -21,6 +21,7 @@ mod peers;
 mod provider;
 mod queue;
 mod service;
+mod unreachable;
 mod volume;
 
 use std::sync::Arc;

@@ -50,13 +50,12 @@ impl Peers {
         is_new
     }
 
-    /// Returns whether a report has expired.
-    pub(super) fn expire(&mut self, now: NodeTime) -> bool {
-        let before = self.reports.len();
-        self.reports.retain(|_, (_, at)| now.since(*at) < REPORT_TTL_MS);
-        let has_expired = self.reports.len() < before;
-        self.lost_at = has_expired.then_some(now).or(self.lost_at);
-        has_expired
+    /// Returns the reports that have expired, by node.
+    pub(super) fn expire(&mut self, now: NodeTime) -> Vec<(u64, Report)> {
+        let expired = self.reports.extract_if(.., |_, (_, at)| now.since(*at) >= REPORT_TTL_MS);
+        let expired: Vec<_> = expired.map(|(node, (report, _))| (node, report)).collect();
+        self.lost_at = (!expired.is_empty()).then_some(now).or(self.lost_at);
+        expired
     }
 
     /// Whether a node has stopped reporting within the last minute.

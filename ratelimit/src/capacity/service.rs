@@ -46,10 +46,22 @@ pub(super) struct Counter {
 pub(super) struct Counters {
     flows: Vec<(Flow, Counter)>,
     classes: Vec<f64>,
+    busy_ms: f64,
+}
+
+/// What a flow has recently received on one node.
+#[derive(Debug)]
+pub(super) struct Served {
+    pub(super) flow: Flow,
+    pub(super) tokens: f64,
+    /// Its fraction of the provider's rate.
+    pub(super) share: f64,
 }
 
 #[derive(Debug, Default)]
 pub(super) struct Service {
+    /// The time of the provider's rate that this node has taken. It decays like the flows' counters.
+    busy_ms: f64,
     own: Table,
     /// The sum of the other nodes' counters.
     others: Table,
@@ -75,7 +87,29 @@ impl Rank {
     }
 }
 
+impl Counters {
+    pub(super) fn served(&self) -> impl Iterator<Item = Served> {
+        let total: f64 = self.flows.iter().map(|(_, counter)| counter.served).sum();
+        self.flows.iter().filter(|(_, counter)| counter.served >= MIN_TOKENS).map(move |(flow, counter)| {
+            Served {
+                flow: flow.clone(),
+                tokens: counter.served,
+                share: counter.served / total * self.busy_ms / FLOW_DECAY_MS,
+            }
+        })
+    }
+}
+
 impl Service {
+    /// The flow's counter on this node and those that report.
+    pub(super) fn tokens(&self, flow: &Flow) -> f64 {
+        [&self.own, &self.others]
+            .iter()
+            .filter_map(|table| table.flows.get(flow))
+            .map(|counter| counter.served)
+            .sum()
+    }
+
     pub(super) fn rank(&self, flow: &Flow, priority: i32, settings: &Settings) -> Rank {
         let class = settings.class(flow);
         let tables = [&self.own, &self.others];
@@ -90,8 +124,9 @@ impl Service {
         }
     }
 
-    /// `tokens` is negative for a correction.
-    pub(super) fn add(&mut self, flow: &Flow, tokens: f64) {
+    /// The amounts are negative for a correction.
+    pub(super) fn add(&mut self, flow: &Flow, tokens: f64, busy_ms: f64) {
+        self.busy_ms = (self.busy_ms + busy_ms).max(0.0);
         let served = &mut self.own.flows.entry(flow.clone()).or_default().served;
         *served = (*served + tokens).max(0.0);
         self.own.add_to_class(flow.class, tokens);
@@ -109,6 +144,7 @@ impl Service {
 
     pub(super) fn decay(&mut self, elapsed_ms: u64) {
         let [factor, of_classes] = [FLOW_DECAY_MS, CLASS_DECAY_MS].map(|ms| (-real(elapsed_ms) / ms).exp());
+        self.busy_ms *= factor;
         self.own.classes.iter_mut().for_each(|served| *served *= of_classes);
         let min = self.own.smallest_of_largest(MAX_FLOWS).max(MIN_TOKENS);
         self.own.flows.retain(|_, Counter { served, lifted }| {
@@ -128,12 +164,12 @@ impl Service {
         let min = self.own.smallest_of_largest(MAX_REPORTED_FLOWS);
         let largest = self.own.flows.iter().filter(|(_, counter)| counter.served + counter.lifted > min);
         let flows = largest.map(|(flow, counter)| (flow.clone(), *counter)).collect();
-        Counters { flows, classes: self.own.classes.clone() }
+        Counters { flows, classes: self.own.classes.clone(), busy_ms: self.busy_ms }
     }
 
     pub(super) fn set_others<'a>(&mut self, all: impl Iterator<Item = &'a Counters>) {
         self.others = Table::default();
-        for Counters { flows, classes } in all {
+        for Counters { flows, classes, .. } in all {
             for (flow, counter) in flows {
                 let sum = self.others.flows.entry(flow.clone()).or_default();
                 // Two nodes may lift a flow at the same time.

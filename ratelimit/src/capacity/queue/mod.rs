@@ -14,6 +14,7 @@ use super::lines::{Lines, Waiter};
 use super::peers::{Peers, Report};
 use super::provider::{Provider, RateLimitStatus};
 use super::service::Service;
+use super::unreachable::Unreachable;
 use super::volume::Volume;
 use super::{MINUTE_MS, Request, Settings, Size, Ticket, real};
 use crate::time::NodeTime;
@@ -21,6 +22,8 @@ use order::Blocked;
 
 /// The interval at which service counters decay.
 const DECAY_INTERVAL_MS: u64 = 100;
+/// An idle queue gets no reports, so their absence means something only for this long after a request.
+const IN_USE_MS: u64 = 10_000;
 /// The weight of the newest request in the average duration.
 const SMOOTHING: f64 = 0.1;
 
@@ -52,6 +55,8 @@ pub struct Admission {
     request: Request,
     at: NodeTime,
     charged: Amounts,
+    /// The factor on its charge that leaves a share to unreachable nodes.
+    markup: f64,
     reserved_tokens: f64,
 }
 
@@ -65,6 +70,7 @@ pub struct Queue {
     volume: Volume,
     provider: Provider,
     peers: Peers,
+    unreachable: Unreachable,
     typical: Typical,
     /// Kept for a while after the requests have left, because those that spill over never wait.
     blocked: Option<Blocked>,
@@ -79,6 +85,7 @@ pub struct Queue {
     duration_ms: f64,
     now: NodeTime,
     decayed_at: NodeTime,
+    enqueued_at: NodeTime,
 }
 
 impl Admission {
@@ -104,6 +111,7 @@ impl Queue {
             volume: Volume::default(),
             provider: Provider::default(),
             peers: Peers::default(),
+            unreachable: Unreachable::default(),
             typical: Typical::default(),
             blocked: None,
             outranked: None,
@@ -115,6 +123,7 @@ impl Queue {
             duration_ms: 0.0,
             now,
             decayed_at: now,
+            enqueued_at: now,
         }
     }
 
@@ -135,6 +144,7 @@ impl Queue {
     /// Adds a request. Call [`Queue::poll`] next.
     pub fn enqueue(&mut self, request: Request, now: NodeTime) -> Ticket {
         self.advance(now);
+        self.enqueued_at = now;
         if !self.lines.has_line(&request)
             && let Some(lowest) = self.lowest_service(request.priority)
         {
@@ -187,7 +197,7 @@ impl Queue {
     /// Corrects the charge of a request that has ended.
     pub fn finish(&mut self, admission: Admission, ending: Ending, now: NodeTime) {
         self.advance(now);
-        let Admission { request: Request { flow, counting, size, .. }, at, charged, reserved_tokens } =
+        let Admission { request: Request { flow, counting, size, .. }, at, charged, markup, reserved_tokens } =
             admission;
         self.running -= 1;
         self.reserved_tokens = (self.reserved_tokens - reserved_tokens).max(0.0);
@@ -205,9 +215,10 @@ impl Queue {
                 counting.count(size, usage.into())
             }
         };
-        self.charge(std::array::from_fn(|meter| counted[meter] - charged[meter]));
+        self.charge(std::array::from_fn(|meter| (counted[meter] - charged[meter]) * markup));
         let served = if ending == Ending::Rejected { 0.0 } else { counted[Meter::Tokens as usize] };
-        self.service.add(&flow, served - charged[Meter::Tokens as usize]);
+        let busy_ms = self.longest_ms(counted) - self.longest_ms(charged);
+        self.service.add(&flow, served - charged[Meter::Tokens as usize], busy_ms);
         self.volume.add(at, served - charged[Meter::Tokens as usize]);
     }
 
@@ -255,6 +266,7 @@ impl Queue {
         self.advance(now);
         self.provider.merge(&report.provider, delay_ms);
         if self.peers.insert(node, report, now) {
+            self.unreachable.remove(node);
             self.service.set_others(self.peers.reports().map(|report| &report.counters));
             self.lift_new_lines();
         }
@@ -269,12 +281,13 @@ impl Queue {
         let charged = self.predict(&request);
         let tokens = charged[Meter::Tokens as usize];
         let reserved_tokens = (request.counting.reserves(request.size) - tokens).max(0.0);
-        self.charge(charged);
-        self.service.add(&request.flow, tokens);
+        let markup = 1.0 / (1.0 - self.unreachable.reserved(&request, &self.service, &self.settings));
+        self.charge(charged.map(|amount| amount * markup));
+        self.service.add(&request.flow, tokens, self.longest_ms(charged));
         self.volume.add(self.now, tokens);
         self.running += 1;
         self.reserved_tokens += reserved_tokens;
-        Admission { request, at: self.now, charged, reserved_tokens }
+        Admission { request, at: self.now, charged, markup, reserved_tokens }
     }
 
     fn predict(&self, request: &Request) -> Amounts {
@@ -282,7 +295,11 @@ impl Queue {
     }
 
     fn predict_ms(&self, request: &Request) -> f64 {
-        let amounts = self.predict(request);
+        self.longest_ms(self.predict(request))
+    }
+
+    /// The cost on the meter where it is highest.
+    fn longest_ms(&self, amounts: Amounts) -> f64 {
         Meter::ALL.map(|meter| self.cost_ms(meter, amounts[meter as usize])).into_iter().fold(0.0, f64::max)
     }
 
@@ -312,9 +329,15 @@ impl Queue {
         if now.since(self.decayed_at) >= DECAY_INTERVAL_MS {
             self.service.decay(now.since(std::mem::replace(&mut self.decayed_at, now)));
             self.blocked.take_if(|blocked| blocked.has_expired(now));
-            if self.peers.expire(now) {
+            let expired = self.peers.expire(now);
+            if !expired.is_empty() {
                 self.service.set_others(self.peers.reports().map(|report| &report.counters));
             }
+            let is_in_use = self.lines.len() > 0 || now.since(self.enqueued_at) < IN_USE_MS;
+            for (node, report) in expired.iter().filter(|_| is_in_use) {
+                self.unreachable.insert(*node, &report.counters, &self.service, now);
+            }
+            self.unreachable.expire(now);
         }
     }
 }
