@@ -246,6 +246,10 @@ impl<'a> World<'a> {
             queue.record_status(&turn.admission, meter, status, now);
         }
         if let Err(wait_ms) = result {
+            if queue.is_too_large(&turn.admission) {
+                queue.finish(turn.admission, Ending::NotSent, now);
+                return self.refuse(call);
+            }
             queue.finish(turn.admission, Ending::Rejected, now);
             queue.record_throttle((!meters.is_empty()).then_some(wait_ms), now);
             if call.retries < MAX_RETRIES {

@@ -107,7 +107,8 @@ fn format_capacity(item: &Value) -> String {
         item["limits"].as_object().into_iter().flatten().map(|(name, limit)| format!(", {name} {limit}"));
     let queue = item["waits_for"].as_str().map(|limit| {
         let seconds = item["clears_in_ms"].as_u64().unwrap_or(0).div_ceil(1_000);
-        format!(" for {limit}, and are served within {seconds} s")
+        let time = (seconds > 0).then(|| format!(", and a new one would wait about {seconds} s"));
+        format!(" for {limit}{}", time.unwrap_or_default())
     });
     let limits = limits.collect::<Vec<_>>().concat();
     format!(

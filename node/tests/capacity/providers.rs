@@ -63,6 +63,16 @@ async fn limits_are_learned_from_headers() {
 }
 
 #[tokio::test]
+async fn a_request_that_exceeds_the_limit_fails_alone() {
+    for fields in ["limits: {tokensPerMinute: 60k}, maxWait: 2s", "maxWait: 2s"] {
+        let simulator = Simulator::start(&["--rate-limit", "openai:rpm=600,tpm=60000"]).await;
+        let gateway = Gateway::start(&(manifest(&simulator) + &capacity(fields))).await;
+        gateway.send(&chat("batch").with("max_completion_tokens", 100_000)).await.expect(429);
+        gateway.send(&chat("chat").with("max_completion_tokens", 20)).await.expect(200);
+    }
+}
+
+#[tokio::test]
 async fn after_a_429_the_request_waits_for_the_stated_time() {
     let (gateway, simulator) = start("maxWait: 10s").await;
     simulator.play("429:retry-after=2*1,ok").await;

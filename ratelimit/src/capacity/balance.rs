@@ -71,18 +71,21 @@ pub(super) struct Balance {
     /// How much more may be drawn only to empty the bucket.
     discard_ms: f64,
     retry_at: NodeTime,
+    /// What is left of the debt for a large request. A higher priority does not wait for it.
+    pub(super) large_ms: f64,
     pub(super) is_unreachable: bool,
 }
 
 impl Balance {
     pub(super) fn add(&mut self, ms: f64) {
         self.ms = (self.ms + ms).clamp(-real(MINUTE_MS), real(MINUTE_MS));
+        self.large_ms = (self.large_ms - ms.max(0.0)).min(-self.ms).max(0.0);
     }
 
     /// Without a ledger, time repays the debt. A large credit expires while no request wants it.
     pub(super) fn advance(&mut self, elapsed_ms: f64, usable: f64, waiting: usize) {
         if self.is_unreachable && self.ms < 0.0 {
-            self.ms = (self.ms + elapsed_ms * usable).min(0.0);
+            self.add((elapsed_ms * usable).min(-self.ms));
         } else if waiting == 0 && self.ms > IDLE_CREDIT_MS {
             self.ms = (self.ms - elapsed_ms).max(IDLE_CREDIT_MS);
         }

@@ -27,6 +27,8 @@ pub struct Report {
     pub(super) running: u64,
     /// How long its requests run on average.
     pub(super) duration_ms: f64,
+    /// How long its oldest request has run.
+    pub(super) oldest_ms: u64,
     /// What the provider has set aside for its running requests.
     pub(super) reserved_tokens: f64,
     /// The tokens that it has sent within the last minute.

@@ -136,6 +136,12 @@ impl Provider {
         usable.clamp(MIN_USABLE, MAX_USABLE)
     }
 
+    /// What the provider has just stated as remaining, if that is enough for ordinary requests.
+    pub(super) fn room(&self, meter: Meter) -> Option<f64> {
+        let (status, _) = self.statuses[meter as usize].filter(|(_, age_ms)| *age_ms < STATUS_FRESH_MS)?;
+        Some(real(status.remaining)).filter(|remaining| *remaining >= MIN_USABLE * real(status.limit))
+    }
+
     fn ceiling(&self) -> Option<f64> {
         let (rate, age_ms) = self.ceiling?;
         let age = real(age_ms) / real(CEILING_TTL_MS);

@@ -201,6 +201,16 @@ fn headers_teach_a_limit_unless_one_is_declared() {
 }
 
 #[test]
+fn a_higher_priority_does_not_wait_for_the_debt_of_a_large_request() {
+    let mut rig = Rig::new(limited(Meter::Tokens, 60_000));
+    rig.add(0, 1, 50_000);
+    assert_eq!(rig.run(1_000), [50_000, 0]);
+    rig.add(0, 1, 20);
+    rig.add(1, 5, 20);
+    assert_eq!(rig.run(STEP_MS), [0, 100]);
+}
+
+#[test]
 fn a_429_pauses_all_nodes() {
     let [mut one, mut other] = [(); 2].map(|()| Rig::new(limited(Meter::Requests, 600)));
     one.queue.record_throttle(Some(3_000), one.now);
@@ -283,4 +293,6 @@ fn the_wait_for_a_slot_follows_the_duration_of_requests() {
     rig.queue.finish(running, Ending::Unknown, rig.now);
     rig.step();
     assert_eq!(rig.queue.status(0, 60_000).clears_in_ms, 12_000, "one runs and two wait");
+    rig.run(3_000);
+    assert_eq!(rig.queue.status(0, 60_000).clears_in_ms, 9_000, "the running one is nearly done");
 }

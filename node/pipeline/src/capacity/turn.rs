@@ -19,6 +19,7 @@ pub(crate) struct Turn {
     /// How it ends if it is dropped now.
     pub(crate) ending: Ending,
     throttle: Option<Throttle>,
+    is_too_large: bool,
 }
 
 /// A 429, with the wait that it states.
@@ -31,7 +32,14 @@ impl Turn {
         admission: Admission,
         slot: Option<WalletReservation>,
     ) -> Self {
-        Self { queue, admission: Some(admission), slot, ending: Ending::NotSent, throttle: None }
+        Self {
+            queue,
+            admission: Some(admission),
+            slot,
+            ending: Ending::NotSent,
+            throttle: None,
+            is_too_large: false,
+        }
     }
 
     /// Records the output cap that a budget has added or lowered.
@@ -47,8 +55,12 @@ impl Turn {
         }
     }
 
-    pub(crate) const fn record_throttle(&mut self, throttle: Throttle) {
-        self.throttle = Some(throttle);
+    /// Records a 429. Returns false if it is only about this request's size, so that other requests go on.
+    pub(crate) fn record_throttle(&mut self, throttle: Throttle) -> bool {
+        let is_too_large = |admission| self.queue.with(|queue| queue.is_too_large(admission));
+        self.is_too_large = self.admission.as_ref().is_some_and(is_too_large);
+        self.throttle = Some(throttle).filter(|_| !self.is_too_large);
+        !self.is_too_large
     }
 }
 
@@ -59,7 +71,11 @@ impl Drop for Turn {
         // Without a runtime, the node is stopping.
         if tokio::runtime::Handle::try_current().is_ok() {
             self.queue.update(|queue| {
-                queue.finish(admission, self.ending, clock::now());
+                queue.finish(
+                    admission,
+                    if self.is_too_large { Ending::NotSent } else { self.ending },
+                    clock::now(),
+                );
                 self.throttle.inspect(|Throttle(wait)| queue.record_throttle(wait.map(millis), clock::now()));
             });
         }

@@ -200,8 +200,10 @@ impl<'a> ModelCall<'a> {
         let throttle = self.attempt.as_ref().and_then(|(_, tracking)| tracking.throttle.get());
         if let Some(throttle) = throttle.filter(|_| !self.admission.turns.is_empty() && error.spent.is_none())
         {
-            self.admission.turns.iter_mut().for_each(|turn| turn.record_throttle(*throttle));
-            error.cause = Cause::Throttled;
+            let pauses = self.admission.turns.iter_mut().map(|turn| turn.record_throttle(*throttle));
+            if pauses.filter(|is_paused| *is_paused).count() > 0 {
+                error.cause = Cause::Throttled;
+            }
         }
         error
     }

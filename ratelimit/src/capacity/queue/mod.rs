@@ -3,6 +3,7 @@
 mod order;
 mod status;
 
+use std::collections::BTreeMap;
 use std::sync::Arc;
 
 pub use order::Obstacle;
@@ -13,7 +14,7 @@ use super::counting::{Amounts, Counting, Ending, Meter, Typical};
 use super::lines::{Lines, Waiter};
 use super::peers::{Peers, Report};
 use super::provider::{Provider, RateLimitStatus};
-use super::service::Service;
+use super::service::{Rank, Service};
 use super::unreachable::Unreachable;
 use super::volume::Volume;
 use super::{MINUTE_MS, Request, Settings, Size, Ticket, real};
@@ -24,6 +25,8 @@ use order::Blocked;
 const DECAY_INTERVAL_MS: u64 = 100;
 /// An idle queue gets no reports, so their absence means something only for this long after a request.
 const IN_USE_MS: u64 = 10_000;
+/// A request is large if it takes this much of the provider's rate.
+const LARGE_MS: f64 = 500.0;
 /// The weight of the newest request in the average duration.
 const SMOOTHING: f64 = 0.1;
 
@@ -55,6 +58,8 @@ pub struct Admission {
     request: Request,
     at: NodeTime,
     charged: Amounts,
+    /// What that took from each balance.
+    charged_ms: Amounts,
     /// The factor on its charge that leaves a share to unreachable nodes.
     markup: f64,
     reserved_tokens: f64,
@@ -76,7 +81,11 @@ pub struct Queue {
     blocked: Option<Blocked>,
     /// The priority of the requests that last got the full overdraft, and when.
     outranked: Option<(i32, NodeTime)>,
+    /// The rank of the large requests whose debt is being repaid.
+    debtor: Option<Rank>,
     running: u64,
+    /// How many of the running requests were admitted at each time.
+    started: BTreeMap<NodeTime, u64>,
     /// See [`Queue::end_slot_draw`].
     is_unreachable: bool,
     unused_since: Option<NodeTime>,
@@ -115,7 +124,9 @@ impl Queue {
             typical: Typical::default(),
             blocked: None,
             outranked: None,
+            debtor: None,
             running: 0,
+            started: BTreeMap::new(),
             is_unreachable: false,
             unused_since: None,
             stranded_until: now,
@@ -197,8 +208,18 @@ impl Queue {
     /// Corrects the charge of a request that has ended.
     pub fn finish(&mut self, admission: Admission, ending: Ending, now: NodeTime) {
         self.advance(now);
-        let Admission { request: Request { flow, counting, size, .. }, at, charged, markup, reserved_tokens } =
-            admission;
+        let Admission {
+            request: Request { flow, counting, size, .. },
+            at,
+            charged,
+            charged_ms,
+            markup,
+            reserved_tokens,
+        } = admission;
+        *self.started.entry(at).or_insert(1) -= 1;
+        if self.started[&at] == 0 {
+            self.started.remove(&at);
+        }
         self.running -= 1;
         self.reserved_tokens = (self.reserved_tokens - reserved_tokens).max(0.0);
         if matches!(ending, Ending::Unknown | Ending::Used(_)) {
@@ -215,7 +236,11 @@ impl Queue {
                 counting.count(size, usage.into())
             }
         };
-        self.charge(std::array::from_fn(|meter| (counted[meter] - charged[meter]) * markup));
+        if ending == Ending::NotSent {
+            self.balances.iter_mut().zip(charged_ms).for_each(|(balance, ms)| balance.add(ms));
+        } else {
+            self.charge(std::array::from_fn(|meter| (counted[meter] - charged[meter]) * markup));
+        }
         let served = if ending == Ending::Rejected { 0.0 } else { counted[Meter::Tokens as usize] };
         let busy_ms = self.longest_ms(counted) - self.longest_ms(charged);
         self.service.add(&flow, served - charged[Meter::Tokens as usize], busy_ms);
@@ -226,6 +251,14 @@ impl Queue {
     pub fn record_status(&mut self, of: &Admission, meter: Meter, status: RateLimitStatus, now: NodeTime) {
         self.advance(now);
         self.provider.record_status(meter, status, now.since(of.at));
+    }
+
+    /// Whether a 429 says only that this request is too large, and not that others must wait. Finish it as not sent then.
+    pub fn is_too_large(&self, admission: &Admission) -> bool {
+        Meter::ALL.into_iter().any(|meter| {
+            let room = self.provider.room(meter).or(self.provider.limit(meter, &self.settings));
+            meter != Meter::Requests && room.is_some_and(|room| admission.charged[meter as usize] > room)
+        })
     }
 
     /// Records that the provider has refused a request for its rate limit. Finish the request first.
@@ -249,11 +282,12 @@ impl Queue {
         Report {
             at: now,
             first: self.first_blocked().map(|blocked| (blocked.first, blocked.flow.clone())),
-            last: self.blocked.as_ref().map(|blocked| blocked.last),
+            last: self.own_lasts().min_by_key(|rank| rank.priority),
             backlog: self.backlog(),
             debt_ms: self.debt_ms(),
             running: self.running,
             duration_ms: self.duration_ms,
+            oldest_ms: self.oldest_ms(),
             reserved_tokens: self.reserved_tokens,
             volume: self.volume.last_minute(now),
             counters: self.service.counters(),
@@ -282,12 +316,22 @@ impl Queue {
         let tokens = charged[Meter::Tokens as usize];
         let reserved_tokens = (request.counting.reserves(request.size) - tokens).max(0.0);
         let markup = 1.0 / (1.0 - self.unreachable.reserved(&request, &self.service, &self.settings));
+        let before = self.balances;
         self.charge(charged.map(|amount| amount * markup));
+        let charged_ms: Amounts = std::array::from_fn(|meter| before[meter].ms - self.balances[meter].ms);
+        for (balance, ms) in self.balances.iter_mut().zip(charged_ms).filter(|(_, ms)| *ms > LARGE_MS) {
+            let is_lowest = self.debtor.is_none_or(|debtor| request.priority <= debtor.priority);
+            if is_lowest && balance.ms < 0.0 {
+                balance.large_ms = (balance.large_ms + ms).min(-balance.ms);
+                self.debtor = Some(self.service.rank(&request.flow, request.priority, &self.settings));
+            }
+        }
+        *self.started.entry(self.now).or_default() += 1;
         self.service.add(&request.flow, tokens, self.longest_ms(charged));
         self.volume.add(self.now, tokens);
         self.running += 1;
         self.reserved_tokens += reserved_tokens;
-        Admission { request, at: self.now, charged, markup, reserved_tokens }
+        Admission { request, at: self.now, charged, charged_ms, markup, reserved_tokens }
     }
 
     fn predict(&self, request: &Request) -> Amounts {
@@ -315,6 +359,11 @@ impl Queue {
         self.provider.limit(meter, &self.settings).map_or(0.0, |limit| amount / limit * real(MINUTE_MS))
     }
 
+    /// How long the oldest running request has run.
+    fn oldest_ms(&self) -> u64 {
+        self.started.keys().next().map_or(0, |at| self.now.since(*at))
+    }
+
     fn debt_ms(&self) -> f64 {
         self.balances.iter().map(|balance| -balance.ms).fold(0.0, f64::max)
     }
@@ -326,6 +375,7 @@ impl Queue {
         for (meter, balance) in Meter::ALL.into_iter().zip(&mut self.balances) {
             balance.advance(real(elapsed_ms), self.provider.usable(meter), self.lines.len());
         }
+        self.debtor.take_if(|_| self.balances.iter().all(|balance| balance.large_ms <= 0.0));
         if now.since(self.decayed_at) >= DECAY_INTERVAL_MS {
             self.service.decay(now.since(std::mem::replace(&mut self.decayed_at, now)));
             self.blocked.take_if(|blocked| blocked.has_expired(now));

@@ -215,7 +215,12 @@ impl Queue {
             !rank.is_starved && report.first.as_ref().is_some_and(|(first, _)| goes_first(first))
                 || !has_extra && is_overdrawn(report.debt_ms)
         });
-        let is_short = |meter: &Meter| self.balances[*meter as usize].ms < -(ordinary_ms + extra_ms(*meter));
+        let is_above_debtor = self.debtor.is_some_and(|debtor| debtor.priority < rank.priority);
+        let is_short = |meter: &Meter| {
+            let balance = &self.balances[*meter as usize];
+            balance.ms + if is_above_debtor { balance.large_ms } else { 0.0 }
+                < -(ordinary_ms + extra_ms(*meter))
+        };
         let reserved =
             self.peers.reports().map(|report| report.reserved_tokens).sum::<f64>() + self.reserved_tokens;
         let may_reserve = if has_extra { 1.5 * MAX_RESERVED } else { MAX_RESERVED };
@@ -246,7 +251,11 @@ impl Queue {
 
     /// The last request that has recently waited on each node.
     fn lasts(&self) -> impl Iterator<Item = Rank> {
-        let own = self.blocked.as_ref().map(|blocked| blocked.last);
-        self.peers.reports().filter_map(|report| report.last).chain(own)
+        self.peers.reports().filter_map(|report| report.last).chain(self.own_lasts())
+    }
+
+    /// A large request counts as waiting until it is repaid.
+    pub(super) fn own_lasts(&self) -> impl Iterator<Item = Rank> {
+        self.blocked.as_ref().map(|blocked| blocked.last).into_iter().chain(self.debtor)
     }
 }

@@ -30,16 +30,21 @@ impl Queue {
             .fold((0, 0.0), |(count, ms), (_, more, more_ms)| (count + more, ms + more_ms));
         let debt_ms = self.debt_ms() + reports().map(|report| report.debt_ms).sum::<f64>();
         let usable = Meter::ALL.map(|meter| self.provider.usable(meter)).into_iter().fold(1.0, f64::min);
-        let obstacle = self.first_blocked().map(|blocked| blocked.obstacle);
-        // Until a request has ended, the longest wait is all that is known about durations.
+        let paused = (self.provider.pause_ms > 0).then_some(Obstacle::Throttled);
+        let obstacle = self.first_blocked().map(|blocked| blocked.obstacle).or(paused);
+        // Until a request has ended, the longest run and wait are all that is known about durations.
         let known_ms = reports().map(|report| report.duration_ms).fold(self.duration_ms, f64::max);
-        let waited_ms = self.lines.oldest().map_or(0, |oldest| self.now.since(oldest.since));
-        let duration_ms = if known_ms > 0.0 { known_ms } else { real(waited_ms) };
+        let oldest_ms = real(reports().map(|report| report.oldest_ms).fold(self.oldest_ms(), u64::max));
+        let waited_ms = real(self.lines.oldest().map_or(0, |oldest| self.now.since(oldest.since)));
+        let duration_ms = if known_ms > 0.0 { known_ms } else { waited_ms.max(2.0 * oldest_ms) };
         let of_slots_ms =
             self.settings.concurrency.map_or(0.0, |slots| real(ahead as u64) * duration_ms / real(slots));
-        let running_ms = if obstacle == Some(Obstacle::Concurrency) { duration_ms } else { 0.0 };
-        let wait_ms =
-            (backlog_ms / usable).max(of_slots_ms).min(real(max_wait_ms)) + debt_ms / usable + running_ms;
+        let is_full = self.settings.concurrency.is_some() && !self.has_unused_slot()
+            || obstacle == Some(Obstacle::Concurrency);
+        let running_ms = if is_full { (duration_ms - oldest_ms).max(0.0) } else { 0.0 };
+        // Debts are repaid during a pause.
+        let idle_ms = (debt_ms / usable).max(real(self.provider.pause_ms));
+        let wait_ms = (backlog_ms / usable).max(of_slots_ms).min(real(max_wait_ms)) + idle_ms + running_ms;
         let firsts = reports().filter_map(|report| report.first.as_ref().map(|(rank, flow)| (rank, flow)));
         let firsts = firsts.chain(self.first_blocked().map(|blocked| (&blocked.first, &blocked.flow)));
         let first =
@@ -47,7 +52,7 @@ impl Queue {
         Status {
             per_minute: Meter::ALL.map(|meter| self.provider.limit(meter, &self.settings).map(whole)),
             ahead,
-            clears_in_ms: whole(wait_ms).saturating_add(self.provider.pause_ms),
+            clears_in_ms: whole(wait_ms),
             obstacle,
             behind: first.map(|(_, flow)| flow).or_else(|| self.service.heaviest()).cloned(),
         }
