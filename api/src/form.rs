@@ -54,6 +54,14 @@ pub(crate) enum PartKind {
     File,
 }
 
+impl Part {
+    /// Its headers, without the boundary.
+    pub(crate) fn headers<'a>(&self, body: &'a [u8]) -> &'a [u8] {
+        let head = &body[self.range.start..self.value.start];
+        &head[memchr::memchr(b'\n', head).unwrap_or(0)..]
+    }
+}
+
 /// Whether a body of this content type is a form.
 pub(crate) fn is_form(content_type: &str) -> bool {
     let media_type = content_type.split(';').next().unwrap_or_default();

@@ -28,6 +28,7 @@ pub mod objects;
 pub mod peek;
 pub mod providers;
 pub mod searches;
+pub mod spans;
 pub mod terms;
 pub mod usage_details;
 

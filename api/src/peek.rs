@@ -62,6 +62,14 @@ pub struct Peek {
     pub index: BodyIndex,
 }
 
+impl Peek {
+    /// Finds the fields of a form again after their values were changed.
+    pub fn reread_form(&mut self, content_type: &str, body: &[u8]) -> Result<(), Malformed> {
+        self.form = self.form.as_ref().map(|_| Form::read(content_type, body)).transpose()?;
+        Ok(())
+    }
+}
+
 /// Request parameters that come from the URL path instead of the body.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct PathParams {

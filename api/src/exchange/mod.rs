@@ -16,6 +16,7 @@ mod parts;
 mod prepare;
 mod refusal;
 mod reply;
+mod stream_writer;
 mod translation;
 mod turn_order;
 mod warmup;
@@ -34,6 +35,7 @@ pub use prepare::{
 };
 pub use refusal::{effective_status, exceeds_context, is_cap_too_large};
 pub use reply::{Mode, ResponseContext, ResponseProcessor, stored_response_stats, whole_response_stats};
+pub use stream_writer::StreamWriter;
 pub use warmup::empty_response;
 pub use wire_choice::needs_translation;
 

@@ -12,6 +12,7 @@ use super::client_stream::ClientStream;
 use super::refusal::{self, DialectPair};
 use super::translation::TranslatedStream;
 use crate::bound::media::MediaEstimate;
+use crate::canonical::StopReason;
 use crate::canonical::{Echo, Usage};
 use crate::dialects::EncoderOptions;
 use crate::dialects::embeddings::Encoding;
@@ -257,7 +258,7 @@ impl ResponseContext {
         Some(BodyState::Translate(Box::new(stream.with_defaults(&self.id, &self.model))))
     }
 
-    fn observer(&self, wire: Wire) -> Option<Box<dyn StreamObserver + Send>> {
+    pub(super) fn observer(&self, wire: Wire) -> Option<Box<dyn StreamObserver + Send>> {
         use Wire::{
             AmazonEmbeddings, ChatCompletions, CohereChat, CohereEmbeddings, Compact, Completions, Converse,
             CountContents, CountConverse, CountInvoke, CountTokens, CreateCache, Embeddings, GenerateContent,
@@ -477,7 +478,9 @@ impl ResponseProcessor {
                 self.stats.complete = false;
                 out.extend(truncated.and_then(|body| self.context.translate_gathered(body)).ok());
             }
-            BodyState::Stream(stream) => out.push(stream.observer().truncation_events(usage, &self.stats)),
+            BodyState::Stream(stream) => {
+                out.push(stream.observer().truncation_events(usage, StopReason::MaxTokens, &self.stats));
+            }
             BodyState::Translate(stream) => out.push(stream.truncate(usage)),
         }
     }

@@ -6,6 +6,7 @@
 
 use std::borrow::Cow;
 
+use bytes::Bytes;
 use memchr::memchr2;
 
 use crate::error::Malformed;
@@ -41,6 +42,22 @@ impl<'a> Block<'a> {
     pub fn event(self) -> Event<'a> {
         block(self.raw, self.is_first)
     }
+}
+
+/// Parses one block.
+pub fn parse(raw: &[u8]) -> Event<'_> {
+    block(raw, true)
+}
+
+/// A block with other data, and the same other fields.
+pub fn with_data(raw: &[u8], data: &[u8]) -> Bytes {
+    let is_line_end = |byte: &u8| matches!(byte, b'\n' | b'\r');
+    let raw = raw.strip_prefix("\u{feff}".as_bytes()).unwrap_or(raw);
+    let others = raw.split(is_line_end).filter(|line| !line.is_empty() && !line.starts_with(b"data"));
+    let lines = others
+        .map(|line| [line, b"\n"].concat())
+        .chain(data.split(is_line_end).map(|line| [b"data: ", line, b"\n"].concat()));
+    lines.flatten().chain([b'\n']).collect()
 }
 
 /// Splits a stream into events.

@@ -15,6 +15,7 @@ mod message;
 use bytes::Bytes;
 use serde_json::{Map, Value};
 
+use crate::canonical::StopReason;
 use crate::canonical::Usage;
 use crate::error::Malformed;
 use crate::framing::sse::Splitter;
@@ -83,7 +84,7 @@ impl Gather {
 
     /// Ends the response with a max-tokens stop reason, keeping the output so far.
     pub(crate) fn truncate(&mut self, usage: &Usage, stats: &mut ResponseStats) -> Result<(), Malformed> {
-        let end = self.observer.truncation_events(usage, stats);
+        let end = self.observer.truncation_events(usage, StopReason::MaxTokens, stats);
         self.splitter = Splitter::new(); // The old splitter may hold a partial event.
         self.feed(&end, stats)
     }

@@ -10,6 +10,7 @@ use serde_json::{Value, json};
 use super::tokens::{self, GroqMetadata, OpenAiTokens};
 use super::{EventAction, StreamObserver, encode_event};
 use crate::borrowed::{Count, Present, Text, TextBytes};
+use crate::canonical::StopReason;
 use crate::canonical::Usage;
 use crate::dialects::openai_chat::stop_reason;
 use crate::endpoint::Dialect;
@@ -133,15 +134,16 @@ impl StreamObserver for ChoicesObserver {
         encode_event("", &error.render(Dialect::OpenAi, request_id))
     }
 
-    fn truncation_events(&self, usage: &Usage, stats: &ResponseStats) -> Bytes {
+    fn truncation_events(&self, usage: &Usage, reason: StopReason, stats: &ResponseStats) -> Bytes {
+        let reason = if reason == StopReason::Refusal { "content_filter" } else { "length" };
         let choices: Vec<_> = self
             .open_choices()
             .map(|index| match self.kind {
                 Kind::Chat => {
-                    json!({"index": index, "delta": {}, "logprobs": null, "finish_reason": "length"})
+                    json!({"index": index, "delta": {}, "logprobs": null, "finish_reason": reason})
                 }
                 Kind::Completions => {
-                    json!({"index": index, "text": "", "logprobs": null, "finish_reason": "length"})
+                    json!({"index": index, "text": "", "logprobs": null, "finish_reason": reason})
                 }
             })
             .collect();

@@ -53,11 +53,11 @@ impl StreamObserver for CohereObserver {
         end(&MessageEndWritten::failed(&error.message, error.kind))
     }
 
-    fn truncation_events(&self, usage: &Usage, _stats: &ResponseStats) -> Bytes {
+    fn truncation_events(&self, usage: &Usage, reason: StopReason, _stats: &ResponseStats) -> Bytes {
         let close = self.open.map(|(name, index)| {
             encode_event(name, serde_json::json!({"type": name, "index": index}).to_string().as_bytes())
         });
-        let last = end(&MessageEndWritten::new(StopReason::MaxTokens, *usage));
+        let last = end(&MessageEndWritten::new(reason, *usage));
         Bytes::from([close.unwrap_or_default(), last].concat())
     }
 }

@@ -6,6 +6,7 @@ use serde::Deserialize;
 
 use super::{EventAction, StreamObserver, encode_event};
 use crate::borrowed::{Count, Present, Text, TextBytes};
+use crate::canonical::StopReason;
 use crate::canonical::Usage;
 use crate::dialects;
 use crate::dialects::gemini::{CandidateWritten, ResponseWritten, UsageRead, UsageWritten};
@@ -71,10 +72,10 @@ impl StreamObserver for GeminiObserver {
         encode_event("", &error.render(Dialect::Gemini, request_id))
     }
 
-    fn truncation_events(&self, usage: &Usage, stats: &ResponseStats) -> Bytes {
+    fn truncation_events(&self, usage: &Usage, reason: StopReason, stats: &ResponseStats) -> Bytes {
         let open = if self.started == 0 { 1 } else { self.started & !self.finished };
         let candidate = |index| CandidateWritten {
-            finish_reason: Some("MAX_TOKENS"),
+            finish_reason: Some(if reason == StopReason::Refusal { "SAFETY" } else { "MAX_TOKENS" }),
             index,
             ..CandidateWritten::of(Vec::new())
         };

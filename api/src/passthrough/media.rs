@@ -13,6 +13,7 @@ use super::tokens::OpenAiTokens;
 use super::{EventAction, StreamObserver, encode_event};
 use crate::borrowed::{Count, Present, Text, TextBytes};
 use crate::bound::media;
+use crate::canonical::StopReason;
 use crate::canonical::Usage;
 use crate::cursor::JsonCursor;
 use crate::endpoint::Dialect;
@@ -60,7 +61,7 @@ impl StreamObserver for MediaObserver {
 
     /// Media output cannot be capped, so its full cost is reserved in advance. If the budget still runs out, the client
     /// gets an error.
-    fn truncation_events(&self, _usage: &Usage, _stats: &ResponseStats) -> Bytes {
+    fn truncation_events(&self, _usage: &Usage, _reason: StopReason, _stats: &ResponseStats) -> Bytes {
         let message = "the budget for this request is exhausted".to_owned();
         self.error(&ApiError::from_kind(ErrorKind::QuotaExhausted, message), "")
     }

@@ -7,6 +7,7 @@ use serde_json::json;
 use super::tokens::{self, AnthropicTokens};
 use super::{EventAction, StreamObserver, Typed, encode_event};
 use crate::borrowed::{Count, Text, TextBytes};
+use crate::canonical::StopReason;
 use crate::canonical::Usage;
 use crate::endpoint::Dialect;
 use crate::error::ApiError;
@@ -67,18 +68,19 @@ impl StreamObserver for MessagesObserver {
         encode_event("error", &error.render(Dialect::Anthropic, request_id))
     }
 
-    fn truncation_events(&self, usage: &Usage, _stats: &ResponseStats) -> Bytes {
+    fn truncation_events(&self, usage: &Usage, reason: StopReason, _stats: &ResponseStats) -> Bytes {
         let mut events = Vec::new();
         let mut write = |event: serde_json::Value| {
             let name = event["type"].as_str().unwrap_or_default();
             events.extend_from_slice(&encode_event(name, event.to_string().as_bytes()));
         };
+        let reason = if reason == StopReason::Refusal { "refusal" } else { "max_tokens" };
         if let Some(index) = self.open_block {
             write(json!({"type": "content_block_stop", "index": index}));
         }
         write(json!({
             "type": "message_delta",
-            "delta": {"stop_reason": "max_tokens", "stop_sequence": null, "stop_details": null, "container": null},
+            "delta": {"stop_reason": reason, "stop_sequence": null, "stop_details": null, "container": null},
             "usage": tokens::messages_usage(usage),
         }));
         write(json!({"type": "message_stop"}));

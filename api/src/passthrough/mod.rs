@@ -11,6 +11,7 @@
 use bytes::Bytes;
 
 use crate::borrowed::Text;
+use crate::canonical::StopReason;
 use crate::canonical::Usage;
 use crate::error::{ApiError, Malformed};
 use crate::framing::sse::{Event, Splitter};
@@ -60,7 +61,7 @@ pub(crate) trait StreamObserver {
     fn error(&self, error: &ApiError, request_id: &str) -> Bytes;
 
     /// Encodes the events that end the response with a max-tokens stop reason.
-    fn truncation_events(&self, usage: &Usage, stats: &ResponseStats) -> Bytes;
+    fn truncation_events(&self, usage: &Usage, reason: StopReason, stats: &ResponseStats) -> Bytes;
 }
 
 /// An object of which only the type is read.

@@ -10,6 +10,7 @@ use super::output::Output;
 use super::tokens::{self, OpenAiTokens};
 use super::{EventAction, StreamObserver, Typed, encode_event};
 use crate::borrowed::{Count, Text, TextBytes};
+use crate::canonical::StopReason;
 use crate::canonical::Usage;
 use crate::dialects::openai_responses::{ErrorEvent, stop_reason};
 use crate::edit::Draft;
@@ -90,7 +91,7 @@ impl StreamObserver for ResponsesObserver {
         encode_event("error", event.to_string().as_bytes())
     }
 
-    fn truncation_events(&self, usage: &Usage, stats: &ResponseStats) -> Bytes {
+    fn truncation_events(&self, usage: &Usage, reason: StopReason, stats: &ResponseStats) -> Bytes {
         let initial = if self.initial_response.is_empty() {
             let response = json!({"object": "response", "model": stats.response_model, "output": []});
             Bytes::from(response.to_string())
@@ -98,7 +99,7 @@ impl StreamObserver for ResponsesObserver {
             self.initial_response.clone()
         };
         let mut response = Draft::read(initial);
-        let details = json!({"reason": "max_output_tokens"});
+        let details = json!({"reason": if reason == StopReason::Refusal { "content_filter" } else { "max_output_tokens" }});
         for (field, value) in [
             ("status", Value::from("incomplete")),
             ("incomplete_details", details),

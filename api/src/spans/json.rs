@@ -1,0 +1,353 @@
+//! Finds the texts of a JSON body.
+//!
+//! Every string is a text, unless it is a member that the APIs define as opaque. A field that a provider adds is
+//! therefore read without a change here, and no dialect has code of its own.
+
+use std::borrow::Cow;
+use std::ops::Range;
+
+use base64::Engine as _;
+use base64::engine::general_purpose::STANDARD_PAD_INDIFFERENT as BASE64;
+
+use super::{Replacement, Span, Visited, Visitor, splice};
+use crate::{scan, slice};
+
+const MAX_DEPTH: usize = 128;
+/// Members that hold signatures, IDs or keywords. A change would invalidate the request.
+#[rustfmt::skip]
+const OPAQUE: [&str; 18] = [
+    "model", "role", "type", "id", "call_id", "item_id", "tool_call_id", "tool_use_id", "toolUseId", "previous_response_id",
+    "signature", "thoughtSignature", "thought_signature", "encrypted_content", "encrypted_index", "redactedContent", "obfuscation",
+    "embedding",
+];
+#[rustfmt::skip]
+const KEYWORDS: [&str; 18] = [
+    "object", "status", "finish_reason", "finishReason", "stop_reason", "service_tier", "system_fingerprint", "modelVersion",
+    "responseId", "response_id", "event_id", "jsonrpc", "method", "media_type", "mimeType", "tool_choice", "effort", "required",
+];
+/// Members that repeat a response token by token.
+const LOGPROBS: [&str; 2] = ["logprobs", "logprobsResult"];
+/// Members whose content the provider has signed.
+const SIGNED: [&str; 3] = ["thinking", "reasoningText", "reasoning_details"];
+/// Lists in which an object may be signed thinking.
+const ITEMS: [&str; 4] = ["input", "output", "item", "parts"];
+/// Members whose JSON the caller or the model defines. Nothing in them is opaque, and names and numbers are texts too.
+#[rustfmt::skip]
+const FREE_FORM: [&str; 14] = [
+    "args", "arguments", "json", "structuredContent", "metadata", "parameters", "parametersJsonSchema", "schema",
+    "input_schema", "inputSchema", "outputSchema", "responseSchema", "responseJsonSchema", "variables",
+];
+/// Members that hold a file in base64.
+const FILES: [&str; 9] = [
+    "data",
+    "bytes",
+    "blob",
+    "file_data",
+    "audio",
+    "b64_json",
+    "result",
+    "bytesBase64Encoded",
+    "partial_image_b64",
+];
+/// Members that name content which the provider fetches or has stored.
+const REFERENCES: [&str; 7] =
+    ["file_id", "file_url", "fileUri", "file_uri", "image_url", "s3Location", "cachedContent"];
+/// The lists of a conversation.
+const CONVERSATIONS: [&str; 3] = ["messages", "contents", "input"];
+/// A shorter string that happens to be valid base64 is also read as it stands.
+const MIN_FILE_CHARS: usize = 128;
+
+/// Where a value is.
+#[derive(Clone, Copy, Default)]
+struct Place<'n> {
+    /// The member that has it, or its list.
+    name: &'n str,
+    depth: usize,
+    message: Option<usize>,
+    is_signed: bool,
+    is_free_form: bool,
+    is_in_item: bool,
+}
+
+/// The body is not JSON, or is nested too deeply.
+struct InvalidBody;
+
+struct Walker<'w, 'v> {
+    json: &'w str,
+    at: usize,
+    visit: &'w mut Visitor<'v>,
+    skipped: &'w [Range<usize>],
+    /// What empties the log probabilities, which would reveal a replaced text.
+    logprobs: Vec<Replacement>,
+    /// In bytes of `json`.
+    replacements: Vec<Replacement>,
+    has_unreadable: bool,
+}
+
+/// Returns `None` if the body is not JSON. Some of its texts may have been visited by then.
+pub(super) fn visit_api(body: &str, skipped: &[Range<usize>], visit: &mut Visitor<'_>) -> Option<Visited> {
+    Walker::run(body, (Place::default(), skipped), visit).ok().map(Walker::finish)
+}
+
+/// Like [`visit_api`], for JSON in which nothing is opaque.
+pub(super) fn visit_file(body: &str, visit: &mut Visitor<'_>) -> Option<Visited> {
+    Walker::run(body, (Place { is_free_form: true, ..Place::default() }, &[]), visit).ok().map(Walker::finish)
+}
+
+/// Empties the log probabilities of an event whose text was changed.
+pub fn without_logprobs(event: &str) -> String {
+    let visit = &mut |_: Span<'_>| Vec::new();
+    let logprobs = Walker::run(event, (Place::default(), &[]), visit).map(|walker| walker.logprobs);
+    splice(event, &logprobs.unwrap_or_default())
+}
+
+impl Place<'_> {
+    fn member(self, name: &str, first_byte: Option<u8>) -> Place<'_> {
+        // These two names also mean other things.
+        let is_arguments = name == "input" && self.depth > 1 && first_byte == Some(b'{');
+        let is_result = name == "response" && matches!(self.name, "functionResponse" | "function_response");
+        Place {
+            name,
+            depth: self.depth,
+            message: self.message,
+            is_in_item: self.is_in_item,
+            is_signed: self.is_signed || !self.is_free_form && SIGNED.contains(&name),
+            is_free_form: self.is_free_form || is_arguments || is_result || FREE_FORM.contains(&name),
+        }
+    }
+}
+
+impl<'w, 'v> Walker<'w, 'v> {
+    fn run(
+        json: &'w str,
+        (place, skipped): (Place<'_>, &'w [Range<usize>]),
+        visit: &'w mut Visitor<'v>,
+    ) -> Result<Self, InvalidBody> {
+        let (replacements, logprobs) = Default::default();
+        let mut walker = Self { json, at: 0, visit, skipped, logprobs, replacements, has_unreadable: false };
+        walker.value(place)?;
+        if walker.peek().is_some() { Err(InvalidBody) } else { Ok(walker) }
+    }
+
+    fn finish(self) -> Visited {
+        let Self { json, mut replacements, logprobs, has_unreadable, .. } = self;
+        let body = (!replacements.is_empty()).then(|| {
+            replacements.extend(logprobs);
+            replacements.sort_by_key(|replacement| replacement.range.start);
+            splice(json, &replacements).into()
+        });
+        Visited { body, has_unreadable }
+    }
+
+    /// The place within the object that starts here.
+    fn enter<'n>(&self, place: Place<'n>) -> Place<'n> {
+        if place.is_in_item || place.is_free_form || !ITEMS.contains(&place.name) {
+            return place;
+        }
+        let is_signed = scan::members(&self.json.as_bytes()[self.at..]).any(|member| {
+            member.is("type") && member.value == br#""reasoning""#
+                || member.is("thought") && member.value == b"true"
+        });
+        Place { is_in_item: true, is_signed: place.is_signed || is_signed, ..place }
+    }
+
+    fn skip(&mut self) -> Result<Range<usize>, InvalidBody> {
+        let start = self.at;
+        self.at = scan::value_end(self.json.as_bytes(), start).ok_or(InvalidBody)?;
+        Ok(start..self.at)
+    }
+
+    fn peek(&mut self) -> Option<u8> {
+        self.at = scan::skip_space(self.json.as_bytes(), self.at);
+        self.json.as_bytes().get(self.at).copied()
+    }
+
+    fn consume(&mut self, expected: u8) -> bool {
+        let is_next = self.peek() == Some(expected);
+        self.at += usize::from(is_next);
+        is_next
+    }
+
+    fn value(&mut self, place: Place<'_>) -> Result<(), InvalidBody> {
+        let inner = Place { depth: place.depth + 1, ..place };
+        self.has_unreadable |= !place.is_free_form && REFERENCES.contains(&place.name) && self.is_reference();
+        match self.peek() {
+            _ if place.depth > MAX_DEPTH => Err(InvalidBody),
+            Some(b'"') if self.skipped.iter().any(|range| range.start == self.at) => self.skip().map(drop),
+            Some(first @ (b'{' | b'[')) if !place.is_free_form && LOGPROBS.contains(&place.name) => {
+                let (range, text) = (self.skip()?, if first == b'[' { "[]" } else { "null" }.to_owned());
+                self.logprobs.push(Replacement { range, text });
+                Ok(())
+            }
+            Some(b'{') => {
+                let inner = self.enter(inner);
+                self.items(b'}', |walker, _| walker.member(inner))
+            }
+            Some(b'[') => {
+                let is_conversation = place.depth == 1 && CONVERSATIONS.contains(&place.name);
+                self.items(b']', |walker, index| {
+                    walker
+                        .value(Place { message: is_conversation.then_some(index).or(place.message), ..inner })
+                })
+            }
+            Some(b'"') => {
+                let (start, text) = self.string()?;
+                if place.is_free_form || !OPAQUE.contains(&place.name) {
+                    let replacements = self.read(&text, place);
+                    self.add_escaped(start, replacements);
+                }
+                Ok(())
+            }
+            _ => self.scalar(place),
+        }
+    }
+
+    /// A data URL is no reference, and is read like a file.
+    fn is_reference(&mut self) -> bool {
+        self.peek();
+        let rest = &self.json[self.at..];
+        !rest.starts_with("null") && !rest.starts_with("\"data:")
+    }
+
+    fn items(
+        &mut self,
+        close: u8,
+        mut item: impl FnMut(&mut Self, usize) -> Result<(), InvalidBody>,
+    ) -> Result<(), InvalidBody> {
+        self.at += 1;
+        let mut index = 0;
+        while !self.consume(close) {
+            if index > 0 && !self.consume(b',') {
+                return Err(InvalidBody);
+            }
+            item(self, index)?;
+            index += 1;
+        }
+        Ok(())
+    }
+
+    fn member(&mut self, place: Place<'_>) -> Result<(), InvalidBody> {
+        let (start, name) = self.string()?;
+        if place.is_free_form {
+            let replacements = self.show(&name, place, true);
+            self.add_escaped(start, replacements);
+        }
+        if !self.consume(b':') {
+            return Err(InvalidBody);
+        }
+        self.has_unreadable |= !place.is_free_form && (place.name, &*name) == ("source", "url");
+        let first_byte = self.peek();
+        self.value(place.member(&name, first_byte))
+    }
+
+    /// Consumes a string. Returns the position after its opening quote, and its text.
+    fn string(&mut self) -> Result<(usize, Cow<'w, str>), InvalidBody> {
+        let start = (self.peek() == Some(b'"')).then_some(self.at).ok_or(InvalidBody)?;
+        self.at = scan::string_end(self.json.as_bytes(), start).ok_or(InvalidBody)?;
+        let (quoted, content) = (&self.json[start..self.at], &self.json[start + 1..self.at - 1]);
+        // An unpaired surrogate stays as it is written.
+        let lossy = || slice::char_indices(content).map(|(_, char)| char).collect::<String>().into();
+        Ok((start + 1, slice::string(quoted).unwrap_or_else(lossy)))
+    }
+
+    /// A number that is replaced becomes a string.
+    fn scalar(&mut self, place: Place<'_>) -> Result<(), InvalidBody> {
+        let rest = &self.json[self.at..];
+        let text = &rest
+            [..rest.bytes().take_while(|byte| byte.is_ascii_alphanumeric() || b"+-.".contains(byte)).count()];
+        let (range, is_number) =
+            (self.at..self.at + text.len(), text.starts_with(|c: char| c == '-' || c.is_ascii_digit()));
+        self.at = range.end;
+        if is_number && place.is_free_form {
+            let replacements = self.show(text, place, true);
+            let new =
+                (!replacements.is_empty()).then(|| format!("\"{}\"", escaped(&splice(text, &replacements))));
+            self.replacements.extend(new.map(|text| Replacement { range, text }));
+        }
+        // Embeddings and completions take token IDs.
+        self.has_unreadable |= is_number && !place.is_free_form && matches!(place.name, "input" | "prompt");
+        if is_number || ["true", "false", "null"].contains(&text) { Ok(()) } else { Err(InvalidBody) }
+    }
+
+    fn show(&mut self, text: &str, place: Place<'_>, is_keyword: bool) -> Vec<Replacement> {
+        let Place { message, is_signed, .. } = place;
+        let replacements = (self.visit)(Span { text, message, is_signed, is_keyword });
+        if is_signed { Vec::new() } else { replacements }
+    }
+
+    /// Reads a string's text, which may be a file, or JSON with escapes of its own.
+    fn read(&mut self, text: &str, place: Place<'_>) -> Vec<Replacement> {
+        let in_url = text
+            .strip_prefix("data:")
+            .and_then(|rest| rest.split_once(";base64,"))
+            .map(|(_, encoded)| encoded);
+        let encoded = in_url.or((!place.is_free_form && FILES.contains(&place.name)).then_some(text));
+        let mut decoded = None;
+        if let Some((encoded, bytes)) =
+            encoded.and_then(|encoded| Some((encoded, BASE64.decode(encoded).ok()?)))
+        {
+            let is_file = in_url.is_some() || encoded.len() >= MIN_FILE_CHARS;
+            let Place { message, is_signed, .. } = place;
+            let mut visit = |span: Span<'_>| {
+                (self.visit)(Span { message, is_signed, is_keyword: span.is_keyword || !is_file, ..span })
+            };
+            // Files can nest, but each level is smaller by a quarter.
+            let visited = super::files::visit(&bytes, &mut visit);
+            self.has_unreadable |= is_file && visited.has_unreadable;
+            let range = text.len() - encoded.len()..text.len();
+            decoded = visited
+                .body
+                .filter(|_| !is_signed)
+                .map(|file| vec![Replacement { range, text: BASE64.encode(file) }]);
+            if is_file {
+                return decoded.unwrap_or_default();
+            }
+        }
+        let is_json =
+            text.trim_start().starts_with(['{', '[']) && (place.is_free_form || text.contains('\\'));
+        let inner = Place { is_free_form: true, ..place };
+        if is_json
+            && serde_json::from_str::<serde::de::IgnoredAny>(text).is_ok()
+            && let Ok(walker) = Walker::run(text, (inner, &[]), self.visit)
+        {
+            self.has_unreadable |= walker.has_unreadable;
+            return walker.replacements;
+        }
+        let replacements = self.show(text, place, KEYWORDS.contains(&place.name) && !place.is_free_form);
+        decoded.unwrap_or(replacements)
+    }
+
+    /// Adds replacements in the text of the string whose content starts at `start`.
+    fn add_escaped(&mut self, start: usize, replacements: Vec<Replacement>) {
+        let (mut raw, mut decoded) = (start, 0);
+        let mut position = |target: usize| {
+            while decoded < target {
+                let (raw_bytes, decoded_bytes) = next_char(&self.json[raw..]);
+                (raw, decoded) = (raw + raw_bytes, decoded + decoded_bytes);
+            }
+            raw
+        };
+        let moved = replacements.into_iter().map(|Replacement { range, text }| Replacement {
+            range: position(range.start)..position(range.end),
+            text: escaped(&text),
+        });
+        self.replacements.extend(moved);
+    }
+}
+
+/// The size of the first character of a valid string's content, as it is written and as UTF-8.
+fn next_char(content: &str) -> (usize, usize) {
+    let mut chars = slice::char_indices(content);
+    let size = chars.next().map_or(1, |(_, first)| first.len_utf8());
+    (chars.next().map_or(content.len(), |(at, _)| at), size)
+}
+
+/// The content of a JSON string with this text.
+pub fn escaped(text: &str) -> String {
+    let quoted = serde_json::Value::from(text).to_string();
+    quoted[1..quoted.len() - 1].to_owned()
+}
+
+#[cfg(test)]
+#[path = "json_test.rs"]
+mod tests;

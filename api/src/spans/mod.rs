@@ -1,0 +1,110 @@
+//! Shows each text of a body to a visitor, and splices in its replacements. All other bytes stay as they are.
+//!
+//! The visitor gets the same spans in the same order whatever it replaces, so a second visit can apply what a first has
+//! found.
+
+pub mod deltas;
+pub mod files;
+mod json;
+
+use std::ops::Range;
+
+pub use json::{escaped, without_logprobs};
+
+/// A text with its escapes and its base64 undone.
+#[derive(Clone, Copy, Debug)]
+pub struct Span<'a> {
+    /// The text.
+    pub text: &'a str,
+    /// The index of its message in the conversation. `None` for system text, tools and other members.
+    pub message: Option<usize>,
+    /// Whether the provider has signed it. Replacements are then ignored.
+    pub is_signed: bool,
+    /// Whether it is a member's name, a number, or a value from a fixed list, and so no prose.
+    pub is_keyword: bool,
+}
+
+/// Replaces a part of a text.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Replacement {
+    /// In bytes of the span's text.
+    pub range: Range<usize>,
+    /// The new text.
+    pub text: String,
+}
+
+/// Returns the replacements for a span, in order and without overlaps.
+pub type Visitor<'v> = dyn FnMut(Span<'_>) -> Vec<Replacement> + 'v;
+
+/// Applies replacements, which are in order and do not overlap.
+pub fn splice(text: &str, replacements: &[Replacement]) -> String {
+    let (mut result, mut copied) = (String::with_capacity(text.len()), 0);
+    for Replacement { range, text: new } in replacements {
+        result.extend([&text[copied..range.start], new]);
+        copied = range.end;
+    }
+    result + &text[copied..]
+}
+
+/// What a body is.
+#[derive(Clone, Copy, Debug)]
+pub enum Format<'a> {
+    /// A request, response or event of an API. The strings at these positions are skipped.
+    Api(&'a [Range<usize>]),
+    /// Any text, JSON, JSON lines, or a binary file.
+    File,
+    /// A multipart form with this content type.
+    Form(&'a str),
+}
+
+/// The result of a visit.
+#[derive(Debug, Default, PartialEq, Eq)]
+pub struct Visited {
+    /// The new body, if anything was replaced.
+    pub body: Option<Vec<u8>>,
+    /// Whether the body has content that is no text: images, audio, other binary files, token IDs or references.
+    pub has_unreadable: bool,
+}
+
+impl<'a> Format<'a> {
+    /// A whole body of an API.
+    pub const API: Self = Self::Api(&[]);
+
+    /// The format of a request to an API, which is JSON or a form.
+    pub fn of_request(content_type: &'a str) -> Self {
+        if crate::form::is_form(content_type) { Self::Form(content_type) } else { Self::API }
+    }
+}
+
+/// Visits the texts of a body in order. A body that is not what `format` says is read as a file.
+pub fn visit(body: &[u8], format: Format<'_>, visitor: &mut Visitor<'_>) -> Visited {
+    let visited = match format {
+        Format::Api(skipped) => {
+            std::str::from_utf8(body).ok().and_then(|text| json::visit_api(text, skipped, visitor))
+        }
+        Format::Form(content_type) => files::visit_form(content_type, body, visitor),
+        Format::File => None,
+    };
+    visited.unwrap_or_else(|| files::visit(body, visitor))
+}
+
+impl Visited {
+    /// Visits the parts of `body`, which are in order.
+    fn of_parts<'b>(
+        body: &'b [u8],
+        parts: impl IntoIterator<Item = &'b [u8]>,
+        mut visit: impl FnMut(&'b [u8]) -> Self,
+    ) -> Self {
+        let (mut all, mut copied) = (Self::default(), 0);
+        for part in parts {
+            let (Self { body: new, has_unreadable }, range) = (visit(part), crate::scan::range(body, part));
+            all.has_unreadable |= has_unreadable;
+            if let Some(new) = new {
+                all.body.get_or_insert_default().extend([&body[copied..range.start], &new].concat());
+                copied = range.end;
+            }
+        }
+        all.body.iter_mut().for_each(|new| new.extend_from_slice(&body[copied..]));
+        all
+    }
+}
