@@ -1,0 +1,26 @@
+//! Prints what the built-in detectors find in the files named on standard input, and how long they take.
+#![expect(clippy::disallowed_methods, reason = "a measuring tool reads files and the clock")]
+
+use std::time::{Duration, Instant};
+
+use tollgate_guardrails::Detector::{CreditCard, Email, Iban, IpAddress, Phone, Secrets, UsSsn};
+use tollgate_guardrails::{Finding, Rule, Scanner};
+
+fn main() -> Result<(), Box<dyn std::error::Error>> {
+    let scanner = Scanner::new(&[Rule {
+        detectors: vec![Secrets, Email, Phone, CreditCard, Iban, UsSsn, IpAddress],
+        ..Rule::default()
+    }])?;
+    let (mut bytes, mut time) = (0, Duration::ZERO);
+    for path in std::io::stdin().lines() {
+        let path = path?;
+        let (text, started) = (String::from_utf8_lossy(&std::fs::read(&path)?).into_owned(), Instant::now());
+        let findings = scanner.scan(&text);
+        (bytes, time) = (bytes + text.len(), time + started.elapsed());
+        for Finding { label, range, .. } in findings {
+            println!("{label}\t{:?}\t{path}", &text[range]);
+        }
+    }
+    eprintln!("{bytes} bytes in {time:?}");
+    Ok(())
+}

@@ -1,0 +1,83 @@
+//! The built-in detectors. A pattern finds candidates, and a check accepts or rejects each.
+
+mod personal;
+mod secrets;
+
+use std::ops::Range;
+
+/// A kind of sensitive value.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Detector {
+    /// Credentials of common vendors, and private keys.
+    Secrets,
+    /// E-mail addresses.
+    Email,
+    /// Phone numbers.
+    Phone,
+    /// Payment card numbers.
+    CreditCard,
+    /// International bank account numbers.
+    Iban,
+    /// US social security numbers.
+    UsSsn,
+    /// IPv4 and IPv6 addresses.
+    IpAddress,
+}
+
+/// A match of a pattern.
+#[derive(Clone, Copy)]
+pub(crate) struct Candidate<'a> {
+    /// Up to [`CONTEXT_BYTES`] of the text before it. The text after it may not have arrived yet, so a pattern has to
+    /// consume whatever its check needs to see.
+    pub(crate) before: &'a str,
+    pub(crate) text: &'a str,
+}
+
+pub(crate) const CONTEXT_BYTES: usize = 40;
+
+/// Returns the part of a candidate that is the value, if there is one.
+pub(crate) type Check = fn(Candidate<'_>) -> Option<Range<usize>>;
+
+impl Detector {
+    /// The word in its placeholders.
+    pub(crate) const fn label(self) -> &'static str {
+        match self {
+            Self::Secrets => "SECRET",
+            Self::Email => "EMAIL",
+            Self::Phone => "PHONE",
+            Self::CreditCard => "CARD",
+            Self::Iban => "IBAN",
+            Self::UsSsn => "SSN",
+            Self::IpAddress => "IP",
+        }
+    }
+
+    /// Its patterns, in which classes and word boundaries are ASCII.
+    pub(crate) const fn patterns(self) -> &'static [(&'static str, Check)] {
+        match self {
+            Self::Secrets => secrets::PATTERNS,
+            Self::Email => &[(personal::EMAIL, personal::email)],
+            Self::Phone => &[(personal::NUMBER, personal::phone)],
+            Self::CreditCard => &[(personal::NUMBER, personal::card)],
+            Self::Iban => &[(personal::IBAN, personal::iban)],
+            Self::UsSsn => &[(personal::NUMBER, personal::ssn)],
+            Self::IpAddress => &[(personal::IPV4, personal::ipv4), (personal::IPV6, personal::ipv6)],
+        }
+    }
+}
+
+impl Candidate<'_> {
+    pub(crate) fn whole_if(self, is_valid: bool) -> Option<Range<usize>> {
+        is_valid.then_some(0..self.text.len())
+    }
+
+    /// Whether a word before it starts with one of these, in any case.
+    fn follows(self, starts: &[&str]) -> bool {
+        let has_start = |word: &str| {
+            starts
+                .iter()
+                .any(|start| word.get(..start.len()).is_some_and(|own| own.eq_ignore_ascii_case(start)))
+        };
+        self.before.split(|c: char| !c.is_alphabetic()).any(has_start)
+    }
+}

@@ -1,0 +1,24 @@
+//! Finds credentials and personal data in text, masks them, and restores them. It does no I/O and knows no dialect:
+//! `tollgate_api::spans` finds the texts.
+//!
+//! ```text
+//! text ─▶ Scanner ─▶ Finding ─▶ Masks ─▶ placeholder ─▶ provider ─▶ Masks ─▶ text
+//!            ▲
+//! chunks ─▶ StreamedText: releases what can no longer be part of a finding
+//! ```
+
+mod detect;
+mod holdback;
+mod masks;
+mod scanner;
+pub mod service;
+mod streamed_text;
+
+pub use detect::Detector;
+pub use masks::{Masks, add_repeats};
+pub use scanner::{Finding, InvalidRule, Rule, Scanner};
+pub use service::Phase;
+pub use streamed_text::StreamedText;
+
+#[cfg(test)]
+mod scanner_test;

@@ -1,0 +1,237 @@
+//! Runs all rules over a text. A pattern with a literal searches for that, and the others share one pass.
+
+use std::borrow::Cow;
+use std::ops::Range;
+
+use regex_automata::hybrid::dfa::DFA;
+use regex_automata::meta::Regex;
+use regex_automata::nfa::thompson::{self, WhichCaptures};
+use regex_automata::{Anchored, Input, Match, MatchKind};
+
+use crate::detect::{CONTEXT_BYTES, Candidate, Check, Detector};
+
+/// The label of an operator's patterns and words.
+const OWN_LABEL: &str = "REDACTED";
+const MAX_AUTOMATON_BYTES: usize = 32 << 20;
+
+/// What one rule looks for.
+#[derive(Clone, Debug, Default)]
+pub struct Rule {
+    /// Built-in detectors.
+    pub detectors: Vec<Detector>,
+    /// Regular expressions.
+    pub patterns: Vec<String>,
+    /// Whole words or phrases, in any case.
+    pub words: Vec<String>,
+    /// Regular expressions. A value that one matches in full is no finding.
+    pub exceptions: Vec<String>,
+}
+
+/// A value in a text.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Finding {
+    /// The index of the rule.
+    pub rule: usize,
+    /// The word for its placeholder.
+    pub label: Cow<'static, str>,
+    /// In bytes.
+    pub range: Range<usize>,
+    /// The text that a service wants instead of a placeholder.
+    pub replacement: Option<String>,
+}
+
+/// Why rules cannot be compiled.
+#[derive(Debug, thiserror::Error)]
+pub enum InvalidRule {
+    /// One expression or word is at fault.
+    #[error("rule {rule}: `{text}`: {reason}")]
+    Pattern {
+        /// The index of the rule.
+        rule: usize,
+        /// The expression or word.
+        text: String,
+        /// What is wrong with it.
+        reason: String,
+    },
+    /// The automaton exceeds its limit.
+    #[error("the rules are too large: {0}")]
+    TooLarge(String),
+}
+
+/// Compiled rules.
+#[derive(Debug)]
+pub struct Scanner {
+    /// Finds the candidates of the patterns that have no literal to search for, and their indexes.
+    slow: (Regex, Vec<usize>),
+    /// Tells whether a text can still become a match.
+    pub(crate) prefixes: DFA,
+    /// By pattern.
+    targets: Vec<Target>,
+    /// No shorter text has a finding.
+    min_bytes: usize,
+    /// By rule.
+    exceptions: Vec<Regex>,
+}
+
+#[derive(Debug)]
+struct Target {
+    regex: Regex,
+    rule: usize,
+    label: &'static str,
+    check: Check,
+}
+
+impl Scanner {
+    /// Compiles rules. Word boundaries in expressions are ASCII.
+    pub fn new(rules: &[Rule]) -> Result<Self, InvalidRule> {
+        let (mut patterns, mut targets, mut exceptions) =
+            (Vec::new(), Vec::<(_, _, Check)>::new(), Vec::new());
+        let too_large = |error: &dyn std::error::Error| {
+            InvalidRule::TooLarge(error.source().unwrap_or(error).to_string())
+        };
+        for (rule, Rule { detectors, patterns: own, words, exceptions: allowed }) in rules.iter().enumerate()
+        {
+            for (detector, (pattern, check)) in
+                detectors.iter().flat_map(|one| one.patterns().iter().map(move |pattern| (one, pattern)))
+            {
+                patterns.push(format!("(?-u:{pattern})"));
+                targets.push((rule, detector.label(), *check));
+            }
+            for pattern in own.iter().cloned().chain(word_pattern(words)) {
+                patterns.push(checked(rule, &pattern)?);
+                targets.push((rule, OWN_LABEL, |candidate| candidate.whole_if(true)));
+            }
+            let whole = allowed.iter().map(|pattern| Ok(format!("^(?:{})$", checked(rule, pattern)?)));
+            exceptions.push(
+                Regex::new_many(&whole.collect::<Result<Vec<_>, _>>()?).map_err(|error| too_large(&error))?,
+            );
+        }
+        let limit = Some(MAX_AUTOMATON_BYTES);
+        let config = Regex::config()
+            .which_captures(WhichCaptures::Implicit)
+            .nfa_size_limit(limit)
+            .hybrid_cache_capacity(MAX_AUTOMATON_BYTES);
+        let build = |patterns: &[&String]| {
+            Regex::builder().configure(config.clone()).build_many(patterns).map_err(|error| too_large(&error))
+        };
+        let targets = patterns.iter().zip(targets).map(|(pattern, (rule, label, check))| {
+            Ok(Target { regex: build(&[pattern])?, rule, label, check })
+        });
+        let targets = targets.collect::<Result<Vec<_>, InvalidRule>>()?;
+        let indexes: Vec<usize> =
+            (0..targets.len()).filter(|index| !targets[*index].regex.is_accelerated()).collect();
+        let slow = (build(&indexes.iter().map(|index| &patterns[*index]).collect::<Vec<_>>())?, indexes);
+        let prefixes = DFA::builder()
+            .configure(DFA::config().match_kind(MatchKind::All).skip_cache_capacity_check(true))
+            .thompson(thompson::Config::new().which_captures(WhichCaptures::None).nfa_size_limit(limit))
+            .build_many(&patterns);
+        let min_bytes = patterns
+            .iter()
+            .filter_map(|pattern| regex_syntax::parse(pattern).ok()?.properties().minimum_len());
+        Ok(Self {
+            slow,
+            min_bytes: min_bytes.min().unwrap_or(0),
+            prefixes: prefixes.map_err(|error| too_large(&error))?,
+            targets,
+            exceptions,
+        })
+    }
+
+    /// The findings in order of their start. Those of different rules may overlap.
+    pub fn scan(&self, text: &str) -> Vec<Finding> {
+        if text.len() < self.min_bytes {
+            return Vec::new();
+        }
+        self.scan_range(text, 0..text.len(), &mut Vec::new())
+    }
+
+    /// Tries the candidates that start in `range`. `resume` has, by pattern, the end of its last candidate.
+    pub(crate) fn scan_range(
+        &self,
+        text: &str,
+        range: Range<usize>,
+        resume: &mut Vec<usize>,
+    ) -> Vec<Finding> {
+        resume.resize(self.targets.len(), 0);
+        let (mut findings, mut at, (slow, indexes)) = (Vec::new(), range.start, &self.slow);
+        let next = |regex: &Regex, from: usize| {
+            regex.search(&Input::new(text).range(from..)).filter(|found| found.start() < range.end)
+        };
+        for (target, resume) in
+            self.targets.iter().zip(resume.iter_mut()).filter(|(target, _)| target.regex.is_accelerated())
+        {
+            while let Some(found) = next(&target.regex, range.start.max(*resume)) {
+                findings.extend(self.check(text, target, found, resume));
+            }
+        }
+        while let Some(first) = next(slow, at) {
+            // Another pattern's candidate may start within this one.
+            for start in first.start()..first.end().min(range.end) {
+                let input = Input::new(text).range(start..).anchored(Anchored::Yes);
+                for (target, index) in indexes.iter().map(|index| (&self.targets[*index], *index)) {
+                    let found = (resume[index] <= start).then(|| target.regex.search(&input)).flatten();
+                    findings
+                        .extend(found.and_then(|found| self.check(text, target, found, &mut resume[index])));
+                }
+            }
+            at = first.end();
+        }
+        findings.sort_by_key(Finding::order);
+        findings
+    }
+
+    fn check(&self, text: &str, target: &Target, found: Match, resume: &mut usize) -> Option<Finding> {
+        let (&Target { rule, label, check, .. }, start) = (target, found.start());
+        *resume = found.end();
+        let before = &text[text.ceil_char_boundary(start.saturating_sub(CONTEXT_BYTES))..start];
+        let part = check(Candidate { before, text: &text[found.range()] })?;
+        let range = start + part.start..start + part.end;
+        // A second value may follow in the rest of the candidate.
+        *resume = range.end;
+        (!self.exceptions[rule].is_match(&text[range.clone()])).then_some(Finding {
+            rule,
+            label: label.into(),
+            range,
+            replacement: None,
+        })
+    }
+}
+
+impl Finding {
+    pub(crate) const fn order(&self) -> (usize, usize, usize) {
+        (self.range.start, self.rule, self.range.end)
+    }
+}
+
+/// One expression for all words. It prefers the longest.
+fn word_pattern(words: &[String]) -> Option<String> {
+    let mut words: Vec<&str> = words.iter().map(|word| word.trim()).collect();
+    words.sort_by_key(|word| std::cmp::Reverse(word.len()));
+    let boundary = |c: Option<char>| if c.is_some_and(|c| c.is_ascii_alphanumeric()) { r"\b" } else { "" };
+    let pattern = |word: &&str| {
+        let parts: Vec<_> = word.split_whitespace().map(regex_syntax::escape).collect();
+        [boundary(word.chars().next()), &parts.join(r"\s+"), boundary(word.chars().next_back())].concat()
+    };
+    (!words.is_empty()).then(|| format!("(?i:{})", words.iter().map(pattern).collect::<Vec<_>>().join("|")))
+}
+
+/// Validates an expression, and makes its word boundaries ASCII, which an automaton can decide.
+fn checked(rule: usize, pattern: &str) -> Result<String, InvalidRule> {
+    let invalid =
+        |reason: String| InvalidRule::Pattern { rule, text: pattern.chars().take(100).collect(), reason };
+    let parsed = regex_syntax::parse(pattern)
+        .map_err(|error| invalid(error.to_string().lines().last().unwrap_or_default().to_owned()))?;
+    if parsed.properties().minimum_len() == Some(0) {
+        return Err(invalid("it matches the empty text".to_owned()));
+    }
+    let (mut result, mut chars) = (String::new(), pattern.chars());
+    while let Some(next) = chars.next() {
+        match (next, (next == '\\').then(|| chars.next()).flatten()) {
+            (_, Some(boundary @ ('b' | 'B'))) => {
+                result.extend(["(?-u:\\", boundary.encode_utf8(&mut [0; 4]), ")"]);
+            }
+            (_, escaped) => result.extend([next].into_iter().chain(escaped)),
+        }
+    }
+    Ok(result)
+}

@@ -1,0 +1,207 @@
+//! What is found, in whole texts and in streams, and how it is masked.
+
+use std::sync::{Arc, LazyLock};
+
+use rand::rngs::StdRng;
+use rand::{RngExt as _, SeedableRng as _};
+use tollgate_api::spans::deltas::TextKind;
+use tollgate_api::spans::splice;
+
+use super::Detector::{CreditCard, Email, Iban, IpAddress, Phone, Secrets, UsSsn};
+use super::holdback::Holdback;
+use super::*;
+
+static SCANNER: LazyLock<Arc<Scanner>> = LazyLock::new(|| {
+    let own = Rule {
+        patterns: vec![r"\bTCK-\d{4,}".to_owned()],
+        words: ["Blue", "blue  whale", "größe"].map(str::to_owned).into(),
+        exceptions: vec!["TCK-0+".to_owned()],
+        ..Rule::default()
+    };
+    let built_in = Rule {
+        detectors: vec![Secrets, Email, Phone, CreditCard, Iban, UsSsn, IpAddress],
+        ..Rule::default()
+    };
+    Scanner::new(&[built_in, own]).unwrap().into()
+});
+
+/// Texts in which `«…»` marks each value, and `§` stands for 40 random characters.
+#[rustfmt::skip]
+const TEXTS: &[(&str, &str)] = &[
+    ("SECRET", "key=«sk-proj-§» and «ghp_§», «xai-§»."),
+    ("SECRET", "aws_secret_access_key = «§»"),
+    ("SECRET", "a «-----BEGIN RSA PRIVATE KEY-----\n§§\n§==\n-----END RSA PRIVATE KEY-----» b"),
+    ("", "sk-xxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxx AKIAIOSFODNN7EXAMPLE task-§ \"-----BEGIN PRIVATE KEY-----\""),
+    ("EMAIL", "Write to «ann.o+x@mail.example.org». 给«bo@example.cn»写"),
+    ("", "icon@2x.png git@example.com:a/b.git react@18.2.0 @decorator.name"),
+    ("PHONE", "«+49 30 1234567», «(415) 555-2671 x12», «020 7946 0958» or phone: «5552671»"),
+    ("", "2026-12-30 12:00 1700000000 3.14159265358 +0.1234567 1 2 3 4 5 6 7 8 01.02.2026 10"),
+    ("CARD", "«4111 1111 1111 1111» 12 27, («378282246310005») and «5555-5555-5555-4444» «4111111111111111» «4111111111111111»"),
+    ("", "4111 1111 1111 1112 0.4111111111111111 id_4111111111111111 41111111111111110000000"),
+    ("IBAN", "«DE89 3704 0044 0532 0130 00» then «BE68 5390 0754 7034» and more, «GB82WEST12345698765432»"),
+    ("", "DE88370400440532013000"),
+    ("SSN", "«536-22-1234» or SSN «536221234»"),
+    ("", "000-22-1234 a-536-22-1234 536221234"),
+    ("IP", "from «203.0.113.7»:443 and «2001:db8::8a2e:370:7334»."),
+    ("", "1.2.3.4.5 127.0.0.1 999.1.1.1 version 1.2.3.4 12:30:45 dead::beef::face"),
+    ("REDACTED", "«TCK-12345» «BLUE\nwhale» «blue» «GRÖẞE» bluebird TCK-0000"),
+];
+
+/// A text without its marks, and the ranges that they marked.
+fn sample(marked: &str, rng: &mut StdRng) -> (String, Vec<std::ops::Range<usize>>) {
+    let (mut text, mut ranges) = (String::new(), Vec::new());
+    for next in marked.chars() {
+        match next {
+            '«' => ranges.push(text.len()..0),
+            '»' => ranges.last_mut().unwrap().end = text.len(),
+            '§' => text.extend((0..40).map(|_| char::from(rng.sample(rand::distr::Alphanumeric)))),
+            other => text.push(other),
+        }
+    }
+    (text, ranges)
+}
+
+/// Several samples, joined so that some run into each other.
+fn mixture(rng: &mut StdRng) -> String {
+    (0..4)
+        .map(|_| {
+            sample(TEXTS[rng.random_range(0..TEXTS.len())].1, rng).0
+                + ["", " ", "\n", "é"][rng.random_range(0..4)]
+        })
+        .collect()
+}
+
+fn chunks<'t>(mut text: &'t str, rng: &mut StdRng) -> Vec<&'t str> {
+    let (mut chunks, max) = (Vec::new(), [1, 5, 60][rng.random_range(0..3)]);
+    while !text.is_empty() {
+        let (chunk, rest) = text.split_at(text.ceil_char_boundary(rng.random_range(1..=max)));
+        chunks.push(chunk);
+        text = rest;
+    }
+    chunks
+}
+
+fn masks(caller: &str) -> Masks {
+    Masks::new(b"cluster", caller)
+}
+
+fn masked(text: &str, masks: &mut Masks) -> String {
+    splice(text, &masks.mask(text, SCANNER.scan(text).into_iter().map(|finding| (finding, true)).collect()))
+}
+
+/// Masks a text in fragments, or restores it if `masks` has values.
+fn streamed(fragments: &[&str], kind: TextKind, masks: &mut Masks) -> String {
+    let is_masked = masks.is_empty();
+    let (mut text, mut taken) =
+        (StreamedText::new(kind, is_masked.then_some((&*SCANNER, 0)).into_iter()), Vec::new());
+    for fragment in fragments.iter().map(Some).chain([None]) {
+        match fragment {
+            Some(fragment) => text.push(fragment),
+            None => text.complete(),
+        }
+        let (part, findings) = text.next_final(usize::MAX, masks);
+        let findings = findings.into_iter().map(|finding| (finding, false)).collect();
+        text.replace(part.len(), if is_masked { masks.mask(part, findings) } else { masks.restore(part) });
+        while let Some(new) = fragments.get(taken.len()).and_then(|next| text.take(next)) {
+            taken.push(new);
+        }
+    }
+    taken.concat()
+}
+
+/// JSON in which some characters are escaped without need.
+fn arguments(text: &str, rng: &mut StdRng) -> String {
+    let write = |char: char| {
+        if rng.random_ratio(1, 4) {
+            char.encode_utf16(&mut [0; 2])
+                .iter()
+                .map(|unit| format!("\\u{unit:04X}"))
+                .collect::<Vec<_>>()
+                .concat()
+        } else {
+            tollgate_api::spans::escaped(&char.to_string())
+        }
+    };
+    format!("{{\"a\": \"{}\"}}", text.chars().map(write).collect::<String>())
+}
+
+#[test]
+fn values_are_found_and_lookalikes_are_not() {
+    for (label, marked) in TEXTS {
+        let (text, ranges) = sample(marked, &mut StdRng::seed_from_u64(1));
+        let found: Vec<_> =
+            SCANNER.scan(&text).into_iter().map(|finding| (finding.label, &text[finding.range])).collect();
+        assert_eq!(
+            found,
+            ranges.into_iter().map(|range| ((*label).into(), &text[range])).collect::<Vec<_>>()
+        );
+    }
+}
+
+#[test]
+fn a_stream_is_masked_like_its_whole_text() {
+    for seed in 0..400 {
+        let mut rng = StdRng::seed_from_u64(seed);
+        let text = mixture(&mut rng) + "😀";
+        let expected = masked(&text, &mut masks("ann"));
+        assert_eq!(
+            streamed(&chunks(&text, &mut rng), TextKind::Plain, &mut masks("ann")),
+            expected,
+            "seed {seed}"
+        );
+        let json =
+            streamed(&chunks(&arguments(&text, &mut rng), &mut rng), TextKind::Arguments, &mut masks("ann"));
+        assert_eq!(serde_json::from_str::<serde_json::Value>(&json).unwrap()["a"], expected, "seed {seed}");
+    }
+}
+
+#[test]
+fn a_number_in_arguments_is_masked_as_a_string() {
+    let json = streamed(&["{\"card\": 41111111", "11111111}"], TextKind::Arguments, &mut masks("ann"));
+    assert_eq!(json, format!("{{\"card\": \"{}\"}}", masked("4111111111111111", &mut masks("ann"))));
+}
+
+#[test]
+fn a_restored_value_is_found_again_without_its_context() {
+    let texts = ["5552671", "phone: 5552671", "It is 5552671, not 15552671."];
+    let mut findings = texts.map(|text| SCANNER.scan(text));
+    add_repeats(&texts, &mut findings, |_| true);
+    assert_eq!(
+        findings.map(|all| all.iter().map(|one| one.range.start).collect::<Vec<_>>()),
+        [vec![], vec![7], vec![6]]
+    );
+}
+
+#[test]
+fn only_what_may_become_a_value_is_held() {
+    let mut holdback = Holdback::new(&SCANNER);
+    let released =
+        ["Hello, wor", "ld! Call +1 415", " 555", " 2671, now. "].map(|chunk| holdback.push(chunk).text);
+    assert_eq!(released, ["Hello, ", "world! Call ", "", "+1 415 555 2671, now. "]);
+}
+
+#[test]
+fn masks_are_stable_per_caller_and_restored_across_chunks() {
+    for seed in 0..400 {
+        let (mut rng, mut own) = (StdRng::seed_from_u64(seed), masks("ann"));
+        let text = format!("[[{}[EMAIL_ ann@example.org [", mixture(&mut rng));
+        let [sent, again, other] =
+            [&mut own, &mut masks("ann"), &mut masks("bob")].map(|masks| masked(&text, masks));
+        assert!(sent == again && sent != other && !sent.contains("ann@"), "seed {seed}");
+        assert_eq!(streamed(&chunks(&sent, &mut rng), TextKind::Plain, &mut own), text, "seed {seed}");
+        let json = streamed(&chunks(&arguments(&sent, &mut rng), &mut rng), TextKind::Arguments, &mut own);
+        assert_eq!(serde_json::from_str::<serde_json::Value>(&json).unwrap()["a"], text, "seed {seed}");
+    }
+}
+
+#[test]
+fn an_invalid_rule_is_named() {
+    for (pattern, expected) in
+        [("a(", "unclosed group"), ("a*", "matches the empty text"), (r"\w{9999}{99}", "too large")]
+    {
+        let error = Scanner::new(&[Rule { patterns: vec![pattern.to_owned()], ..Rule::default() }])
+            .map(drop)
+            .unwrap_err();
+        assert!(error.to_string().contains(expected), "{error}");
+    }
+}

@@ -1,0 +1,66 @@
+//! How each service's response is read.
+
+use tollgate_api::spans::splice;
+
+use super::*;
+use crate::Masks;
+
+const TEXTS: [Text<'_>; 2] =
+    [Text { text: "é😀 Ann", message: Some(0) }, Text { text: "Bo!", message: Some(0) }];
+
+/// The masked texts without the hashes, `rejected`, or `invalid`.
+fn outcome(protocol: &Protocol, response: &Value) -> String {
+    let Some(verdict) = protocol.checks(&TEXTS)[0].verdict(response.to_string().as_bytes()) else {
+        return "invalid".to_owned();
+    };
+    let mask = |(Text { text, .. }, findings): (&Text<'_>, Vec<Finding>)| {
+        let mut replacements =
+            Masks::new(b"", "").mask(text, findings.into_iter().map(|one| (one, false)).collect());
+        for one in &mut replacements {
+            one.text.truncate(one.text.rfind('_').unwrap_or(one.text.len()));
+        }
+        splice(text, &replacements)
+    };
+    if verdict.is_rejected {
+        "rejected".to_owned()
+    } else {
+        TEXTS.iter().zip(verdict.findings).map(mask).collect::<Vec<_>>().join("|")
+    }
+}
+
+#[test]
+fn only_a_clear_decision_lets_a_text_pass() {
+    let generic = Protocol::Generic { parameters: Value::Null };
+    let presidio = Protocol::Presidio { language: String::new(), entities: Vec::new(), threshold: 0.0 };
+    let bedrock = Protocol::Bedrock { identifier: String::new(), version: String::new() };
+    let moderation = Protocol::Moderation { model: String::new(), categories: vec!["hate".to_owned()] };
+    let entity = |start, end| json!([{"entity_type": "PER\"SON", "start": start, "end": end}]);
+    let assessed = |policy: Value| json!({"action": "GUARDRAIL_INTERVENED", "assessments": [policy]});
+    let pii = |value, action| json!({"piiEntities": [{"match": value, "type": "NAME", "action": action}]});
+    let topic = json!({"topics": [{"name": "t", "action": "BLOCKED"}]});
+    let flagged = |name: &str| json!({"results": [{"flagged": true, "categories": {name: true}}]});
+    #[rustfmt::skip]
+    let rows = [
+        (&generic,    json!({"action": "NONE"}),                                              "é😀 Ann|Bo!"),
+        (&generic,    json!({"action": "BLOCKED", "texts": ["a", "b"]}),                      "rejected"),
+        (&generic,    json!({"action": "GUARDRAIL_INTERVENED", "texts": ["é😀 *", "Bo!?"]}),   "é😀 *|Bo!?"),
+        (&generic,    json!({"action": "GUARDRAIL_INTERVENED"}),                              "rejected"),
+        (&generic,    json!({"action": "GUARDRAIL_INTERVENED", "texts": ["a"]}),              "invalid"),
+        (&generic,    json!({"ok": true}),                                                    "invalid"),
+        (&presidio,   entity(3, 6),                                                           "é😀 [PERSON|Bo!"),
+        (&presidio,   entity(3, 10),                                                          "é😀 [PERSON|[PERSON!"),
+        (&presidio,   entity(3, 12),                                                          "invalid"),
+        (&presidio,   json!({"error": "no"}),                                                 "invalid"),
+        (&bedrock,    json!({"action": "NONE"}),                                              "é😀 Ann|Bo!"),
+        (&bedrock,    assessed(json!({"sensitiveInformationPolicy": pii("Bo", "ANONYMIZED")})), "é😀 Ann|[NAME!"),
+        (&bedrock,    assessed(json!({"sensitiveInformationPolicy": pii("Cy", "ANONYMIZED")})), "rejected"),
+        (&bedrock,    assessed(json!({"sensitiveInformationPolicy": pii("Bo", "ANONYMIZED"), "topicPolicy": topic})), "rejected"),
+        (&bedrock,    assessed(json!({})),                                                    "rejected"),
+        (&moderation, flagged("hate"),                                                        "rejected"),
+        (&moderation, flagged("violence"),                                                    "é😀 Ann|Bo!"),
+        (&moderation, json!({"results": []}),                                                 "invalid"),
+    ];
+    for (protocol, response, expected) in rows {
+        assert_eq!(outcome(protocol, &response), expected, "{response}");
+    }
+}
