@@ -44,10 +44,23 @@ impl Base {
     ) -> Self {
         let routing = compile_routing(&mut index, tenants, &mut problems);
         let prices = Arc::new(quota::compile_prices(&index, &mut problems));
-        let quota::Policies { budgets, capacities, checks } =
+        let quota::Policies { budgets, capacities, guardrails, checks } =
             quota::compile_policies(&index, &routing, &mut problems);
+        let services = guardrails
+            .iter()
+            .flat_map(|one| &one.rules)
+            .filter_map(|rule| Some(&rule.service.as_ref()?.backend));
+        let own =
+            services.filter(|backend| !routing.backends.iter().any(|known| Arc::ptr_eq(known, backend)));
         let snapshot = Snapshot {
-            quota: Quota { prices, capacities, objectives: quota::objectives(&index), ..routing.quota },
+            backends: routing.backends.iter().chain(own).cloned().collect(),
+            quota: Quota {
+                prices,
+                capacities,
+                guardrails,
+                objectives: quota::objectives(&index),
+                ..routing.quota
+            },
             billing_accounts: quota::billing_accounts(&index, &routing.backends, &mut problems),
             sign_in: roles::sign_in(&index, &mut problems).map(Arc::new),
             sign_in_issuers: roles::sign_in_issuers(&index),

@@ -31,6 +31,7 @@ mod extension_policy;
 mod gateway;
 mod gateway_class;
 mod gateway_config;
+mod guardrail;
 mod http_route;
 mod inference_objective;
 mod inference_pool;
@@ -74,6 +75,7 @@ pub use extension_policy::ExtensionPolicySpec;
 pub use gateway::GatewaySpec;
 pub use gateway_class::GatewayClassSpec;
 pub use gateway_config::GatewayConfigSpec;
+pub use guardrail::{GuardrailAction, GuardrailSpec};
 pub use http_route::HttpRouteSpec;
 pub use inference_objective::InferenceObjectiveSpec;
 pub use inference_pool::InferencePoolSpec;
@@ -136,6 +138,9 @@ pub(crate) use endpoint_slice::SERVICE_LABEL;
 pub(crate) use ext_auth::{ContextExtension, ExtAuthService, ExtAuthSpec};
 pub(crate) use gateway::{FromNamespaces, GatewayListener, ListenerTls, TlsMode};
 pub(crate) use gateway_config::{ExtProc, ForwardProxy};
+pub(crate) use guardrail::{
+    ApplyTo, DetectorName, GuardrailRuleSpec, GuardrailServiceSpec, Scanners, ServiceApi, Unreadable,
+};
 pub(crate) use http_route::{
     HeaderModifier, HeaderSpec, HttpBackendRef, HttpPathMatch, HttpQueryParamMatch, HttpRouteFilter,
     HttpRouteMatch, HttpRouteRule, PathMatchType, PathModifier, RequestRedirect, UrlRewrite,
@@ -245,6 +250,8 @@ pub enum Resource {
     Budget(Box<BudgetSpec>),
     /// A Capacity.
     Capacity(Box<CapacitySpec>),
+    /// A Guardrail.
+    Guardrail(Box<GuardrailSpec>),
     /// An InferenceObjective.
     InferenceObjective(Box<InferenceObjectiveSpec>),
     /// Tollgate: a provider's reports of usage and cost.
@@ -262,7 +269,7 @@ pub enum Resource {
 }
 
 /// Returns the definitions of all supported kinds.
-pub(crate) fn definitions() -> [Definition; 32] {
+pub(crate) fn definitions() -> [Definition; 33] {
     [
         gateway_class::definition(),
         gateway::definition(),
@@ -292,6 +299,7 @@ pub(crate) fn definitions() -> [Definition; 32] {
         consumer::definition(),
         budget::definition(),
         capacity::definition(),
+        guardrail::definition(),
         price_list::definition(),
         billing_account::definition(),
         sign_in::definition(),

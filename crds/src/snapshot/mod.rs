@@ -68,9 +68,10 @@ pub use objects::{ObjectIds, ObjectPolicy, ObjectSharing, SessionAffinity};
 pub use provider_account::{CLIENT_IDENTITY, key_identity};
 pub use quota::{
     Access, Allowlist, ApiKeyAccess, BudgetRequest, BudgetTable, Capacity, Claim, ClaimHeader,
-    CompiledBudget, Consumer, ConsumerTable, Cors, ExtAuth, ExtAuthProtocol, Forbidden, FoundPrice, Issuer,
-    IssuerTable, Jwks, JwtAccess, KeyRecord, KeyRejection, KeySource, ModelFacts, NO_SESSION, Objective,
-    OwnPrices, Price, PriceOrigin, PriceTable, Quota, ReservationMode, is_pool,
+    CompiledBudget, Consumer, ConsumerTable, Cors, ExtAuth, ExtAuthProtocol, Forbidden, FoundPrice,
+    Guardrail, GuardrailRule, GuardrailService, Issuer, IssuerTable, Jwks, JwtAccess, KeyRecord,
+    KeyRejection, KeySource, ModelFacts, NO_SESSION, Objective, OwnPrices, Price, PriceOrigin, PriceTable,
+    Quota, ReservationMode, is_pool,
 };
 pub use references::ReferenceSet;
 pub use roles::{AdminToken, AdminTokenTable, Grant, Role};

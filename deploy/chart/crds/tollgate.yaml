@@ -977,6 +977,361 @@ spec:
 apiVersion: apiextensions.k8s.io/v1
 kind: CustomResourceDefinition
 metadata:
+  name: guardrails.tollgate.dev
+spec:
+  group: tollgate.dev
+  names:
+    kind: Guardrail
+    listKind: GuardrailList
+    plural: guardrails
+    singular: guardrail
+  scope: Namespaced
+  versions:
+  - additionalPrinterColumns:
+    - description: Type of the latest condition.
+      jsonPath: ".status.conditions[-1:].type"
+      name: Status
+      type: string
+    name: v1alpha1
+    schema:
+      openAPIV3Schema:
+        description: "Blocks, masks or reports content of requests and responses. While it is invalid, the requests that it matches are refused."
+        properties:
+          apiVersion:
+            description: API group and version of this object.
+            type: string
+          kind:
+            description: Kind of this object.
+            type: string
+          metadata:
+            type: object
+          spec:
+            description: "Blocks, masks or reports content of requests and responses. While it is invalid, the requests that it matches are refused."
+            properties:
+              match:
+                description: "Selects the requests, as in a Budget. Defaults to all. A call that names no model, such as an upload, matches any `models`."
+                properties:
+                  backends:
+                    description: "The selected AIServiceBackend must match one of these, in the same format as `routes`. At most 256."
+                    items:
+                      maxLength: 256
+                      minLength: 1
+                      type: string
+                    maxItems: 256
+                    type: array
+                  consumer:
+                    description: "The Consumer, as `namespace/name`, or as a name in the Budget's namespace."
+                    maxLength: 256
+                    minLength: 1
+                    type: string
+                  endUser:
+                    description: "The end user named in a request from a Consumer with trustedForEndUsers. For other Consumers, the Consumer's name is used as the end user."
+                    maxLength: 256
+                    minLength: 1
+                    type: string
+                  headers:
+                    description: Request headers that must all match. At most 16.
+                    items:
+                      description: A header condition.
+                      properties:
+                        name:
+                          description: Name of the header.
+                          maxLength: 256
+                          minLength: 1
+                          pattern: "^[A-Za-z0-9!#$%&'*+\\-.^_\\x60|~]+$"
+                          type: string
+                        value:
+                          description: "The value to match. `*` matches any sequence of characters."
+                          maxLength: 256
+                          minLength: 1
+                          type: string
+                      required:
+                      - name
+                      - value
+                      type: object
+                    maxItems: 16
+                    type: array
+                    x-kubernetes-list-map-keys:
+                    - name
+                    x-kubernetes-list-type: map
+                  labels:
+                    additionalProperties:
+                      maxLength: 256
+                      minLength: 1
+                      type: string
+                    description: Labels that the consumer must have. At most 8.
+                    maxProperties: 8
+                    type: object
+                  models:
+                    description: The requested model must match one of these. At most 256.
+                    items:
+                      maxLength: 256
+                      minLength: 1
+                      type: string
+                    maxItems: 256
+                    type: array
+                  organization:
+                    description: "The consumer's organization."
+                    maxLength: 256
+                    minLength: 1
+                    type: string
+                  routes:
+                    description: "The selected AIGatewayRoute must match one of these, given as `namespace/name` or as a name in the Budget's namespace. At most 256."
+                    items:
+                      maxLength: 256
+                      minLength: 1
+                      type: string
+                    maxItems: 256
+                    type: array
+                  team:
+                    description: "The consumer's team."
+                    maxLength: 256
+                    minLength: 1
+                    type: string
+                  user:
+                    description: "The consumer's user."
+                    maxLength: 256
+                    minLength: 1
+                    type: string
+                type: object
+              rules:
+                description: From 1 to 32 rules. All of them apply.
+                items:
+                  description: "One rule. It has either `service`, or any of `detect`, `patterns` and `words`."
+                  properties:
+                    action:
+                      description: What happens to a finding. Defaults to Block.
+                      enum:
+                      - Block
+                      - Mask
+                      - Monitor
+                      type: string
+                    applyTo:
+                      description: What the rule reads. Defaults to Requests.
+                      enum:
+                      - Requests
+                      - Responses
+                      - Both
+                      type: string
+                    detect:
+                      description: Built-in detectors.
+                      items:
+                        description: A built-in detector.
+                        enum:
+                        - secrets
+                        - email
+                        - phone
+                        - creditCard
+                        - iban
+                        - usSsn
+                        - ipAddress
+                        type: string
+                      maxItems: 7
+                      type: array
+                      x-kubernetes-list-type: set
+                    except:
+                      description: Regular expressions. A value that one of them matches in full is allowed. At most 256.
+                      items:
+                        maxLength: 4096
+                        minLength: 1
+                        type: string
+                      maxItems: 256
+                      type: array
+                    name:
+                      description: "The name in logs, metrics and errors."
+                      maxLength: 128
+                      minLength: 1
+                      type: string
+                    patterns:
+                      description: Regular expressions. At most 256.
+                      items:
+                        maxLength: 4096
+                        minLength: 1
+                        type: string
+                      maxItems: 256
+                      type: array
+                    restore:
+                      description: "Replaces the placeholders of the request's masked values with those values in its response."
+                      type: boolean
+                    service:
+                      description: An external check.
+                      properties:
+                        apiKeyRef:
+                          description: "The Secret with the key for `url`. It is sent as `x-api-key` to a Generic service, and otherwise as a bearer token."
+                          properties:
+                            key:
+                              description: The key of the entry in the Secret.
+                              maxLength: 253
+                              minLength: 1
+                              type: string
+                            name:
+                              description: Name of the Secret.
+                              maxLength: 253
+                              minLength: 1
+                              type: string
+                          required:
+                          - name
+                          - key
+                          type: object
+                        backend:
+                          description: "An AIServiceBackend in this namespace, whose address, TLS settings and credentials are used."
+                          maxLength: 253
+                          minLength: 1
+                          type: string
+                        categories:
+                          description: "OpenAIModeration: the categories that count. Defaults to all. At most 64."
+                          items:
+                            maxLength: 128
+                            minLength: 1
+                            type: string
+                          maxItems: 64
+                          type: array
+                        entities:
+                          description: "Presidio: the entity types. Defaults to all. At most 256."
+                          items:
+                            maxLength: 128
+                            minLength: 1
+                            type: string
+                          maxItems: 256
+                          type: array
+                        failOpen:
+                          description: Lets content pass if the service fails.
+                          type: boolean
+                        guardrailIdentifier:
+                          description: "Bedrock: the guardrail's ID or ARN."
+                          maxLength: 2048
+                          minLength: 1
+                          pattern: "^[A-Za-z0-9:/.-]+$"
+                          type: string
+                        guardrailVersion:
+                          description: "Bedrock: a number in quotes, or `DRAFT`."
+                          maxLength: 8
+                          minLength: 1
+                          pattern: "^([1-9][0-9]*|DRAFT)$"
+                          type: string
+                        language:
+                          description: "Presidio: the language. Defaults to `en`."
+                          maxLength: 128
+                          minLength: 1
+                          type: string
+                        model:
+                          description: "OpenAIModeration: the model. Defaults to `omni-moderation-latest`."
+                          maxLength: 128
+                          minLength: 1
+                          type: string
+                        parameters:
+                          additionalProperties:
+                            x-kubernetes-preserve-unknown-fields: true
+                          description: "Generic: sent as `additional_provider_specific_params`."
+                          type: object
+                        scoreThresholdPercent:
+                          description: "Presidio: the min score. Defaults to 40."
+                          format: int64
+                          maximum: 100
+                          minimum: 0
+                          type: integer
+                        timeout:
+                          description: "The time for all calls about one body or window, up to 60s. Defaults to 10s."
+                          pattern: "^([0-9]{1,5}(h|m|s|ms)){1,4}$"
+                          type: string
+                        type:
+                          description: Its API.
+                          enum:
+                          - Generic
+                          - Presidio
+                          - Bedrock
+                          - OpenAIModeration
+                          type: string
+                        url:
+                          description: Its base URL.
+                          maxLength: 2048
+                          minLength: 1
+                          type: string
+                      required:
+                      - type
+                      type: object
+                    unreadable:
+                      description: "What happens to content that cannot be read or masked, such as images and signed thinking. Defaults to Allow."
+                      enum:
+                      - Allow
+                      - Block
+                      type: string
+                    words:
+                      description: "Whole words or phrases, in any case. At most 10,000."
+                      items:
+                        maxLength: 256
+                        minLength: 1
+                        type: string
+                      maxItems: 10000
+                      type: array
+                  required:
+                  - name
+                  type: object
+                maxItems: 32
+                minItems: 1
+                type: array
+            required:
+            - rules
+            type: object
+          status:
+            description: "The status of the resource, set by the gateway."
+            properties:
+              conditions:
+                description: "The conditions of the resource, with the latest one last."
+                items:
+                  description: "One aspect of the resource's current state."
+                  properties:
+                    lastTransitionTime:
+                      description: When the status last changed.
+                      format: date-time
+                      type: string
+                    message:
+                      description: A human-readable explanation.
+                      maxLength: 32768
+                      type: string
+                    observedGeneration:
+                      description: The generation that the condition is based on.
+                      format: int64
+                      minimum: 0
+                      type: integer
+                    reason:
+                      description: A machine-readable reason.
+                      maxLength: 1024
+                      minLength: 1
+                      pattern: "^[A-Za-z]([A-Za-z0-9_,:]*[A-Za-z0-9_])?$"
+                      type: string
+                    status:
+                      description: Status of the condition.
+                      enum:
+                      - "True"
+                      - "False"
+                      - Unknown
+                      type: string
+                    type:
+                      description: "Type of the condition: Accepted or NotAccepted."
+                      maxLength: 316
+                      pattern: "^([a-z0-9]([-a-z0-9]*[a-z0-9])?(\\.[a-z0-9]([-a-z0-9]*[a-z0-9])?)*/)?(([A-Za-z0-9][-A-Za-z0-9_.]*)?[A-Za-z0-9])$"
+                      type: string
+                  required:
+                  - lastTransitionTime
+                  - message
+                  - reason
+                  - status
+                  - type
+                  type: object
+                type: array
+            type: object
+        required:
+        - spec
+        type: object
+    served: true
+    storage: true
+    subresources:
+      status: {}
+---
+apiVersion: apiextensions.k8s.io/v1
+kind: CustomResourceDefinition
+metadata:
   name: pricelists.tollgate.dev
 spec:
   group: tollgate.dev

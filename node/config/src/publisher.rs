@@ -22,11 +22,12 @@ use super::{ActiveConfig, Config, environment, read_files, revoked_keys};
 use crate::revocation::Revocation;
 
 /// Kinds that do not define model routing, and so do not replace the routes generated from the environment.
-const NON_ROUTING_KINDS: [&str; 12] = [
+const NON_ROUTING_KINDS: [&str; 13] = [
     "BillingAccount",
     "Consumer",
     "Budget",
     "Capacity",
+    "Guardrail",
     "PriceList",
     "SignIn",
     "AdminToken",

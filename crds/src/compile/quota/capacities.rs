@@ -5,12 +5,12 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use tollgate_ratelimit::capacity::{Class, Meter, Settings, Source};
-use tollgate_ratelimit::selector::{BudgetSelector, Dimension, Matcher, matches};
+use tollgate_ratelimit::selector::{BudgetSelector, Dimension, matches};
 use tollgate_ratelimit::unit::Unit;
 
 use super::budgets::with_defaults;
-use super::consumer_set::is_consumer_attribute;
-use super::{ConsumerSet, Context, amount, covers};
+
+use super::{ConsumerCheck, Context, amount, covers};
 use crate::compile::annotations::choice;
 use crate::compile::index::{Entry, Index};
 use crate::load::Loaded;
@@ -28,9 +28,6 @@ const DEFAULT_MAX_WAIT: Duration = Duration::from_secs(30);
 const MAX_WAIT: Duration = Duration::from_mins(10);
 const BURST: (Duration, Duration) = (Duration::from_secs(1), Duration::from_mins(1));
 const DEFAULT_QUEUE_BYTES: u64 = 64 << 20;
-
-/// A value that a class matches, and the problem to report while no Consumer has it.
-pub(in crate::compile) struct ConsumerCheck(Dimension, String, Problem);
 
 /// The valid Capacities, in the order in which a request passes them.
 pub(super) fn compile(
@@ -50,7 +47,19 @@ pub(super) fn compile(
                         ..with_defaults(loaded, budget, None)
                     });
                 }
-                checks.extend(consumer_checks(context.index, loaded, &capacity));
+                for (i, (selector, _)) in capacity.selectors.iter().enumerate() {
+                    if capacity.selectors[..i].iter().any(|(earlier, _)| earlier.matchers.is_empty()) {
+                        problems.push(loaded.not_honoured(
+                            &format!("spec.classes[{i}]"),
+                            "a place before the class that matches all requests",
+                        ));
+                    }
+                    checks.extend(ConsumerCheck::all(
+                        context.index,
+                        (loaded, &format!("spec.classes[{i}].match")),
+                        selector,
+                    ));
+                }
                 all.push(Arc::new(capacity));
             }
             Err((field, value, expected)) => {
@@ -97,12 +106,6 @@ pub(in crate::compile) fn check_rule_names(route: &Loaded, rules: &[RouteRule], 
             let expected = format!("{ON_FULL}, alone or followed by a dot and the name of a rule");
             problems.push(route.not_honoured(&format!("metadata.annotations[{name}]"), expected));
         }
-    }
-}
-
-impl ConsumerCheck {
-    pub(in crate::compile) fn problem(&self, consumers: &ConsumerSet) -> Option<&Problem> {
-        (!consumers.has_match(&self.0, &self.1)).then_some(&self.2)
     }
 }
 
@@ -269,7 +272,7 @@ fn read_classes(
     Ok(classes)
 }
 
-fn read_duration(
+pub(super) fn read_duration(
     field: &str,
     text: Option<&GatewayDuration>,
     (min, max): (Duration, Duration),
@@ -280,25 +283,6 @@ fn read_duration(
         }
         valid => Ok(valid.map(GatewayDuration::to_duration)),
     }
-}
-
-/// A class that matches nobody is a warning, because its team may come later.
-fn consumer_checks(index: &Index<'_>, loaded: &Loaded, capacity: &Capacity) -> Vec<ConsumerCheck> {
-    let has_sign_in = index.sign_ins.iter().next().is_some();
-    let mut checks = Vec::new();
-    for (i, (selector, _)) in capacity.selectors.iter().enumerate() {
-        for Matcher { dimension, patterns } in &selector.matchers {
-            let is_claim = has_sign_in
-                && matches!(dimension, Dimension::Organization | Dimension::Team | Dimension::User);
-            for pattern in patterns.iter().filter(|_| is_consumer_attribute(dimension) && !is_claim) {
-                let expected =
-                    format!("a value that a Consumer has (no {dimension} matches {})", excerpt(pattern));
-                let problem = loaded.not_honoured(&format!("spec.classes[{i}].match"), expected);
-                checks.push(ConsumerCheck(dimension.clone(), pattern.clone(), problem));
-            }
-        }
-    }
-    checks
 }
 
 fn invalid(field: &str, value: &str, expected: &str) -> FieldError {

@@ -16,9 +16,12 @@ mod budget_set;
 mod budgets;
 mod built_in;
 mod capacities;
+mod consumer_checks;
 mod consumer_set;
 mod consumers;
 mod covers;
+mod guardrail_services;
+mod guardrails;
 mod measures;
 mod overrides;
 mod prices;
@@ -35,13 +38,14 @@ use std::sync::Arc;
 use super::index::Index;
 use crate::load::Loaded;
 use crate::problem::Problem;
-use crate::snapshot::{Backend, BudgetBuilder, Capacity, CompiledBudget, Rule, Snapshot, Tier};
+use crate::snapshot::{Backend, BudgetBuilder, Capacity, CompiledBudget, Guardrail, Rule, Snapshot, Tier};
 
 pub use amount::read as read_amount;
 pub(super) use billing_accounts::compile as billing_accounts;
 pub(super) use budget_set::BudgetSet;
 pub(super) use budgets::BudgetContext;
-pub(super) use capacities::{ConsumerCheck, check_rule_names, objectives, on_full};
+pub(super) use capacities::{check_rule_names, objectives, on_full};
+pub(super) use consumer_checks::ConsumerCheck;
 pub(super) use consumer_set::ConsumerSet;
 pub(super) use prices::compile as compile_prices;
 pub(super) use reach::{Reach, exact_models, matches_any_model};
@@ -62,10 +66,11 @@ struct Context<'a, 'i> {
 pub(super) struct Policies {
     pub(super) budgets: Box<[Arc<CompiledBudget>]>,
     pub(super) capacities: Arc<[Arc<Capacity>]>,
+    pub(super) guardrails: Arc<[Arc<Guardrail>]>,
     pub(super) checks: Vec<ConsumerCheck>,
 }
 
-/// Compiles the limits of BackendTrafficPolicies, QuotaPolicies and Capacities.
+/// Compiles the limits of BackendTrafficPolicies, QuotaPolicies and Capacities, and the Guardrails.
 pub(super) fn compile_policies(
     index: &Index<'_>,
     routing: &Snapshot,
@@ -76,5 +81,6 @@ pub(super) fn compile_policies(
     traffic::compile(&context, &mut budgets, problems);
     quota_policies::compile(&context, &mut budgets, problems);
     let capacities = capacities::compile(&context, (&mut budgets, &mut checks), problems);
-    Policies { budgets: budgets.build(&Tier::Policy), capacities, checks }
+    let guardrails = guardrails::compile(&context, &mut checks, problems);
+    Policies { budgets: budgets.build(&Tier::Policy), capacities, guardrails, checks }
 }

@@ -89,7 +89,10 @@ impl Quota {
 
     /// Whether the end user must be read from requests.
     pub fn uses_end_user(&self) -> bool {
-        self.budgets.uses_end_user() || self.capacities.iter().any(|one| one.uses(&Dimension::EndUser))
+        let mut of_guardrails = self.guardrails.iter().flat_map(|guardrail| &guardrail.selector.matchers);
+        self.budgets.uses_end_user()
+            || of_guardrails.any(|matcher| matcher.dimension == Dimension::EndUser)
+            || self.capacities.iter().any(|one| one.uses(&Dimension::EndUser))
     }
 
     /// Whether the session must be read from requests.

@@ -20,6 +20,7 @@ mod consumers;
 mod cors;
 mod describe;
 mod ext_auth;
+mod guardrail;
 mod model;
 mod patterns;
 mod price;
@@ -39,6 +40,7 @@ pub use capacity::{Capacity, Claim, Objective, is_pool};
 pub use consumers::{Consumer, ConsumerTable, KeyRecord, KeyRejection};
 pub use cors::Cors;
 pub use ext_auth::{ExtAuth, ExtAuthProtocol};
+pub use guardrail::{Guardrail, GuardrailRule, GuardrailService};
 pub use model::ModelFacts;
 pub use price::{Price, PriceOrigin};
 pub use prices::{FoundPrice, OwnPrices, PriceTable};
@@ -66,5 +68,7 @@ pub struct Quota {
     pub prices: Arc<PriceTable>,
     /// The valid Capacities.
     pub capacities: Arc<[Arc<Capacity>]>,
+    /// The Guardrails, including invalid ones.
+    pub guardrails: Arc<[Arc<Guardrail>]>,
     pub(crate) objectives: Arc<[Objective]>,
 }

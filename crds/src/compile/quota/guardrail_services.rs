@@ -1,0 +1,147 @@
+//! Compiles the external checks of Guardrails.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use http::{HeaderValue, Uri};
+use serde_json::Value;
+use tollgate_guardrails::service::Protocol;
+
+use super::Context;
+use super::capacities::read_duration;
+use crate::compile::endpoints::Upstream;
+use crate::compile::key_values;
+use crate::compile::roles::is_base_url;
+use crate::load::Loaded;
+use crate::problem::{FieldError, Problem};
+use crate::resources::{GuardrailServiceSpec, NameText, ServiceApi};
+use crate::snapshot::{Backend, Egress, Endpoint, GuardrailService, ResourceName, Roots, UpstreamTls};
+
+const TIMEOUT: (Duration, Duration) = (Duration::from_millis(1), Duration::from_mins(1));
+const DEFAULT_TIMEOUT: Duration = Duration::from_secs(10);
+/// Presidio gives 0.4 to a phone number without context, and less to what is only a run of digits.
+const DEFAULT_THRESHOLD_PERCENT: u8 = 40;
+
+/// Reads the service of the rule with the index `rule`. An error's field is below `service`.
+pub(super) fn read(
+    context: &Context<'_, '_>,
+    (loaded, rule): (&Loaded, usize),
+    spec: &GuardrailServiceSpec,
+    problems: &mut Vec<Problem>,
+) -> Result<GuardrailService, FieldError> {
+    let protocol = protocol(spec)?;
+    let (backend, base) = match (&spec.url, &spec.backend) {
+        (Some(url), None) if spec.api != ServiceApi::Bedrock => {
+            let name =
+                ResourceName::new(&*loaded.name.namespace, format!("guardrail/{}/{rule}", loaded.name.name));
+            let expected = "an http:// or https:// URL without a user name or query";
+            backend_at(url, name).ok_or_else(|| invalid(".url", expected))?
+        }
+        (None, Some(name)) if spec.api_key_ref.is_none() => {
+            let name = ResourceName::new(&*loaded.name.namespace, &**name);
+            let backend = context.backends.iter().find(|backend| backend.name == name);
+            let backend = backend
+                .ok_or_else(|| invalid(".backend", &context.index.missing("AIServiceBackend", &name)))?;
+            let default = if spec.api == ServiceApi::Moderation { "/v1" } else { "" };
+            let prefix = backend.prefix.as_deref().unwrap_or(default).trim_start_matches('/');
+            (Arc::clone(backend), format!("/{prefix}"))
+        }
+        _ if spec.api == ServiceApi::Bedrock => {
+            return Err(invalid("", "backend, which signs the calls, and no url or apiKeyRef"));
+        }
+        _ => return Err(invalid("", "either url with an optional apiKeyRef, or backend")),
+    };
+    let api_key = spec.api_key_ref.as_ref().map(|reference| {
+        let field = format!("spec.rules[{rule}].service.apiKeyRef");
+        let key = key_values::local_secret(context.index, (loaded, &field), reference, problems);
+        key.filter(|key| HeaderValue::from_str(key.expose().trim()).is_ok())
+            .ok_or_else(|| invalid(".apiKeyRef", "a key that is a valid HTTP header value"))
+    });
+    let path = protocol.path(&base);
+    Ok(GuardrailService {
+        identity: format!("{} {:?} {path} {protocol:?}", loaded.name, backend.endpoints),
+        api_key: api_key.transpose()?,
+        timeout: read_duration(".timeout", spec.timeout.as_ref(), TIMEOUT)?.unwrap_or(DEFAULT_TIMEOUT),
+        fails_open: spec.fail_open,
+        protocol,
+        backend,
+        path,
+    })
+}
+
+fn protocol(spec: &GuardrailServiceSpec) -> Result<Protocol, FieldError> {
+    let GuardrailServiceSpec {
+        api,
+        url: _,
+        api_key_ref: _,
+        backend: _,
+        timeout: _,
+        fail_open: _,
+        parameters,
+        language,
+        entities,
+        score_threshold_percent: threshold,
+        guardrail_identifier: identifier,
+        guardrail_version: version,
+        model,
+        categories,
+    } = spec;
+    let settings = [
+        (ServiceApi::Generic, !parameters.is_empty()),
+        (ServiceApi::Presidio, language.is_some() || !entities.is_empty() || threshold.is_some()),
+        (ServiceApi::Bedrock, identifier.is_some() || version.is_some()),
+        (ServiceApi::Moderation, model.is_some() || !categories.is_empty()),
+    ];
+    if let Some((other, _)) = settings.into_iter().find(|(of, is_set)| of != api && *is_set) {
+        return Err(invalid("", &format!("only the settings of its type, and none of {other:?}")));
+    }
+    let texts = |names: &[NameText]| names.iter().map(|name| name.to_string()).collect();
+    Ok(match api {
+        ServiceApi::Generic => Protocol::Generic {
+            parameters: parameters.iter().map(|(name, value)| (name, value.0.clone())).collect::<Value>(),
+        },
+        ServiceApi::Presidio => Protocol::Presidio {
+            language: language.as_deref().unwrap_or("en").to_owned(),
+            entities: texts(entities),
+            threshold: f64::from(threshold.unwrap_or(DEFAULT_THRESHOLD_PERCENT)) / 100.0,
+        },
+        ServiceApi::Bedrock => {
+            let both = identifier.clone().zip(version.clone());
+            let (identifier, version) =
+                both.ok_or_else(|| invalid("", "guardrailIdentifier and guardrailVersion"))?;
+            Protocol::Bedrock { identifier, version }
+        }
+        ServiceApi::Moderation => Protocol::Moderation {
+            model: model.as_deref().unwrap_or("omni-moderation-latest").to_owned(),
+            categories: texts(categories),
+        },
+    })
+}
+
+/// A backend for a URL, and the URL's path.
+fn backend_at(url: &str, name: ResourceName) -> Option<(Arc<Backend>, String)> {
+    let uri = url.parse::<Uri>().ok().filter(|_| is_base_url(url))?;
+    let is_https = uri.scheme_str() == Some("https");
+    let (host, port) =
+        (uri.host()?.trim_matches(['[', ']']), uri.port_u16().unwrap_or(if is_https { 443 } else { 80 }));
+    let tls = is_https.then(|| UpstreamTls {
+        server_name: None,
+        roots: Roots::System,
+        alt_names: Vec::new(),
+        skip_verify: false,
+        offers_h2: true,
+    });
+    let upstream = Upstream {
+        endpoints: vec![Endpoint::Host { host: host.to_owned(), port }],
+        tls,
+        ..Upstream::default()
+    };
+    Some((
+        Arc::new(Backend { egress: Egress::Environment, ..upstream.into_backend(name) }),
+        uri.path().to_owned(),
+    ))
+}
+
+fn invalid(field: &str, expected: &str) -> FieldError {
+    (field.to_owned(), String::new(), expected.to_owned())
+}

@@ -1,0 +1,163 @@
+//! Compiles Guardrails. An invalid one refuses the requests that it matches, or all if its `match` is invalid too.
+
+use std::sync::Arc;
+
+use tollgate_guardrails::{Detector, InvalidRule, Phase, Rule, Scanner};
+use tollgate_ratelimit::selector::{BudgetSelector, Dimension, Matcher, matches};
+
+use super::{ConsumerCheck, Context, covers, guardrail_services};
+use crate::compile::index::Entry;
+use crate::load::Loaded;
+use crate::problem::{FieldError, Problem, excerpt};
+use crate::resources::{
+    BudgetMatch, DetectorName, GuardrailAction, GuardrailRuleSpec, GuardrailSpec, Scanners, Unreadable,
+};
+use crate::snapshot::{Condition, Guardrail, GuardrailRule, short_name};
+
+/// The Guardrails by name.
+pub(super) fn compile(
+    context: &Context<'_, '_>,
+    checks: &mut Vec<ConsumerCheck>,
+    problems: &mut Vec<Problem>,
+) -> Arc<[Arc<Guardrail>]> {
+    let (index, mut all) = (context.index, Vec::new());
+    for entry @ Entry { loaded, spec } in index.guardrails.iter() {
+        let empty = without_rules(context, loaded, &spec.covers);
+        checks.extend(ConsumerCheck::all(index, (loaded, "spec.match"), &empty.selector));
+        report_unmatched(context, loaded, &empty.selector, problems);
+        let (rules, scanners) = read(context, entry, problems).unwrap_or_else(|(field, value, expected)| {
+            let expected = format!("{expected}; the requests that this Guardrail matches are refused");
+            problems.push(loaded.problem(&format!("spec.rules{field}"), excerpt(&value), expected));
+            Default::default()
+        });
+        all.push(Arc::new(Guardrail { rules, scanners, ..empty }));
+    }
+    for loaded in index.all().filter(|loaded| loaded.kind == "Guardrail" && loaded.is_rejected()) {
+        let covers = serde_json::from_value(loaded.to_json()["spec"]["match"].clone());
+        all.push(Arc::new(without_rules(context, loaded, &covers.unwrap_or_default())));
+    }
+    all.sort_by(|one, other| one.name.cmp(&other.name));
+    all.into()
+}
+
+fn without_rules(context: &Context<'_, '_>, loaded: &Loaded, covers: &BudgetMatch) -> Guardrail {
+    let matchers = covers::matchers(context.index, loaded, covers);
+    let others = matchers.iter().filter(|matcher| matcher.dimension != Dimension::Model).cloned();
+    Guardrail {
+        name: loaded.name.to_string().into(),
+        rules: Vec::new(),
+        scanners: Scanners::default(),
+        any_model: BudgetSelector { matchers: others.collect() },
+        selector: BudgetSelector { matchers },
+        tenant: context.index.is_tenant(loaded).then(|| Condition::Namespace(loaded.name.namespace.clone())),
+    }
+}
+
+/// A typo would guard nothing.
+fn report_unmatched(
+    context: &Context<'_, '_>,
+    loaded: &Loaded,
+    selector: &BudgetSelector,
+    problems: &mut Vec<Problem>,
+) {
+    for Matcher { dimension, patterns } in selector.matchers.iter().filter(|_| !context.rules.is_empty()) {
+        let names: Vec<String> = if *dimension == Dimension::Route {
+            context.rules.iter().map(|rule| rule.route.to_string()).collect()
+        } else if *dimension == Dimension::Backend {
+            let all = context
+                .backends
+                .iter()
+                .flat_map(|one| short_name(&one.name).into_iter().chain([one.name.clone()]));
+            all.map(|name| name.to_string()).collect()
+        } else {
+            continue;
+        };
+        for pattern in patterns.iter().filter(|pattern| !names.iter().any(|name| matches(pattern, name))) {
+            let expected = format!("an existing {dimension} (none matches {})", excerpt(pattern));
+            problems.push(loaded.not_honoured("spec.match", expected));
+        }
+    }
+}
+
+fn read(
+    context: &Context<'_, '_>,
+    Entry { loaded, spec }: Entry<'_, GuardrailSpec>,
+    problems: &mut Vec<Problem>,
+) -> Result<(Vec<Arc<GuardrailRule>>, Scanners), FieldError> {
+    let GuardrailSpec { covers: _, rules: specs, scanners } = spec;
+    let mut rules = Vec::new();
+    for (i, spec) in specs.iter().enumerate() {
+        let GuardrailRuleSpec {
+            name,
+            detect,
+            patterns,
+            words,
+            except,
+            service,
+            action,
+            apply_to,
+            restore,
+            unreadable,
+        } = spec;
+        let invalid = |field: &str, expected: &str| {
+            Err((format!("[{i}]{field}"), name.to_string(), expected.to_owned()))
+        };
+        let is_built_in = !(detect.is_empty() && patterns.is_empty() && words.is_empty());
+        let blocks_unreadable = *unreadable == Unreadable::Block;
+        if specs[..i].iter().any(|earlier| *earlier.name == **name) {
+            return invalid(".name", "a name that no other rule has");
+        } else if is_built_in == service.is_some() || service.is_some() && !except.is_empty() {
+            return invalid("", "either service, or any of detect, patterns and words with optional except");
+        } else if *restore && (*action != GuardrailAction::Mask || !apply_to.includes(Phase::Request)) {
+            return invalid(".restore", "a rule that masks requests");
+        } else if blocks_unreadable && *action == GuardrailAction::Monitor {
+            return invalid(".unreadable", "Allow, because Monitor never blocks");
+        }
+        let service =
+            service.as_ref().map(|spec| guardrail_services::read(context, (loaded, i), spec, problems));
+        let located = |(field, value, expected)| (format!("[{i}].service{field}"), value, expected);
+        rules.push(Arc::new(GuardrailRule {
+            name: format!("{}/{}", loaded.name, &**name).into(),
+            action: *action,
+            restores: *restore,
+            blocks_unreadable,
+            service: service.transpose().map_err(located)?,
+            apply_to: *apply_to,
+        }));
+    }
+    let both = || Ok([scanner(specs, Phase::Request)?, scanner(specs, Phase::Response)?]);
+    Ok((rules, scanners.get_or_init(both).clone()?))
+}
+
+fn scanner(specs: &[GuardrailRuleSpec], phase: Phase) -> Result<Option<Arc<Scanner>>, FieldError> {
+    let applies = |spec: &GuardrailRuleSpec| spec.service.is_none() && spec.apply_to.includes(phase);
+    let rule = |spec: &GuardrailRuleSpec| Rule {
+        detectors: spec.detect.iter().copied().map(detector).collect(),
+        patterns: spec.patterns.clone(),
+        words: spec.words.clone(),
+        exceptions: spec.except.clone(),
+    };
+    let rules: Vec<Rule> =
+        specs.iter().map(|spec| if applies(spec) { rule(spec) } else { Rule::default() }).collect();
+    let scanner = specs.iter().any(applies).then(|| Scanner::new(&rules).map(Arc::new));
+    scanner.transpose().map_err(|error| match error {
+        InvalidRule::Pattern { rule, text, reason } => {
+            (format!("[{rule}]"), text, format!("a valid regular expression or word ({reason})"))
+        }
+        InvalidRule::TooLarge(reason) => {
+            (String::new(), String::new(), format!("fewer or smaller patterns and words ({reason})"))
+        }
+    })
+}
+
+const fn detector(name: DetectorName) -> Detector {
+    match name {
+        DetectorName::Secrets => Detector::Secrets,
+        DetectorName::Email => Detector::Email,
+        DetectorName::Phone => Detector::Phone,
+        DetectorName::CreditCard => Detector::CreditCard,
+        DetectorName::Iban => Detector::Iban,
+        DetectorName::UsSsn => Detector::UsSsn,
+        DetectorName::IpAddress => Detector::IpAddress,
+    }
+}
