@@ -18,7 +18,7 @@ use super::route::{Call, Parameter, Values};
 use super::selection::Selection;
 use super::{Admin, spending};
 
-const KINDS: &[&str] = &["refused", "cut", "failed_over", "waited"];
+const KINDS: &[&str] = &["refused", "cut", "failed_over", "waited", "flagged"];
 /// Incidents do not record the user, so this filter becomes one search for each of the user's consumers.
 const USER: &str = "user";
 const MAX_CONSUMERS: usize = 16;
@@ -174,7 +174,11 @@ fn parse_query(query: Option<&str>) -> Result<Search, ParamError> {
             }
             "time_zone" => {}
             "kind" if !KINDS.contains(&value.as_str()) => {
-                return Err(ParamError::invalid_value(name, value, "refused, cut, failed_over or waited"));
+                return Err(ParamError::invalid_value(
+                    name,
+                    value,
+                    "refused, cut, failed_over, waited or flagged",
+                ));
             }
             field if field == USER || Search::FIELDS.contains(&field) => {
                 search.filters.retain(|(known, _)| known != field);

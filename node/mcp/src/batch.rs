@@ -41,15 +41,15 @@ impl Batch {
         authorized: Authorized,
         context: &mut RequestContext,
     ) -> Result<Response<ResponseBody>, Refusal> {
-        let admitted = authorized.fork().admit(context).await?;
+        let admitted = authorized.carrier().admit(context).await?;
         context.streamed = self.messages.iter().any(|message| matches!(message.kind(), Kind::Request { .. }));
         let contexts: Vec<RequestContext> = self.messages.iter().map(|_| context.for_part()).collect();
         let run = |out| self.run(authorized, contexts, out);
         if context.streamed {
-            return admitted.respond(Ok(McpStream::new(run).into_sse_response()), context);
+            return admitted.respond(Ok(McpStream::new(run).into_sse_response()), context).await;
         }
         generate(run).count().await;
-        admitted.respond(Ok(empty_response(StatusCode::ACCEPTED)), context)
+        admitted.respond(Ok(empty_response(StatusCode::ACCEPTED)), context).await
     }
 
     async fn run(self, authorized: Authorized, contexts: Vec<RequestContext>, out: Sink<Chunk>) {

@@ -7,6 +7,7 @@ use tollgate_api::json::{forwarded_message_bytes, parsed_bytes};
 use tollgate_api::mcp::{
     CAPABILITIES_META, JsonRpcError, Kind, Message, STATELESS, Subject, VERSION_META, is_stateless,
 };
+use tollgate_api::spans::Format;
 use tollgate_pipeline::ResponseBody;
 use tollgate_pipeline::call::kind::Kind as CallKind;
 use tollgate_pipeline::call::{Call, Incoming, Ingress};
@@ -103,9 +104,15 @@ impl McpContext {
                 authorized.select_tool(&self.servers, link.index, tool);
             }
         }
+        if let Content::Call(ServerCall { message, .. }) | Content::Other(message) = &request
+            && authorized.is_guarded(context)?
+            && let Some(masked) = authorized.guard(&message.to_json(), Format::API, context).await?
+        {
+            request = self.resolve(Message::read(&masked)?).await?;
+        }
         let mut admitted = authorized.admit(context).await?;
         let response = self.forward(request, &mut admitted, context).await;
-        admitted.respond(response, context)
+        admitted.respond(response, context).await
     }
 
     /// Validates a message. If it names a tool, prompt, resource or task, finds the owner and authorizes the call.

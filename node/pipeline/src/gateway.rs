@@ -16,6 +16,7 @@ use crate::history::History;
 use crate::pools::{Pool, Principals, Resource};
 use crate::quota::large_reservations::LargeReservations;
 use crate::sessions::Lineage;
+use crate::verdict_cache::VerdictCache;
 
 /// The limits that a node is started with.
 #[derive(Clone, Copy, Debug)]
@@ -74,6 +75,7 @@ pub struct Gateway {
     pub(crate) retries: RetryBudget,
     pub queues: Arc<Queues>,
     pub lineage: Lineage,
+    pub(crate) verdicts: VerdictCache,
     pub key_sets: KeySetCache,
     /// Created at its first use, because its key may be in the replicated state.
     objects: OnceLock<Arc<ObjectCipher>>,
@@ -110,6 +112,7 @@ impl Gateway {
             large_reservations: LargeReservations::default(),
             retries: RetryBudget::default(),
             lineage: Lineage::default(),
+            verdicts: VerdictCache::default(),
             key_sets: KeySetCache::default(),
             objects: OnceLock::new(),
             items: Arc::default(),

@@ -1,8 +1,8 @@
 //! The request pipeline. A protocol turns its wire format into [`call::Call`]s, and the [`driver`] runs the steps:
 //!
 //! ```text
-//! accept → authenticate → inspect → authorize → route → admit → queue  → translate → send ⇄ relay → settle
-//!  body     key or JWT     extAuth   limitedTo   rule    reserve capacity dialect     backend bytes   ledger
+//! accept → authenticate → inspect → authorize → route → guard    → admit → queue  → translate → send ⇄ relay → settle
+//!  body     key or JWT     extAuth   limitedTo   rule    Guardrails reserve capacity dialect     backend bytes   ledger
 //! ```
 //!
 //! The steps are private. They import the shared types, such as `call` and `billing`, and not each other. Only `relay`
@@ -21,6 +21,7 @@ pub mod capacity;
 mod detach;
 pub mod driver;
 pub mod gateway;
+pub mod guardrails;
 pub mod headers;
 pub mod history;
 mod inspect;
@@ -41,9 +42,11 @@ mod settle;
 pub mod shared_health;
 mod timeouts;
 mod translate;
+mod verdict_cache;
 
 pub use billing::AttemptState;
 pub use queue::Preview as CapacityPreview;
+pub use relay::guarded::ResponseGuard;
 pub use relay::unmetered::{NextFrame, Source, ToolStream, Unmetered};
 pub use relay::{ResponseBody, disable_proxy_buffering, filter};
 pub use route::placement::{RuleApi, in_rule};

@@ -39,7 +39,7 @@ pub async fn serve(
             filter.response.apply(response.headers_mut());
         }
     }
-    admitted.respond(response, context)
+    admitted.respond(response, context).await
 }
 
 /// Returns the client's end-to-end headers, with the socket's address appended to `X-Forwarded-For`.

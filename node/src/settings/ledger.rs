@@ -219,7 +219,7 @@ pub(crate) struct Explain {
     /// Show the request with this x-tollgate-request-id.
     #[arg(long, value_name = "ID")]
     pub(crate) request: Option<String>,
-    /// Filter by incident kind: refused, cut (truncated), failed_over or waited.
+    /// Filter by incident kind: refused, cut (truncated), failed_over, waited or flagged.
     #[arg(long, value_name = "KIND")]
     pub(crate) kind: Option<String>,
     /// Dry-run a request for this model. Exits with status 1 if it would be refused.

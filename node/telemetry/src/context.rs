@@ -18,6 +18,7 @@ use tollgate_ratelimit::{Certainty, Usage};
 use tollgate_runtime::clock::format_duration;
 
 use super::capacity::CapacityWait;
+use super::guardrails::{PendingCheck, Results};
 use super::mcp::McpMessageInfo;
 use super::timing::OutputTiming;
 use super::{SpanIds, Telemetry};
@@ -100,6 +101,9 @@ pub struct RequestContext {
     /// The consumer and its agent session, if anything depends on sessions.
     pub session: Option<Arc<str>>,
     pub capacity_wait: Option<Box<CapacityWait>>,
+    pub guardrails: Results,
+    /// Set if Guardrails read the response.
+    pub pending_check: Option<Arc<PendingCheck>>,
     pub original_model: String,
     request_model: Option<String>,
     pub response_model: Option<String>,
@@ -280,6 +284,8 @@ impl RequestContext {
             api_key: None,
             session: None,
             capacity_wait: None,
+            guardrails: Results::default(),
+            pending_check: None,
             original_model: String::new(),
             request_model: None,
             response_model: None,
@@ -321,7 +327,9 @@ const CLIENT_GONE: StatusCode = match StatusCode::from_u16(499) {
 
 impl Drop for RequestContext {
     fn drop(&mut self) {
-        if let Some(telemetry) = self.telemetry.take() {
+        if let Some(check) = self.pending_check.take() {
+            check.keep(self.take());
+        } else if let Some(telemetry) = self.telemetry.take() {
             telemetry.record(self);
         }
     }

@@ -12,12 +12,18 @@ const MAX_TEXT_BYTES: usize = 500;
 /// A shorter wait for capacity is only in the access log.
 const MIN_WAIT: std::time::Duration = std::time::Duration::from_secs(1);
 
-/// Builds the incident for a request. Returns `None` if the first backend served it without delay, to the end or until the client
+/// Builds the incident for a request. Returns `None` if the first backend served it without delay or finding, to the end or until the client
 /// disconnected.
 pub(super) fn from_request(context: &RequestContext) -> Option<Incident> {
     let skipped = skipped_backend_message(context);
     let wait = context.capacity_wait.as_deref().filter(|wait| wait.duration() >= MIN_WAIT);
+    let flagged = context.guardrails.flagged();
     let (kind, reason, summary) = match context.end {
+        EndReason::Complete | EndReason::ClientGone
+            if flagged.is_some() && context.failed_attempts.is_empty() =>
+        {
+            ("flagged", "guardrail", "")
+        }
         EndReason::Complete | EndReason::ClientGone if let Some(text) = &skipped => {
             ("failed_over", "unhealthy", &**text)
         }
@@ -43,6 +49,7 @@ pub(super) fn from_request(context: &RequestContext) -> Option<Incident> {
         .then(|| summary.to_owned())
         .into_iter()
         .chain(wait.map(CapacityWait::describe))
+        .chain(flagged)
         .chain(earlier)
         .collect();
     let consumer = context.consumer.as_ref().map_or("", Consumer::name);

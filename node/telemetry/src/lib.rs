@@ -8,6 +8,7 @@ pub mod billing;
 pub mod capacity;
 pub mod context;
 pub mod dropped_fields;
+pub mod guardrails;
 mod incidents;
 pub mod kubernetes;
 mod log_line;

@@ -35,6 +35,7 @@ pub(super) fn write(buffer: &mut Vec<u8>, context: &RequestContext) {
     let session = context.session.as_deref().and_then(|session| Some(session.rsplit_once('/')?.1));
     line.optional("session", session.filter(|id| *id != NO_SESSION));
     context.capacity_wait.as_ref().inspect(|wait| write_wait(&mut line, wait));
+    line.optional("guardrails", Some(context.guardrails.all()).filter(|all| !all.is_empty()));
     line.optional("upstream_request_id", context.upstream_request_id.as_deref());
     line.optional("client_retry", context.client_retry.as_deref());
     if let Some((usage, certainty)) = context.usage {

@@ -18,6 +18,7 @@ use tollgate_crds::Rule;
 use tollgate_identity::consumer::Consumer;
 
 use super::context::{EndReason, RequestContext};
+use super::guardrails::RuleResult;
 use super::kubernetes::{KindMetrics, KubernetesMetrics};
 use super::mcp;
 use super::model_names::{Evidence, ModelNames};
@@ -35,6 +36,7 @@ pub(super) const OVERRUN: &str = "tollgate.budget.overrun";
 pub(super) const CAPACITY_REQUESTS: &str = "tollgate.capacity.requests";
 pub(super) const CAPACITY_WAIT: &str = "tollgate.capacity.wait.duration";
 pub(super) const CAPACITY_WAITING: &str = "tollgate.capacity.waiting";
+const GUARDRAIL_RESULTS: &str = "tollgate.guardrail.results";
 const IN_FLIGHT: &str = "tollgate.requests.in_flight";
 const CONFIG_PROBLEMS: &str = "tollgate.config.problems";
 const CONFIG_REVISION: &str = "tollgate.config.revision";
@@ -238,6 +240,7 @@ impl Metrics {
             (OVERRUN, "Usage charged beyond its reservation, in tokens or billionths of a US dollar."),
             (CAPACITY_REQUESTS, "Requests that a Capacity covers, by outcome and by what they waited for."),
             (CAPACITY_WAITING, "Requests that wait for provider capacity."),
+            (GUARDRAIL_RESULTS, "Requests and responses that a Guardrail's rule has read, by result."),
             (IN_FLIGHT, "Requests in flight."),
             (CONFIG_PROBLEMS, "Errors in the current configuration."),
             (CONFIG_REVISION, "Increases each time a new configuration takes effect."),
@@ -319,6 +322,16 @@ impl Metrics {
         if let EndReason::Refused(reason) = context.end {
             let key = Key::from_parts(REFUSALS, vec![Label::from_static_parts("reason", reason)]);
             self.recorder.register_counter(&key, &METADATA).increment(1);
+        }
+        for RuleResult { rule, phase, result } in context.guardrails.all() {
+            let labels = vec![
+                Label::new("rule", Arc::clone(rule)),
+                Label::new("phase", *phase),
+                Label::new("result", *result),
+            ];
+            self.recorder
+                .register_counter(&Key::from_parts(GUARDRAIL_RESULTS, labels), &METADATA)
+                .increment(1);
         }
         if let Some(duration) = context.admission_duration {
             self.admission.record(duration);

@@ -45,6 +45,8 @@ pub enum Step {
     ModelLimit,
     /// The IDs of stored objects are checked and replaced.
     ObjectIds,
+    /// The call's content passes its Guardrails.
+    Guardrails,
     /// The call counts toward `--max-running`.
     Slot,
     /// The call reserves from its budgets, and gets a ledger row.
@@ -102,6 +104,11 @@ impl Kind {
                 BatchLine(_) | ObjectWrite | ObjectRead | NewBatch | UploadPart => "its IDs choose the account, so they are resolved with it",
                 Realtime => "only a stored prompt can name objects, and it is resolved on its own",
                 Http | McpMessage | ToolCall | Lookup => "it reaches no provider account",
+            },
+            Step::Guardrails => match self {
+                Model(_) | BatchLine(_) | Realtime | Http | McpMessage | ToolCall | ObjectWrite | ObjectRead | NewBatch
+                | UploadPart => return None,
+                Lookup => "it reaches no backend",
             },
             Step::Slot => match self {
                 Model(_) | Realtime | Http | ToolCall | ObjectWrite | ObjectRead | NewBatch | UploadPart => return None,

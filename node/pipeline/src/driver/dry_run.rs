@@ -87,6 +87,7 @@ impl DryRun {
         self.headers.clone_from(&call.headers);
         let Authorized(mut state) = ingress.plan(identified, call, context).await?;
         state.plan.is_dry_run = true;
+        state.select_guard(&[], context)?;
         let routed @ Routed { plan, call, .. } = state.routed();
         for candidate in 0..plan.rule.candidates.len() {
             self.capacities.push(queue::preview(routed, candidate)?);

@@ -10,6 +10,7 @@ use tollgate_api::endpoint::Dialect;
 use tollgate_crds::{Access, Candidate, Forbidden, ObjectIds, Rule, Snapshot};
 use tollgate_telemetry::context::RequestContext;
 
+use super::guard::{Guarding, UPLOAD_PARAMETER};
 use super::identify::{self, ExternalCheck, Identified};
 use super::{Admitted, Authorized, State};
 use crate::authenticate::{Authentication, network};
@@ -107,7 +108,14 @@ impl Ingress<'_> {
         granted.retain(|rule| authorize::may_use(&self.config.snapshot, &caller, rule, &call));
         let Some(rule) = granted.first().cloned() else { return Ok(None) };
         let (gateway, plan) = (Arc::clone(self.gateway), Plan::new(Arc::clone(self.config), rule, caller));
-        Ok(Some(Authorized(Box::new(State { gateway, call, plan, http: None, granted }))))
+        Ok(Some(Authorized(Box::new(State {
+            gateway,
+            call,
+            plan,
+            http: None,
+            granted,
+            guarding: Guarding::Unselected,
+        }))))
     }
 
     /// Authorizes a part of the resumable upload `id`. The SDKs send no key with it, so the ID is the credential, as it
@@ -116,6 +124,7 @@ impl Ingress<'_> {
         self,
         call: &mut Call,
         id: &str,
+        context: &RequestContext,
     ) -> Result<(Authorized, Origin, String), Refusal> {
         let (cipher, unknown) = (self.gateway.cipher(), || Refusal::unknown_object(id, None));
         let (origin, query) =
@@ -148,8 +157,13 @@ impl Ingress<'_> {
         let pinned = objects::candidate_of(cipher, &rule, origin.account);
         let plan = Plan { pinned, ..Plan::new(Arc::clone(self.config), rule, Caller::new(None)) };
         let call = Call { kind: Kind::UploadPart, headers, ..call.without_body() };
-        let state = State { gateway: Arc::clone(self.gateway), call, plan, http: None, granted: Vec::new() };
-        Ok((Authorized(Box::new(state)), origin, query))
+        let (gateway, guarding) = (Arc::clone(self.gateway), Guarding::Unselected);
+        let mut state = State { gateway, call, plan, http: None, granted: Vec::new(), guarding };
+        let (query, named) = query.split_once(UPLOAD_PARAMETER).unwrap_or((&query, ""));
+        state.guarding = Guarding::Selected(
+            state.select_guard(&named.split(',').collect::<Vec<_>>(), context)?.map(Arc::new),
+        );
+        Ok((Authorized(Box::new(state)), origin, query.to_owned()))
     }
 }
 

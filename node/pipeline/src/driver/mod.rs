@@ -13,6 +13,7 @@ mod attempts;
 mod batch;
 mod dry_run;
 mod grants;
+mod guard;
 mod identify;
 mod model_call;
 mod model_request;
@@ -21,6 +22,7 @@ mod parts;
 mod proxy;
 mod realtime;
 mod sample;
+mod session_guard;
 mod token_count;
 mod tools;
 mod watch;
@@ -34,14 +36,17 @@ use tollgate_telemetry::context::RequestContext;
 
 use crate::billing::{Admission, AttemptState};
 use crate::call::caller::Caller;
+use crate::call::kind::Kind;
 use crate::call::plan::{Matched, Plan, Routed};
 use crate::call::{Call, CallContent, Ingress};
 use crate::capacity::PickerHeaders;
 use crate::gateway::Gateway;
 use crate::refusal::Refusal;
+use crate::relay::guarded::ResponseGuard;
 use crate::relay::unmetered::Unmetered;
 use crate::relay::{ResponseBody, respond};
 use crate::{accept, admit, authorize, inspect, queue, route};
+use guard::Guarding;
 use identify::Identified;
 
 pub use batch::BatchCost;
@@ -71,6 +76,7 @@ struct State {
     http: Option<MatchedHttpRule>,
     /// For a call that names no model, all rules that it may use, in order of precedence.
     granted: Vec<Arc<Rule>>,
+    guarding: Guarding,
 }
 
 impl Ingress<'_> {
@@ -83,14 +89,20 @@ impl Ingress<'_> {
         Ok(())
     }
 
-    /// Runs the steps that can refuse a call for what it is: authenticate, inspect, authorize and route.
+    /// Runs the steps that can refuse a call for what it is: authenticate, inspect, authorize and route. A model call
+    /// also passes its Guardrails here, and any other call before it is admitted.
     pub async fn authorize(
         self,
         mut call: Call,
         context: &mut RequestContext,
     ) -> Result<Authorized, Refusal> {
         let identified = identify::caller(self, &mut call, context).await?;
-        self.plan(identified, call, context).await
+        let mut authorized = self.plan(identified, call, context).await?;
+        if authorized.0.needs_guard() && matches!(authorized.0.call.kind, Kind::Model(_) | Kind::BatchLine(_))
+        {
+            Box::pin(authorized.0.guard_body(context)).await?;
+        }
+        Ok(authorized)
     }
 
     async fn plan(
@@ -110,13 +122,17 @@ impl Ingress<'_> {
             plan,
             http,
             granted: Vec::new(),
+            guarding: Guarding::Unselected,
         })))
     }
 }
 
 impl Authorized {
     /// Takes a slot, and reserves the call's cost from its budgets.
-    pub async fn admit(self, context: &mut RequestContext) -> Result<Admitted, Refusal> {
+    pub async fn admit(mut self, context: &mut RequestContext) -> Result<Admitted, Refusal> {
+        if self.0.needs_guard() {
+            Box::pin(self.0.guard_body(context)).await?;
+        }
         let admission = admit::reserve(self.0.routed(), token_count::count_input, context).await?;
         Ok(Admitted { state: self.0, admission })
     }
@@ -135,7 +151,13 @@ impl Authorized {
         if is_same && inspect::max_body_bytes(plan.rule.access.as_ref()).is_none() {
             call.set_content(new)?;
             plan.terms = call.peek.terms;
-            return authorize::check(&plan.caller, &plan.rule, call);
+            authorize::check(&plan.caller, &plan.rule, call)?;
+            // A session passes its events through guardrails of its own.
+            return if call.kind == Kind::Realtime {
+                Ok(())
+            } else {
+                Box::pin(self.0.guard_body(context)).await
+            };
         }
         let mut next = head.without_body().of_kind(call.kind);
         next.listener = ingress.listener;
@@ -147,7 +169,7 @@ impl Authorized {
     /// A copy without the body, for one of several messages or turns.
     #[must_use]
     pub fn fork(&self) -> Self {
-        let State { gateway, call, plan, http, granted } = &*self.0;
+        let State { gateway, call, plan, http, granted, guarding: _ } = &*self.0;
         let call = Call { peek: call.peek.clone(), ..call.without_body() };
         Self(Box::new(State {
             gateway: Arc::clone(gateway),
@@ -155,6 +177,7 @@ impl Authorized {
             plan: plan.clone(),
             http: http.clone(),
             granted: granted.clone(),
+            guarding: Guarding::Unselected,
         }))
     }
 
@@ -182,12 +205,13 @@ impl Authorized {
 
 impl Admitted {
     /// Responds to a call that has no tokens. It is charged as one request if a backend may have run it.
-    pub fn respond(
+    pub async fn respond(
         self,
         response: Result<Response<Unmetered>, Refusal>,
         context: &mut RequestContext,
     ) -> Result<Response<ResponseBody>, Refusal> {
-        respond::unmetered(response, self.admission, context)
+        let guard = self.response_guard(context);
+        ResponseGuard::apply(guard, respond::unmetered(response, self.admission, context)?).await
     }
 
     /// Records that the call is being sent, for a protocol that sends it in several requests.

@@ -28,6 +28,7 @@ use crate::quota::Delivery;
 use crate::refusal::Refusal;
 use crate::refusal::capacity::Reason;
 use crate::relay::forwarding::Forwarding;
+use crate::relay::guarded::ResponseGuard;
 use crate::relay::respond::Relayed;
 use crate::relay::{ResponseBody, filter, respond, waiting};
 use crate::retry::{Cause, Next};
@@ -51,7 +52,17 @@ struct ModelCall<'a> {
 
 impl Admitted {
     /// Returns when the first output arrives. For a stream, may return earlier if the backend is slow.
-    pub async fn call_model(self, context: &mut RequestContext) -> Result<Response<ResponseBody>, Refusal> {
+    pub async fn call_model(
+        mut self,
+        context: &mut RequestContext,
+    ) -> Result<Response<ResponseBody>, Refusal> {
+        let guard = self.response_guard(context);
+        // Guardrails read events, and make the list afterwards.
+        self.state.call.peek.as_list &= guard.is_none();
+        ResponseGuard::apply(guard, self.forward(context).await?).await
+    }
+
+    async fn forward(self, context: &mut RequestContext) -> Result<Response<ResponseBody>, Refusal> {
         let Self { state, mut admission } = self;
         let Kind::Model(endpoint) = state.call.kind else { return Err(route::not_found(&state.call)) };
         let peek = &state.call.peek;

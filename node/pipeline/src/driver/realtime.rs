@@ -18,6 +18,7 @@ use tollgate_telemetry::context::{EndReason, RequestContext};
 use tollgate_telemetry::timing::OutputTiming;
 
 use super::attempts::{self, Exchange};
+use super::session_guard::SessionGuard;
 use super::{Admitted, Authorized, State, token_count};
 use crate::billing::{Admission, AttemptState};
 use crate::call::kind::{Kind, REALTIME};
@@ -66,6 +67,7 @@ pub struct RealtimeLink {
     /// The socket's buffers. Each stays as large as the longest message that it has held.
     read_buffer: Permit,
     write_buffer: Permit,
+    pub(super) guarding: SessionGuard,
 }
 
 /// Shows that a client's event has passed the driver. Sending one needs it.
@@ -118,7 +120,10 @@ impl Authorized {
         })?;
         let candidate = &state.plan.rule.candidates[admission.candidate];
         let backend_model = candidate.model(&state.call.peek.model).into_owned();
+        let mut guarding = SessionGuard::default();
+        guarding.update(&state, context)?;
         Ok(RealtimeLink {
+            guarding,
             backend: candidate.backend.name.clone(),
             backend_model,
             delivery: admission.delivery,
@@ -225,7 +230,8 @@ impl RealtimeLink {
             context.span = ingress.gateway.telemetry.begin_span(&mut call.headers);
         }
         self.latest = ingress.authorize(call, context).await?.fork();
-        self.pin().map(|_| Cleared(()))
+        self.pin()?;
+        self.guarding.update(&self.latest.0, context).map(|()| Cleared(()))
     }
 
     /// Reserves for one response to the event that was just authorized.

@@ -76,6 +76,11 @@ impl ObjectCipher {
         Self { mac, cipher: LessSafeKey::new(cipher.expect("the cipher takes a 32-byte key")) }
     }
 
+    /// The secret of guardrails' placeholders.
+    pub(crate) fn mask_secret(&self) -> [u8; 32] {
+        self.tag(&[b"masks"])
+    }
+
     pub(crate) fn consumer(&self, consumer: &Consumer) -> Owner {
         Owner(self.tag(&[b"consumer", consumer.owner().as_bytes()]))
     }

@@ -7,6 +7,7 @@ pub mod budget;
 
 pub(crate) mod budget_state;
 pub mod capacity;
+pub mod guardrail;
 
 use std::time::{Duration, Instant};
 
@@ -108,6 +109,8 @@ pub enum Refusal {
     Budget(BudgetRefusal),
     #[error("{0}")]
     Full(Full),
+    #[error("{0}")]
+    Guardrail(Box<guardrail::GuardrailRefusal>),
     #[error("{0}")]
     NoCapacity(Box<capacity::NoCapacity>),
     #[error("backend {backend} could not be reached: {reason}")]
@@ -271,6 +274,7 @@ impl Refusal {
             Self::Budget(refusal) => refusal.name(),
             Self::Full(Full { resource: Resource::Memory, .. }) => "no_room",
             Self::Full(_) => "busy",
+            Self::Guardrail(refusal) => refusal.reason(),
             Self::NoCapacity(_) => "no_capacity",
             Self::Unreachable { .. } | Self::McpUnreachable { .. } => "unreachable",
             Self::CredentialRejected { .. } => "credential_not_taken",
@@ -300,6 +304,8 @@ impl Refusal {
         if matches!(self, Self::UnknownModel { .. }) {
             error.code = Some("model_not_found".to_owned());
             error.param = Some("model".to_owned());
+        } else if matches!(&self, Self::Guardrail(refusal) if refusal.is_block()) {
+            error.code = Some("content_filter".to_owned());
         } else if let Self::UnknownObject { param, .. } | Self::Untranslatable(Untranslatable { param, .. }) =
             self
         {
@@ -353,6 +359,7 @@ impl Refusal {
             Self::Full(_) | Self::JwksUnavailable { .. } => {
                 (Code::SERVICE_UNAVAILABLE, Kind::Overloaded, After(Duration::from_secs(1)))
             }
+            Self::Guardrail(refusal) => refusal.status_kind_and_retry(),
             Self::NoCapacity(refusal) => {
                 (Code::TOO_MANY_REQUESTS, Kind::RateLimited, After(refusal.retry_after))
             }

@@ -6,6 +6,7 @@
 mod coalesce;
 pub mod filter;
 pub(crate) mod forwarding;
+pub(crate) mod guarded;
 mod keep_alive;
 mod proxy_buffering;
 pub(crate) mod respond;
@@ -19,6 +20,7 @@ use std::task::{Context, Poll, ready};
 use std::time::Instant;
 
 use bytes::Bytes;
+use futures_util::stream::BoxStream;
 use http::StatusCode;
 use http_body_util::BodyExt as _;
 use hyper::body::{Body, Frame, SizeHint};
@@ -52,6 +54,8 @@ pub enum ResponseBody {
     Relay(Box<Relay>),
     /// Another body, changed for the client.
     Filtered(Box<FilteredBody>),
+    /// Another body, as Guardrails let it pass.
+    Guarded(BoxStream<'static, Result<Bytes, ResponseAborted>>),
 }
 
 /// Forwards a model response while metering it and enforcing its budgets and timeouts.
@@ -331,13 +335,14 @@ impl Body for ResponseBody {
             Self::Streaming(stream) => stream.poll_chunk(cx),
             Self::Relay(relay) => relay.poll(cx),
             Self::Filtered(body) => body.poll(cx),
+            Self::Guarded(chunks) => chunks.as_mut().poll_next(cx).map_ok(Frame::data),
         }
     }
 
     fn is_end_stream(&self) -> bool {
         match self {
             Self::Complete { chunks, .. } => chunks.is_empty(),
-            Self::Waiting(_) | Self::Filtered(_) => false,
+            Self::Waiting(_) | Self::Filtered(_) | Self::Guarded(_) => false,
             Self::Streaming(stream) => {
                 stream.state == State::Ended && stream.buffer.is_empty() && stream.unwritten.is_none()
             }
@@ -348,7 +353,7 @@ impl Body for ResponseBody {
     fn size_hint(&self) -> SizeHint {
         match self {
             Self::Complete { remaining_bytes, .. } => SizeHint::with_exact(*remaining_bytes),
-            Self::Waiting(_) | Self::Filtered(_) => SizeHint::default(),
+            Self::Waiting(_) | Self::Filtered(_) | Self::Guarded(_) => SizeHint::default(),
             Self::Streaming(stream) => match stream.metered.response.processor.mode() {
                 Mode::Pass => stream.upstream.size_hint().exact().map_or_else(SizeHint::default, |unread| {
                     SizeHint::with_exact(unread + stream.buffer.bytes() as u64)

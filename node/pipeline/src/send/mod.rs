@@ -2,7 +2,7 @@
 //! nothing yet, so a failure needs no rollback. The driver decides what follows it.
 
 pub(crate) mod account;
-mod auth;
+pub(crate) mod auth;
 pub(crate) mod error;
 pub(crate) mod failover;
 mod gather;

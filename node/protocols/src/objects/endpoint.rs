@@ -5,6 +5,7 @@ use http::{HeaderMap, HeaderValue, Method, Response, StatusCode, header};
 use tollgate_api::error::Malformed;
 use tollgate_api::objects::routes::{Action, Route, Segment};
 use tollgate_api::objects::{fields, names};
+use tollgate_api::spans::Format;
 use tollgate_crds::{Candidate, ObjectIds, ObjectPolicy};
 use tollgate_pipeline::call::kind::Kind;
 use tollgate_pipeline::call::response::PermitBody;
@@ -18,7 +19,9 @@ use tollgate_pipeline::objects::scope::{OwnIds, Scope};
 use tollgate_pipeline::objects::{self, api};
 use tollgate_pipeline::refusal::Refusal;
 use tollgate_pipeline::relay::filter;
-use tollgate_pipeline::{AccountClient, AccountRequest, Payload, ResponseBody, TIMEOUT, Unmetered};
+use tollgate_pipeline::{
+    AccountClient, AccountRequest, Payload, ResponseBody, ResponseGuard, TIMEOUT, Unmetered,
+};
 use tollgate_telemetry::context::RequestContext;
 
 use super::list::{self, Listing};
@@ -109,6 +112,10 @@ pub async fn serve(
     let place = place(ingress, &route, &call, &mut grants, &input)?;
     let mut grant = grants.swap_remove(place.grant);
     grant.select(place.rule, place.candidate);
+    input = match input {
+        Input::Json(body) => Input::Json(grant.guard(&body, Format::API, context).await?.unwrap_or(body)),
+        Input::Form(upload) => Input::Form(upload.guard(&call.headers, &mut grant, context).await?),
+    };
     let target = Resolved::new(gateway, &route, &grant, place, &mut input)?;
     let admitted = grant.admit(context).await?;
     let request =
@@ -266,6 +273,7 @@ impl ObjectRequest<'_> {
         context: &mut RequestContext,
     ) -> Result<Response<ResponseBody>, Refusal> {
         let Self { route, call, account, target: Resolved { scope, origin, .. } } = &self;
+        let guard = admitted.response_guard(context);
         let batch = match input {
             Input::Json(body) if route.action == Action::CreateBatch => {
                 let new = batch::NewBatch { route, call, account, scope, origin: *origin, body };
@@ -275,12 +283,8 @@ impl ObjectRequest<'_> {
                 account.collect_batch(self.send(input).await?.into_body()).await?
             }
         };
-        Ok(json(batch::present(
-            &batch,
-            Viewer { cipher: ingress.gateway.cipher(), scope: scope.clone() },
-            *origin,
-            &call.base_url(),
-        )))
+        let viewer = Viewer { cipher: ingress.gateway.cipher(), scope: scope.clone() };
+        ResponseGuard::apply(guard, json(batch::present(&batch, viewer, *origin, &call.base_url()))).await
     }
 
     async fn run(
@@ -291,10 +295,11 @@ impl ObjectRequest<'_> {
     ) -> Result<Response<ResponseBody>, Refusal> {
         admitted.start_attempt();
         let response = async { relay(self.send(input).await?, &self.account, self.route.action).await }.await;
-        let mut response = admitted.respond(response, context)?;
+        let own_parameters = admitted.upload_parameters();
+        let mut response = admitted.respond(response, context).await?;
         let Self { route, call, account, target: Resolved { scope, origin, .. } } = self;
         rewrite_file_name(response.headers_mut(), &account.gateway().cipher().name_prefix(origin));
-        resumable::rewrite_url(response.headers_mut(), account.gateway(), call, origin);
+        resumable::rewrite_url(response.headers_mut(), account.gateway(), call, (origin, &own_parameters));
         Ok(match route.action {
             Action::Download => response,
             Action::Items => filter::with_ids(response, scope.into_rewriter(origin, OwnIds::Unchanged)),

@@ -22,7 +22,7 @@ use tollgate_pipeline::objects::ObjectCipher;
 use tollgate_pipeline::objects::ids::{self, BackendId, Origin};
 use tollgate_pipeline::objects::scope::{OwnIds, Scope};
 use tollgate_pipeline::refusal::Refusal;
-use tollgate_pipeline::{AccountClient, ResponseBody, jobs};
+use tollgate_pipeline::{AccountClient, ResponseBody, ResponseGuard, jobs};
 
 /// The max number of pages that are read from one account. They have everybody's objects, so this only ends a list that
 /// never does.
@@ -67,7 +67,11 @@ pub(super) async fn serve(
     // Several keys may belong to one account.
     let (mut ids, format) = (HashSet::new(), Format::of(route));
     objects.retain(|object| ids.insert(object[format.id].to_string()));
-    Ok(json(query.page(format, objects).to_string().into()))
+    let mut response = json(query.page(format, objects).to_string().into());
+    for admitted in slots {
+        response = ResponseGuard::apply(admitted.response_guard(context), response).await?;
+    }
+    Ok(response)
 }
 
 /// Reads the caller's objects in one account.

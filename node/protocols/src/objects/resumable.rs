@@ -11,7 +11,7 @@ use tollgate_pipeline::objects::ids::Origin;
 use tollgate_pipeline::objects::scope::{OwnIds, Scope};
 use tollgate_pipeline::refusal::Refusal;
 use tollgate_pipeline::relay::filter;
-use tollgate_pipeline::{AccountRequest, ResponseBody};
+use tollgate_pipeline::{AccountRequest, ResponseBody, ResponseGuard};
 use tollgate_telemetry::context::RequestContext;
 
 use super::upload::Upload;
@@ -19,11 +19,18 @@ use super::upload::Upload;
 const UPLOAD_URL: HeaderName = HeaderName::from_static("x-goog-upload-url");
 
 /// Points the upload URL in a provider's response at the gateway. Its ID is the encrypted query string.
-pub(super) fn rewrite_url(headers: &mut HeaderMap, gateway: &Gateway, call: &Call, origin: Origin) {
+pub(super) fn rewrite_url(
+    headers: &mut HeaderMap,
+    gateway: &Gateway,
+    call: &Call,
+    (origin, own_parameters): (Origin, &str),
+) {
     headers.remove("x-goog-upload-control-url");
     headers.remove("x-guploader-uploadid");
     let url = headers.remove(UPLOAD_URL).and_then(|url| {
-        let id = gateway.cipher().encrypt(origin, url.to_str().ok()?.split_once('?')?.1);
+        let id = gateway
+            .cipher()
+            .encrypt(origin, &[url.to_str().ok()?.split_once('?')?.1, own_parameters].concat());
         HeaderValue::try_from(format!("{}/upload/v1beta/files/{id}", call.base_url())).ok()
     });
     headers.extend(url.map(|url| (UPLOAD_URL, url)));
@@ -37,10 +44,12 @@ pub(super) async fn proceed(
     context: &mut RequestContext,
 ) -> Result<Response<ResponseBody>, Refusal> {
     "/upload/v1beta/files".clone_into(&mut context.path); // The ID is a credential, so it must not be logged.
-    let (authorized, origin, query) = ingress.authorize_upload_part(&mut call, id).await?;
+    let (mut authorized, origin, query) = ingress.authorize_upload_part(&mut call, id, context).await?;
+    let upload =
+        Upload::unchanged(gateway, call.take_body()?).guard(&call.headers, &mut authorized, context).await?;
     let admitted = authorized.admit(context).await?;
     let account = admitted.account(origin.account.key, context);
-    let upload = Upload::unchanged(gateway, call.take_body()?);
+
     let query: Vec<_> = form_urlencoded::parse(query.as_bytes()).into_owned().collect();
     let request = |payload| AccountRequest {
         method: Method::POST,
@@ -53,7 +62,8 @@ pub(super) async fn proceed(
     response
         .headers_mut()
         .extend(hop::client_visible(&head.headers).map(|(name, value)| (name.clone(), value.clone())));
-    rewrite_url(response.headers_mut(), gateway, &call, origin);
+    rewrite_url(response.headers_mut(), gateway, &call, (origin, &admitted.upload_parameters()));
+    let response = ResponseGuard::apply(admitted.response_guard(context), response).await?;
     let scope = Scope::new(gateway.cipher(), &Consumer::Anonymous, ObjectPolicy::default());
     Ok(filter::with_ids(response, scope.into_rewriter(origin, OwnIds::Stored)))
 }

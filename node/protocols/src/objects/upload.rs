@@ -9,10 +9,14 @@ use hyper::body::Body as _;
 use tokio::sync::mpsc;
 use tollgate_api::error::Malformed;
 use tollgate_api::objects::upload::{Head, HeadReader};
+use tollgate_api::spans::{Format, files};
+use tollgate_telemetry::context::RequestContext;
 
 use tollgate_pipeline::Payload;
 use tollgate_pipeline::call::ClientBody;
-use tollgate_pipeline::gateway::Gateway;
+use tollgate_pipeline::driver::Authorized;
+use tollgate_pipeline::gateway::{Gateway, Limits};
+use tollgate_pipeline::pools::Permit;
 use tollgate_pipeline::refusal::Refusal;
 
 /// OpenAI takes files of 512 MB, and Anthropic of 500 MB.
@@ -23,12 +27,17 @@ const QUEUED_CHUNKS: usize = 2;
 pub(super) struct Upload {
     /// `None` if the body is not a form.
     head: Option<Head>,
+    /// What Guardrails have read of a body that is not a form.
+    start: Bytes,
+    _memory: Option<Permit>,
     rest: Rest,
 }
 
 struct Rest {
     body: ClientBody,
     received: usize,
+    /// The max size of a file that Guardrails can read.
+    max_held: usize,
     idle_timeout: Duration,
 }
 
@@ -43,11 +52,11 @@ impl Upload {
             return Err(Refusal::TooLarge { limit: MAX_BYTES });
         }
         let content_type = headers.get(header::CONTENT_TYPE).and_then(|value| value.to_str().ok());
-        let mut rest = Rest { body, received: 0, idle_timeout: gateway.limits.client_timeout };
+        let mut rest = Self::unchanged(gateway, body).rest;
         let mut reader = HeadReader::new(content_type.unwrap_or_default()).map_err(Refusal::Malformed)?;
         while let Some(chunk) = rest.next().await? {
             if let Some(head) = reader.push(&chunk).map_err(Refusal::Malformed)? {
-                return Ok(Self { head: Some(head), rest });
+                return Ok(Self { head: Some(head), start: Bytes::new(), _memory: None, rest });
             }
         }
         Err(Refusal::Malformed(Malformed::at("file", "the form has no file")))
@@ -55,7 +64,54 @@ impl Upload {
 
     /// Takes a body that is forwarded as it is.
     pub(super) fn unchanged(gateway: &Gateway, body: ClientBody) -> Self {
-        Self { head: None, rest: Rest { body, received: 0, idle_timeout: gateway.limits.client_timeout } }
+        let Limits { body_bytes: max_held, client_timeout: idle_timeout, .. } = gateway.limits;
+        Self {
+            head: None,
+            start: Bytes::new(),
+            _memory: None,
+            rest: Rest { body, received: 0, max_held, idle_timeout },
+        }
+    }
+
+    /// Reads the file if Guardrails want to, so that nothing of it is sent before they have decided.
+    pub(super) async fn guard(
+        mut self,
+        headers: &HeaderMap,
+        grant: &mut Authorized,
+        context: &mut RequestContext,
+    ) -> Result<Self, Refusal> {
+        if !grant.is_guarded(context)? {
+            return Ok(self);
+        }
+        let content_type =
+            headers.get(header::CONTENT_TYPE).and_then(|value| value.to_str().ok()).unwrap_or_default();
+        let (is_form, limit, mut memory) =
+            (self.head.is_some(), self.rest.max_held, grant.call().memory.more(0)?);
+        let mut bytes = self.head.take().map(|head| head.with_name_prefix("")).unwrap_or_default();
+        while bytes.len() <= limit
+            && let Some(chunk) = self.rest.next().await?
+        {
+            memory.grow(chunk.len())?;
+            bytes.extend_from_slice(&chunk);
+        }
+        let masked = if bytes.len() <= limit {
+            grant
+                .guard(&bytes, if is_form { Format::Form(content_type) } else { Format::File }, context)
+                .await?
+        } else if if is_form { files::has_binary_file(&bytes) } else { files::is_binary(&bytes) } {
+            grant.guard_unreadable(context).map(|()| None)?
+        } else {
+            return Err(Refusal::TooLarge { limit });
+        };
+        let bytes = masked.unwrap_or_else(|| bytes.into());
+        if !is_form {
+            return Ok(Self { start: bytes, _memory: Some(memory), ..self });
+        }
+        let head = HeadReader::new(content_type)
+            .and_then(|mut reader| reader.push(&bytes))
+            .map_err(Refusal::Malformed)?;
+        let head = head.ok_or_else(|| Refusal::Malformed(Malformed::at("file", "the form has no file")))?;
+        Ok(Self { head: Some(head), _memory: Some(memory), ..self })
     }
 
     /// The form's `model` field.
@@ -73,8 +129,8 @@ impl Upload {
     where
         F: Future<Output = Result<T, Refusal>>,
     {
-        let (head, mut rest) =
-            (Bytes::from(self.head.map(|head| head.with_name_prefix(prefix)).unwrap_or_default()), self.rest);
+        let Self { head, start, _memory, mut rest } = self;
+        let head = head.map_or(start, |head| head.with_name_prefix(prefix).into());
         let length = rest.body.size_hint().exact().map(|unread| unread + head.len() as u64);
         let (sender, chunks) = mpsc::channel(QUEUED_CHUNKS);
         let copy = async {

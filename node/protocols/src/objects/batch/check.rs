@@ -166,7 +166,10 @@ pub(super) fn invalid(message: impl Into<String>) -> Refusal {
 }
 
 /// Says which request a refusal is about.
-pub(super) fn locate(refusal: Refusal, place: &str) -> Refusal {
+pub(super) fn locate(mut refusal: Refusal, place: &str) -> Refusal {
+    if let Refusal::Guardrail(refusal) = &mut refusal {
+        refusal.place = Some(place.to_owned());
+    }
     if let Refusal::Malformed(Malformed { message, param }) = refusal {
         return Refusal::Malformed(Malformed { message: format!("{place}: {message}"), param });
     }

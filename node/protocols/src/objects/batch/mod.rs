@@ -17,7 +17,7 @@ use check::{Checker, LineApi, invalid, locate};
 use file::InputFile;
 use tollgate_pipeline::AccountClient;
 use tollgate_pipeline::call::{Call, Ingress};
-use tollgate_pipeline::driver::Admitted;
+use tollgate_pipeline::driver::{Admitted, BatchCost};
 use tollgate_pipeline::jobs::submission::Submission;
 use tollgate_pipeline::objects::ObjectCipher;
 use tollgate_pipeline::objects::ids::Origin;
@@ -60,13 +60,24 @@ impl NewBatch<'_> {
         self,
         ingress: Ingress<'_>,
         admitted: Admitted,
-        context: &RequestContext,
+        context: &mut RequestContext,
     ) -> Result<Bytes, Refusal> {
+        // The lines are logged when the batch is settled.
+        let mut lines = context.unrecorded();
+        let checked = self.check(ingress, &mut lines).await;
+        context.guardrails.extend(&lines.guardrails);
+        let (submission, cost) = checked?;
+        admitted.submit_batch(submission, cost, context).await
+    }
+
+    async fn check(
+        self,
+        ingress: Ingress<'_>,
+        lines: &mut RequestContext,
+    ) -> Result<(Submission, BatchCost), Refusal> {
         let Self { route, call, account, scope, origin, body } = self;
         let gateway = ingress.gateway;
         account.check_batches()?;
-        // The lines are logged when the batch is settled.
-        let lines = &mut context.unrecorded();
         let (endpoint, input) = batches::input(route.dialect, &body).map_err(Refusal::Malformed)?;
         let model = path_model(route);
         let mut checker =
@@ -105,7 +116,7 @@ impl NewBatch<'_> {
             copy,
             endpoint: checker.endpoint,
         };
-        admitted.submit_batch(submission, checker.cost, context).await
+        Ok((submission, checker.cost))
     }
 }
 

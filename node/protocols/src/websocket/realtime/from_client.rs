@@ -30,6 +30,7 @@ impl Session<'_> {
     pub(super) async fn on_client_event(&mut self, text: &Utf8Bytes) -> Result<Forward, Failure> {
         let _memory =
             self.client.handshake.memory_to_parse(text.as_bytes()).map_err(|refusal| self.refuse(refusal))?;
+        let text = &self.guard(text).await?;
         let (kind, mut event) = Object::parse_event(text).map_err(|refusal| self.refuse(refusal))?;
         let (event_id, text): (Value, Bytes) =
             (event.get("event_id").unwrap_or_default(), text.clone().into());
@@ -49,6 +50,28 @@ impl Session<'_> {
             failure.event["error"]["event_id"] = event_id;
             failure
         })
+    }
+
+    /// Returns the event with its masks.
+    async fn guard(&mut self, text: &Utf8Bytes) -> Result<Utf8Bytes, Failure> {
+        let (mut context, config) = (self.context(), self.client.gateway.config.latest());
+        match self
+            .link
+            .guard_input(self.client.ingress(&config), &self.client.handshake, text.clone(), &mut context)
+            .await
+        {
+            Ok(masked) => {
+                context.discard();
+                Ok(masked)
+            }
+            Err(refusal) => {
+                let (mut failure, event) =
+                    (Failure::of_turn(refusal, context), Object::parse_event(text).ok());
+                failure.event["error"]["event_id"] =
+                    event.and_then(|(_, event)| event.get("event_id")).unwrap_or_default();
+                Err(failure)
+            }
+        }
     }
 
     /// Handles an event that requests no response.

@@ -18,9 +18,9 @@ use std::time::Duration;
 use bytes::Bytes;
 use http::StatusCode;
 use tokio::time::timeout;
-use tokio_tungstenite::tungstenite::Message;
 use tokio_tungstenite::tungstenite::protocol::CloseFrame;
 use tokio_tungstenite::tungstenite::protocol::frame::coding::CloseCode;
+use tokio_tungstenite::tungstenite::{Message, Utf8Bytes};
 use tollgate_api::usage_details::CallUsage;
 use tollgate_telemetry::context::{EndReason, RequestContext};
 
@@ -103,7 +103,7 @@ impl Session<'_> {
         }
         tokio::select! {
             message = self.link.next() => match message? {
-                Message::Text(text) => socket.send(self.on_provider_event(text).await?).await,
+                Message::Text(text) => self.relay(text, socket).await?,
                 Message::Ping(_) | Message::Pong(_) | Message::Frame(_) => {}
                 Message::Close(frame) => return Err(End::ProviderClosed(frame)),
                 Message::Binary(_) => return Err(End::ProviderFailed),
@@ -121,6 +121,20 @@ impl Session<'_> {
             },
         }
         Ok(())
+    }
+
+    /// Passes a provider's event on. A guardrail that blocks it ends the session, because the provider would go on.
+    async fn relay(&mut self, text: Utf8Bytes, socket: &mut Socket) -> Result<(), End> {
+        let (text, mut ready) = (self.on_provider_event(text).await?, Vec::new());
+        let result = self.link.guard_output(text, &mut ready).await;
+        for event in ready {
+            socket.send(event).await;
+        }
+        result.map_err(|refusal| {
+            let mut context = self.context();
+            self.link.record_guardrails(&mut context);
+            End::Local(Some(Failure::of_turn(refusal, context).closing(CloseCode::Policy)))
+        })
     }
 
     /// Ends a session that is idle, or that the client could no longer open.

@@ -1,0 +1,226 @@
+//! Passes a call's content through the Guardrails that cover it. No call is admitted before that.
+
+use std::sync::Arc;
+
+use bytes::Bytes;
+use http::{HeaderValue, header};
+use hyper::body::Body as _;
+use tollgate_api::endpoint::Endpoint;
+use tollgate_api::exchange::ClientStream;
+use tollgate_api::spans::Format;
+use tollgate_crds::{BudgetRequest, Guardrail, McpEndpoint};
+use tollgate_guardrails::{Masks, Phase};
+use tollgate_telemetry::context::RequestContext;
+
+use super::{Admitted, Authorized, State};
+use crate::call::kind::{Kind, Step};
+use crate::guardrails::{self, Guard, Services};
+use crate::refusal::Refusal;
+use crate::relay::guarded::{Protocol, ResponseGuard};
+
+/// The parameter in the ID of a resumable upload that names the Guardrails of the request that started it.
+pub(super) const UPLOAD_PARAMETER: &str = "&tollgate_guardrails=";
+
+/// The Guardrails of a call.
+#[derive(Default)]
+pub(super) enum Guarding {
+    #[default]
+    Unselected,
+    Selected(Option<Arc<Guard>>),
+}
+
+impl State {
+    /// Whether the call still has to pass [`State::guard_body`].
+    pub(super) fn needs_guard(&self) -> bool {
+        !self.plan.config.snapshot.quota.guardrails.is_empty()
+            && matches!(self.guarding, Guarding::Unselected)
+    }
+
+    /// The Guardrails that cover the call at any backend that could serve it, and those that are `named`.
+    pub(super) fn select_guard(
+        &self,
+        named: &[&str],
+        context: &RequestContext,
+    ) -> Result<Option<Guard>, Refusal> {
+        let Self { gateway, call, plan, http, .. } = self;
+        let quota = &plan.config.snapshot.quota;
+        if plan.rule.candidates.is_empty() || !call.kind.passes(Step::Guardrails) {
+            return Ok(None);
+        }
+        let rules = match http.as_ref().and_then(|http| http.rule.mcp.as_ref()) {
+            Some(McpEndpoint::Servers(route)) if call.kind == Kind::McpMessage => &route.rules[..],
+            _ => std::slice::from_ref(&plan.rule),
+        };
+        let request = self.routed().budget_request(0);
+        let requests = rules.iter().flat_map(|rule| {
+            let candidates = rule.candidates.iter().enumerate();
+            let possible = candidates.filter(|(index, _)| plan.pinned.is_none_or(|pinned| pinned == *index));
+            possible.map(move |(_, candidate)| BudgetRequest { rule, candidate, ..request })
+        });
+        let covers = |guardrail: &&Arc<Guardrail>| {
+            named.contains(&&*guardrail.name)
+                || requests.clone().any(|request| guardrail.covers(quota, &request))
+        };
+        let covering: Vec<_> = quota.guardrails.iter().filter(covers).cloned().collect();
+        if covering.is_empty() {
+            return Ok(None);
+        }
+        let has_services =
+            covering.iter().flat_map(|guardrail| &guardrail.rules).any(|rule| rule.service.is_some());
+        let consumer = &plan.caller.consumer;
+        let services = has_services.then(|| {
+            Services::new((gateway, &plan.config), consumer, &call.peek.model, context.request_id())
+        });
+        let mut guard =
+            Guard::new(covering, Masks::new(&gateway.cipher().mask_secret(), &consumer.owner()), services)?;
+        guard.has_fixed_size = call.kind == Kind::UploadPart;
+        Ok(Some(guard))
+    }
+
+    /// The call's Guardrails, if they read requests.
+    fn request_guard(&mut self, context: &RequestContext) -> Result<Option<Arc<Guard>>, Refusal> {
+        if self.needs_guard() {
+            self.guarding = Guarding::Selected(self.select_guard(&[], context)?.map(Arc::new));
+        }
+        Ok(self.guard().filter(|guard| guard.reads(Phase::Request)).cloned())
+    }
+
+    const fn guard(&self) -> Option<&Arc<Guard>> {
+        if let Guarding::Selected(guard) = &self.guarding { guard.as_ref() } else { None }
+    }
+
+    /// Checks the call's own body, and masks it.
+    pub(super) async fn guard_body(&mut self, context: &mut RequestContext) -> Result<(), Refusal> {
+        let reads_request = self.request_guard(context)?.is_some();
+        if self.call.kind == Kind::Http && !self.open_http_body(context).await? || !reads_request {
+            return Ok(());
+        }
+        let (body, content_type) =
+            (self.call.body.clone(), guardrails::content_type(&self.call.headers).to_owned());
+        let is_form = self.call.peek.form.is_some() || self.call.kind == Kind::Http;
+        let format = if is_form { Format::of_request(&content_type) } else { Format::API };
+        if let Some(masked) = self.inspect(&body, format, context).await? {
+            let call = &mut self.call;
+            call.memory.grow(masked.len())?;
+            call.peek.reread_form(&content_type, &masked).map_err(Refusal::Malformed)?;
+            call.headers
+                .get_mut(header::CONTENT_LENGTH)
+                .into_iter()
+                .for_each(|length| *length = HeaderValue::from(masked.len()));
+            call.rewrite_body(masked);
+        }
+        Ok(())
+    }
+
+    /// Reads the body of an HTTPRoute's request if rules need it. Returns whether it can be checked.
+    async fn open_http_body(&mut self, context: &mut RequestContext) -> Result<bool, Refusal> {
+        let Some(guard) = self.guard().cloned() else { return Ok(false) };
+        self.call.headers.remove(header::ACCEPT_ENCODING);
+        let has_body = !self.call.body.is_empty()
+            || self.call.unread_body.as_ref().is_some_and(|body| !body.is_end_stream());
+        let is_opaque = has_body && guardrails::is_opaque(&self.call.headers);
+        let is_encoded = guardrails::content_type(&self.call.headers).contains("urlencoded");
+        let result = match self.call.upgrade {
+            Some(_) => guard.unreadable(Phase::Request).and_then(|()| guard.unreadable(Phase::Response)),
+            None if is_opaque || is_encoded => guard.unreadable(Phase::Request),
+            None => Ok(()),
+        };
+        context.guardrails.extend(&guard.take_results());
+        result?;
+        if !is_opaque && guard.reads(Phase::Request) {
+            self.read_body().await?;
+        }
+        Ok(!is_opaque)
+    }
+
+    async fn inspect(
+        &mut self,
+        body: &[u8],
+        format: Format<'_>,
+        context: &mut RequestContext,
+    ) -> Result<Option<Bytes>, Refusal> {
+        let Some(guard) = self.request_guard(context)?.filter(|_| !body.is_empty()) else { return Ok(None) };
+        let _memory = self.call.memory_to_parse(body)?;
+        let result = guard.inspect(Phase::Request, body, format).await;
+        context.guardrails.extend(&guard.take_results());
+        result
+    }
+
+    /// What the response has to pass, if anything reads it.
+    pub(super) fn response_guard(
+        &self,
+        protocol: Protocol,
+        context: &mut RequestContext,
+    ) -> Option<ResponseGuard> {
+        let guard = self.guard().filter(|guard| guard.reads(Phase::Response))?;
+        Some(ResponseGuard::new(Arc::clone(guard), protocol, self.call.memory.sibling(), context))
+    }
+}
+
+impl Authorized {
+    /// Checks content that the protocol holds instead of the call. Returns it masked, if anything is.
+    pub async fn guard(
+        &mut self,
+        body: &[u8],
+        format: Format<'_>,
+        context: &mut RequestContext,
+    ) -> Result<Option<Bytes>, Refusal> {
+        self.0.inspect(body, format, context).await
+    }
+
+    /// Whether [`Authorized::guard`] would read anything.
+    pub fn is_guarded(&mut self, context: &RequestContext) -> Result<bool, Refusal> {
+        Ok(self.0.request_guard(context)?.is_some())
+    }
+
+    /// Like [`Authorized::guard`], for a binary file that is too large to be held.
+    pub fn guard_unreadable(&mut self, context: &mut RequestContext) -> Result<(), Refusal> {
+        let Some(guard) = self.0.request_guard(context)? else { return Ok(()) };
+        let result = guard.unreadable(Phase::Request);
+        context.guardrails.extend(&guard.take_results());
+        result
+    }
+
+    /// A copy for a request that only carries messages, each of which is a call of its own.
+    #[must_use]
+    pub fn carrier(&self) -> Self {
+        let mut carrier = self.fork();
+        carrier.0.guarding = Guarding::Selected(None);
+        carrier
+    }
+}
+
+impl Admitted {
+    /// What a response that the protocol builds itself has to pass.
+    pub fn response_guard(&self, context: &mut RequestContext) -> Option<ResponseGuard> {
+        let call = &self.state.call;
+        self.state.guard()?;
+        let is_download =
+            ["/content", "/results", ":download"].iter().any(|end| call.uri.path().ends_with(end));
+        let protocol = match call.kind {
+            Kind::Http => Protocol::Http,
+            Kind::McpMessage | Kind::ToolCall => Protocol::Mcp,
+            Kind::ObjectRead if is_download => Protocol::File,
+            // Only a stored response can be streamed again.
+            Kind::Model(_)
+            | Kind::BatchLine(_)
+            | Kind::Realtime
+            | Kind::ObjectWrite
+            | Kind::ObjectRead
+            | Kind::NewBatch
+            | Kind::UploadPart
+            | Kind::Lookup => Protocol::Model(ClientStream::new(
+                call.kind.endpoint().unwrap_or(Endpoint::Responses),
+                &call.peek,
+            )),
+        };
+        self.state.response_guard(protocol, context)
+    }
+
+    /// What the ID of a resumable upload must add to the provider's query, because its parts name no caller.
+    pub fn upload_parameters(&self) -> String {
+        let names =
+            |guard: &Arc<Guard>| guard.guardrails.iter().map(|one| &*one.name).collect::<Vec<_>>().join(",");
+        self.state.guard().map(|guard| UPLOAD_PARAMETER.to_owned() + &names(guard)).unwrap_or_default()
+    }
+}

@@ -1,0 +1,194 @@
+//! Applies a call's rules to the events of a response. An event is held until the text in it is final, and is then passed
+//! on with only that text changed. No event is added, removed or reordered, except that pings go first.
+
+use std::collections::{BTreeMap, VecDeque};
+use std::sync::Arc;
+
+use bytes::Bytes;
+use tollgate_api::spans::deltas::{Deltas, Fragment, TextId, TextKind};
+use tollgate_api::spans::{self, Format, Replacement, Span};
+use tollgate_guardrails::service::Text;
+use tollgate_guardrails::{Finding, Phase, StreamedText};
+
+use super::Guard;
+use crate::refusal::Refusal;
+
+/// A service is asked when this much of a text is new.
+const WINDOW_BYTES: usize = 512;
+/// The end of a window is held and shown again, so that a service sees a value across the border in one piece.
+const OVERLAP_BYTES: usize = 128;
+/// A service also gets this much of what was passed on.
+const CONTEXT_BYTES: usize = 256;
+/// Beyond either limit, all texts are decided as if they ended.
+const MAX_HELD_BYTES: usize = 4 << 20;
+const MAX_TEXTS: usize = 256;
+
+/// The state of one stream. `T` is whatever carries an event.
+pub(crate) struct EventFilter<T> {
+    pub(crate) guard: Arc<Guard>,
+    texts: BTreeMap<TextId, OpenText>,
+    held: VecDeque<Held<T>>,
+    /// The number of the first held event.
+    first: usize,
+    bytes: usize,
+    ping: Option<T>,
+}
+
+struct OpenText {
+    text: StreamedText,
+    /// Its fragments that are not final: the event's number, the index within the event, and the content.
+    fragments: VecDeque<(usize, usize, String)>,
+    /// The end of what was passed on, as services saw it.
+    context: String,
+    /// How much of the pending text services have seen.
+    shown: usize,
+}
+
+struct Held<T> {
+    carrier: T,
+    data: Bytes,
+    is_changed: bool,
+    /// The number of fragments that are not final.
+    open: usize,
+    /// By index, the fragments that have changed.
+    fragments: BTreeMap<usize, String>,
+}
+
+impl<T> EventFilter<T> {
+    pub(crate) fn new(guard: Arc<Guard>) -> Self {
+        Self { guard, texts: BTreeMap::new(), held: VecDeque::new(), first: 0, bytes: 0, ping: None }
+    }
+
+    pub(crate) fn is_idle(&self) -> bool {
+        self.held.is_empty() && self.texts.is_empty()
+    }
+
+    /// Adds an event. Call [`EventFilter::pop`] until it returns nothing, also after a refusal.
+    pub(crate) async fn push(&mut self, carrier: T, data: Bytes) -> Result<(), Refusal> {
+        let deltas = Deltas::read(&data);
+        let skipped: Vec<_> =
+            deltas.fragments.iter().map(|one| one.range.clone()).chain(deltas.audio.clone()).collect();
+        if deltas.audio.is_some() {
+            self.guard.unreadable(Phase::Response)?;
+        }
+        // Some dialects end with a word that is not JSON.
+        let is_end = data.trim_ascii() == b"[DONE]";
+        let new = if is_end {
+            None
+        } else {
+            self.guard.inspect(Phase::Response, &data, Format::Api(&skipped)).await?
+        };
+        if deltas.is_ping && new.is_none() {
+            self.ping = Some(carrier);
+            return Ok(());
+        }
+        let (number, is_changed, data) = (self.first + self.held.len(), new.is_some(), new.unwrap_or(data));
+        self.bytes += data.len();
+        self.held.push_back(Held {
+            carrier,
+            data,
+            is_changed,
+            open: deltas.fragments.len(),
+            fragments: BTreeMap::new(),
+        });
+        for (index, Fragment { of, text, .. }) in deltas.fragments.iter().enumerate() {
+            let open = self.texts.entry(of.clone()).or_insert_with(|| OpenText {
+                text: StreamedText::new(of.kind, self.guard.scanners(Phase::Response)),
+                fragments: VecDeque::new(),
+                context: String::new(),
+                shown: 0,
+            });
+            open.text.push(text);
+            open.fragments.push_back((number, index, text.clone()));
+        }
+        let is_full = self.bytes > MAX_HELD_BYTES || self.texts.len() > MAX_TEXTS;
+        let affected = self.texts.keys().filter_map(|id| {
+            let is_complete = is_full || deltas.completes(id);
+            (is_complete || deltas.fragments.iter().any(|fragment| fragment.of == *id))
+                .then(|| (id.clone(), is_complete))
+        });
+        for (id, is_complete) in affected.collect::<Vec<_>>() {
+            self.advance(id, is_complete).await?;
+        }
+        Ok(())
+    }
+
+    /// Ends the stream.
+    pub(crate) async fn finish(&mut self) -> Result<(), Refusal> {
+        while let Some(id) = self.texts.keys().next().cloned() {
+            self.advance(id, true).await?;
+        }
+        Ok(())
+    }
+
+    /// The next event that may be passed on, and its new data if that has changed.
+    pub(crate) fn pop(&mut self) -> Option<(T, Option<Bytes>)> {
+        if let Some(ping) = self.ping.take() {
+            return Some((ping, None));
+        }
+        let Held { carrier, data, is_changed, fragments, .. } =
+            self.held.pop_front_if(|held| held.open == 0)?;
+        (self.first, self.bytes) = (self.first + 1, self.bytes - data.len());
+        if fragments.is_empty() {
+            return Some((carrier, is_changed.then_some(data)));
+        }
+        let replace = |(index, Fragment { range, .. }): (usize, Fragment)| {
+            Some(Replacement { range, text: format!("\"{}\"", spans::escaped(fragments.get(&index)?)) })
+        };
+        let replacements: Vec<_> =
+            Deltas::read(&data).fragments.into_iter().enumerate().filter_map(replace).collect();
+        let new = spans::splice(&String::from_utf8_lossy(&data), &replacements);
+        Some((carrier, Some(spans::without_logprobs(&new).into())))
+    }
+
+    /// Decides as much of a text as is final.
+    async fn advance(&mut self, id: TextId, is_complete: bool) -> Result<(), Refusal> {
+        let Some(mut open) = self.texts.remove(&id) else { return Ok(()) };
+        if is_complete {
+            open.text.complete();
+        }
+        let has_services = self.guard.has_services(Phase::Response);
+        let cleared =
+            if has_services { open.ask_services(&self.guard, is_complete).await? } else { usize::MAX };
+        let (text, findings) = open.text.next_final(cleared, &self.guard.masks());
+        if has_services {
+            open.context += &self.guard.hide(text, &findings);
+            open.context
+                .drain(..open.context.floor_char_boundary(open.context.len().saturating_sub(CONTEXT_BYTES)));
+            open.shown = open.shown.saturating_sub(text.len());
+        }
+        let span = Span { text, message: None, is_signed: id.kind == TextKind::Signed, is_keyword: false };
+        open.text.replace(text.len(), self.guard.decide(Phase::Response, span, findings)?);
+        while let Some(new) = open.fragments.front().and_then(|(.., fragment)| open.text.take(fragment))
+            && let Some((number, index, old)) = open.fragments.pop_front()
+        {
+            let held = &mut self.held[number - self.first];
+            held.open -= 1;
+            held.fragments.extend((new != old).then_some((index, new)));
+        }
+        self.texts.extend((!is_complete).then_some((id, open)));
+        Ok(())
+    }
+}
+
+impl OpenText {
+    /// Shows the services a window if it is full. Returns how much of the pending text they have cleared.
+    async fn ask_services(&mut self, guard: &Guard, is_complete: bool) -> Result<usize, Refusal> {
+        let (decided, findings) = self.text.decided();
+        let length = decided.len();
+        if guard.blocks(findings.iter()) {
+            return Ok(usize::MAX);
+        } else if length > self.shown && (is_complete || length >= self.shown + WINDOW_BYTES) {
+            let (text, start) = (self.context.clone() + &guard.hide(decided, &findings), self.context.len());
+            let found = guard.ask_services(Phase::Response, &[Text { text: &text, message: None }]).await?;
+            for finding in found.into_iter().flatten().filter(|finding| finding.range.end > start) {
+                let range = finding.range.start.saturating_sub(start)..finding.range.end - start;
+                // The start of a service's own replacement may have been passed on.
+                let replacement = finding.replacement.filter(|_| finding.range.start >= start);
+                self.text.add(Finding { range, replacement, ..finding });
+            }
+            self.shown = length;
+        }
+        Ok(if is_complete { usize::MAX } else { self.shown.saturating_sub(OVERLAP_BYTES) })
+    }
+}

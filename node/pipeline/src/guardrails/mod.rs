@@ -1,0 +1,246 @@
+//! Applies the rules of the Guardrails that cover a call to its content, in both directions.
+//!
+//! ```text
+//! body ─ spans ─▶ texts ─▶ scanners ─▶ services ─▶ findings ─ decide ─▶ replacements, or a refusal
+//! events ─ deltas ─▶ EventFilter: the same for each text of a stream, as far as it is final
+//! ```
+
+mod events;
+mod services;
+pub mod trial;
+
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+
+use bytes::Bytes;
+use http::{HeaderMap, header};
+use tollgate_api::spans::{self, Format, Replacement, Span};
+use tollgate_crds::{Guardrail, GuardrailAction, GuardrailRule};
+use tollgate_guardrails::service::Text;
+use tollgate_guardrails::{Finding, Masks, Phase, Scanner, add_repeats};
+use tollgate_telemetry::guardrails::{Outcome, Results};
+
+use crate::refusal::Refusal;
+use crate::refusal::guardrail::{Cause, GuardrailRefusal};
+pub(crate) use events::EventFilter;
+pub(crate) use services::Services;
+
+/// The rules for one call or session, and what they have done so far.
+pub(crate) struct Guard {
+    pub(crate) guardrails: Vec<Arc<Guardrail>>,
+    /// Those of all Guardrails. A finding has an index into them.
+    rules: Vec<Arc<GuardrailRule>>,
+    pub(crate) masks: Arc<Mutex<Masks>>,
+    /// `None` leaves the external checks out.
+    services: Option<Services>,
+    /// Whether the size of the content is fixed, so that what would be masked is blocked.
+    pub(crate) has_fixed_size: bool,
+    results: Mutex<Results>,
+}
+
+impl Guard {
+    /// Fails if one of the Guardrails is invalid.
+    pub(crate) fn new(
+        guardrails: Vec<Arc<Guardrail>>,
+        masks: Masks,
+        services: Option<Services>,
+    ) -> Result<Self, Refusal> {
+        if let Some(invalid) = guardrails.iter().find(|guardrail| guardrail.rules.is_empty()) {
+            return Err(GuardrailRefusal::of(&invalid.name, Phase::Request, Cause::Invalid));
+        }
+        let rules = guardrails.iter().flat_map(|guardrail| &guardrail.rules).cloned().collect();
+        let masks = Arc::new(Mutex::new(masks));
+        Ok(Self { guardrails, rules, masks, services, has_fixed_size: false, results: Mutex::default() })
+    }
+
+    /// Whether the content of this phase must pass [`Guard::inspect`].
+    pub(crate) fn reads(&self, phase: Phase) -> bool {
+        self.rules_of(phase).next().is_some() || phase == Phase::Response && !self.masks().is_empty()
+    }
+
+    /// Returns the new body, if anything is masked or restored.
+    pub(crate) async fn inspect(
+        &self,
+        phase: Phase,
+        body: &[u8],
+        format: Format<'_>,
+    ) -> Result<Option<Bytes>, Refusal> {
+        let (mut joined, mut spans) = (String::with_capacity(body.len()), Vec::new());
+        let visited = spans::visit(body, format, &mut |span| {
+            spans.push((joined.len()..joined.len() + span.text.len(), Span { text: "", ..span }));
+            joined.push_str(span.text);
+            Vec::new()
+        });
+        if visited.has_unreadable {
+            self.unreadable(phase)?;
+        }
+        let spans: Vec<_> =
+            spans.into_iter().map(|(range, span)| Span { text: &joined[range], ..span }).collect();
+        let findings = self.find(phase, &spans).await?;
+        let replacements =
+            spans.iter().zip(findings).map(|(span, findings)| self.decide(phase, *span, findings));
+        let replacements = replacements.collect::<Result<Vec<_>, _>>()?;
+        let is_checked = |rule: &&Arc<GuardrailRule>| rule.service.is_none() || self.services.is_some();
+        self.rules_of(phase)
+            .map(|(_, rule)| rule)
+            .filter(is_checked)
+            .for_each(|rule| self.note(rule, phase, Outcome::Passed));
+        if replacements.iter().all(Vec::is_empty) {
+            return Ok(None);
+        }
+        let mut replacements = replacements.into_iter();
+        Ok(spans::visit(body, format, &mut |_| replacements.next().unwrap_or_default()).body.map(Bytes::from))
+    }
+
+    /// Decides about content that cannot be read.
+    pub(crate) fn unreadable(&self, phase: Phase) -> Result<(), Refusal> {
+        for (_, rule) in self.rules_of(phase) {
+            if rule.blocks_unreadable {
+                return Err(self.block(rule, phase, Cause::Unreadable));
+            }
+            self.note(rule, phase, Outcome::Unreadable);
+        }
+        Ok(())
+    }
+
+    /// The results since the last call.
+    pub(crate) fn take_results(&self) -> Results {
+        std::mem::take(&mut self.results.lock().unwrap_or_else(PoisonError::into_inner))
+    }
+
+    /// The findings of each span. Services are not asked about what is blocked anyway.
+    async fn find(&self, phase: Phase, spans: &[Span<'_>]) -> Result<Vec<Vec<Finding>>, Refusal> {
+        let scan = |span: &Span<'_>| {
+            let of_scanner = |(scanner, first): (&Arc<Scanner>, usize)| {
+                scanner
+                    .scan(span.text)
+                    .into_iter()
+                    .map(move |finding| Finding { rule: first + finding.rule, ..finding })
+            };
+            self.scanners(phase).flat_map(of_scanner).collect()
+        };
+        let mut findings: Vec<Vec<Finding>> = spans.iter().map(scan).collect();
+        if self.has_services(phase) && !self.blocks(findings.iter().flatten()) {
+            let is_prose = |index: &usize| !spans[*index].is_keyword && !spans[*index].text.trim().is_empty();
+            let prose: Vec<usize> = (0..spans.len()).filter(is_prose).collect();
+            let hidden: Vec<_> =
+                prose.iter().map(|index| self.hide(spans[*index].text, &findings[*index])).collect();
+            let texts: Vec<_> = prose
+                .iter()
+                .zip(&hidden)
+                .map(|(index, text)| Text { text, message: spans[*index].message })
+                .collect();
+            for (index, more) in prose.iter().zip(Box::pin(self.ask_services(phase, &texts)).await?) {
+                findings[*index].extend(more);
+            }
+        }
+        let is_restored = |finding: &Finding| self.rules[finding.rule].restores;
+        if phase == Phase::Request && findings.iter().flatten().any(is_restored) {
+            add_repeats(&spans.iter().map(|span| span.text).collect::<Vec<_>>(), &mut findings, is_restored);
+        }
+        Ok(findings)
+    }
+
+    /// Applies the actions of the findings' rules to a text, and restores the values in a response.
+    fn decide(
+        &self,
+        phase: Phase,
+        span: Span<'_>,
+        findings: Vec<Finding>,
+    ) -> Result<Vec<Replacement>, Refusal> {
+        let mut masked = Vec::new();
+        for finding in findings {
+            let rule = &self.rules[finding.rule];
+            match rule.action {
+                GuardrailAction::Monitor => self.note(rule, phase, Outcome::Flagged),
+                GuardrailAction::Block => return Err(self.block(rule, phase, Cause::Found)),
+                GuardrailAction::Mask
+                    if self.has_fixed_size && phase == Phase::Request
+                        || span.is_signed && rule.blocks_unreadable =>
+                {
+                    return Err(self.block(rule, phase, Cause::Unmaskable));
+                }
+                GuardrailAction::Mask if span.is_signed => self.note(rule, phase, Outcome::Unmasked),
+                GuardrailAction::Mask => {
+                    self.note(rule, phase, Outcome::Masked);
+                    masked.push((finding, rule.restores && phase == Phase::Request));
+                }
+            }
+        }
+        let mut replacements =
+            if masked.is_empty() { Vec::new() } else { self.masks().mask(span.text, masked) };
+        if phase == Phase::Response && !span.is_signed {
+            replacements.extend(self.masks().restore(span.text));
+            replacements.sort_by_key(|replacement| replacement.range.start);
+            // A service may take a part of a placeholder for a value.
+            replacements.dedup_by(|next, last| {
+                let overlaps = next.range.start < last.range.end;
+                last.range.end = if overlaps { last.range.end.max(next.range.end) } else { last.range.end };
+                overlaps
+            });
+        }
+        Ok(replacements)
+    }
+
+    /// The text for a service, which must not see what is masked. Its offsets stay the same.
+    fn hide(&self, text: &str, findings: &[Finding]) -> String {
+        let mut hidden = text.to_owned();
+        for Finding { range, .. } in
+            findings.iter().filter(|one| self.rules[one.rule].action != GuardrailAction::Monitor)
+        {
+            let range = range.start.min(text.len())..range.end.min(text.len());
+            hidden.replace_range(range.clone(), &"*".repeat(range.len()));
+        }
+        hidden
+    }
+
+    fn blocks<'f>(&self, mut findings: impl Iterator<Item = &'f Finding>) -> bool {
+        findings.any(|finding| self.rules[finding.rule].action == GuardrailAction::Block)
+    }
+
+    fn has_services(&self, phase: Phase) -> bool {
+        self.services.is_some() && self.rules_of(phase).any(|(_, rule)| rule.service.is_some())
+    }
+
+    fn rules_of(&self, phase: Phase) -> impl Iterator<Item = (usize, &Arc<GuardrailRule>)> {
+        self.rules.iter().enumerate().filter(move |(_, rule)| rule.applies_to(phase))
+    }
+
+    /// Each with the index of its Guardrail's first rule.
+    fn scanners(&self, phase: Phase) -> impl Iterator<Item = (&Arc<Scanner>, usize)> {
+        let mut next = 0;
+        self.guardrails.iter().filter_map(move |guardrail| {
+            next += guardrail.rules.len();
+            Some((guardrail.scanner(phase)?, next - guardrail.rules.len()))
+        })
+    }
+
+    fn block(&self, rule: &GuardrailRule, phase: Phase, cause: Cause) -> Refusal {
+        self.note(rule, phase, Outcome::Blocked);
+        GuardrailRefusal::of(&rule.name, phase, cause)
+    }
+
+    fn note(&self, rule: &GuardrailRule, phase: Phase, outcome: Outcome) {
+        self.results.lock().unwrap_or_else(PoisonError::into_inner).add(
+            &rule.name,
+            phase.name(),
+            outcome.name(),
+        );
+    }
+
+    fn masks(&self) -> MutexGuard<'_, Masks> {
+        self.masks.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+}
+
+pub(crate) fn content_type(headers: &HeaderMap) -> &str {
+    headers.get(header::CONTENT_TYPE).and_then(|value| value.to_str().ok()).unwrap_or_default()
+}
+
+/// Whether a body's headers show that it cannot be read, so that it need not be collected.
+pub(crate) fn is_opaque(headers: &HeaderMap) -> bool {
+    let content_type = content_type(headers).to_ascii_lowercase();
+    headers.get(header::CONTENT_ENCODING).is_some_and(|encoding| encoding != "identity")
+        || ["audio/", "image/", "video/", "application/grpc"]
+            .iter()
+            .any(|start| content_type.starts_with(start))
+}

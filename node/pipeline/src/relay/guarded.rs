@@ -1,0 +1,323 @@
+//! Passes a response through its call's Guardrails. A stream is checked event by event, the results of a batch line by
+//! line, and any other body as a whole, before its headers are sent.
+
+use std::collections::VecDeque;
+use std::sync::Arc;
+
+use bytes::{Bytes, BytesMut};
+use futures_util::{StreamExt as _, stream};
+use http::{Response, header};
+use http_body_util::BodyExt as _;
+use serde_json::json;
+use tollgate_api::exchange::{ClientStream, StreamWriter};
+use tollgate_api::mcp::{Kind, Message, REFUSED};
+use tollgate_api::spans::{Format, files};
+use tollgate_api::sse::{self, Splitter};
+use tollgate_guardrails::Phase;
+use tollgate_telemetry::context::RequestContext;
+use tollgate_telemetry::guardrails::{PendingCheck, Refused};
+
+use super::{ResponseAborted, ResponseBody, filter};
+use crate::guardrails::{self, EventFilter, Guard};
+use crate::pools::Permit;
+use crate::refusal::Refusal;
+
+/// The max size of a body or line that is checked as a whole.
+const MAX_BYTES: usize = 64 << 20;
+
+/// How a protocol's responses are read, and how they report a block.
+#[derive(Clone, Copy)]
+pub(crate) enum Protocol {
+    /// A model API, or its stored objects.
+    Model(ClientStream),
+    Mcp,
+    /// A downloaded file.
+    File,
+    Http,
+}
+
+/// Checks one response. The request is recorded when this is dropped, at the earliest.
+pub struct ResponseGuard {
+    guard: Arc<Guard>,
+    protocol: Protocol,
+    check: Arc<PendingCheck>,
+    request_id: String,
+    memory: Permit,
+}
+
+/// A response that is passed on in parts.
+struct Parts {
+    /// `None` after its end.
+    body: Option<ResponseBody>,
+    owner: ResponseGuard,
+    framing: Framing,
+    ready: VecDeque<Result<Bytes, ResponseAborted>>,
+}
+
+enum Framing {
+    Events(Box<Events>),
+    /// With the start of the next line.
+    Lines(BytesMut),
+    /// A binary file.
+    Unchanged,
+}
+
+struct Events {
+    splitter: Splitter,
+    /// An event's carrier is its block.
+    filter: EventFilter<Bytes>,
+    writer: Option<StreamWriter>,
+}
+
+impl ResponseGuard {
+    pub(crate) fn new(
+        guard: Arc<Guard>,
+        protocol: Protocol,
+        memory: Permit,
+        context: &mut RequestContext,
+    ) -> Self {
+        let check = Arc::clone(context.pending_check.get_or_insert_default());
+        Self { guard, protocol, check, request_id: context.request_id().to_owned(), memory }
+    }
+
+    /// Returns the response as the client may get it.
+    pub async fn apply(
+        guard: Option<Self>,
+        response: Response<ResponseBody>,
+    ) -> Result<Response<ResponseBody>, Refusal> {
+        let Some(guard) = guard else { return Ok(response) };
+        let check = Arc::clone(&guard.check);
+        Box::pin(guard.read(response)).await.inspect_err(|refusal| {
+            check.refuse(Refused { status: Some(refusal.status()), ..refused(refusal) });
+        })
+    }
+
+    async fn read(mut self, response: Response<ResponseBody>) -> Result<Response<ResponseBody>, Refusal> {
+        if guardrails::is_opaque(response.headers()) {
+            return self.guard.unreadable(Phase::Response).map(|()| response);
+        } else if hyper::body::Body::is_end_stream(response.body()) {
+            return Ok(response);
+        }
+        let (mut head, mut body) = response.into_parts();
+        head.headers.remove(header::CONTENT_LENGTH);
+        if filter::is_event_stream(&head.headers) {
+            let stream = if let Protocol::Model(stream) = self.protocol { Some(stream) } else { None };
+            if let Some(content_type) =
+                stream.map(ClientStream::content_type).filter(|own| *own != "text/event-stream")
+            {
+                head.headers.insert(header::CONTENT_TYPE, header::HeaderValue::from_static(content_type));
+            }
+            let (filter, writer) = (EventFilter::new(Arc::clone(&self.guard)), stream.map(StreamWriter::new));
+            let framing = Framing::Events(Box::new(Events { splitter: Splitter::new(), filter, writer }));
+            return Ok(Response::from_parts(head, self.in_parts(body, framing, Bytes::new())));
+        }
+        let (mut whole, mut has_line) = (BytesMut::new(), false);
+        while let Some(frame) = body.frame().await {
+            let Ok(chunk) = frame.map(|frame| frame.into_data().unwrap_or_default()) else {
+                return Ok(Response::from_parts(
+                    head,
+                    ResponseBody::Guarded(stream::iter([Err(ResponseAborted)]).boxed()),
+                ));
+            };
+            self.memory.grow(2 * chunk.len())?;
+            let (is_first, ends_line) = (whole.is_empty(), !has_line && chunk.contains(&b'\n'));
+            whole.extend_from_slice(&chunk);
+            has_line |= ends_line;
+            let is_batch = ends_line && matches!(self.protocol, Protocol::File) && is_batch_result(&whole);
+            if is_batch {
+                return Ok(Response::from_parts(
+                    head,
+                    self.in_parts(body, Framing::Lines(BytesMut::new()), whole.freeze()),
+                ));
+            } else if is_first && whole.len() >= 4 && files::is_binary(&whole) || whole.len() > MAX_BYTES {
+                self.guard.unreadable(Phase::Response)?;
+                // A text that is too large to be checked must not pass as if it were an image.
+                (whole.len() <= MAX_BYTES || files::is_binary(&whole))
+                    .then_some(())
+                    .ok_or(Refusal::TooLarge { limit: MAX_BYTES })?;
+                return Ok(Response::from_parts(
+                    head,
+                    self.in_parts(body, Framing::Unchanged, whole.freeze()),
+                ));
+            }
+        }
+        let format = if matches!(self.protocol, Protocol::File) { Format::File } else { Format::API };
+        let new = match self.guard.inspect(Phase::Response, &whole, format).await {
+            Err(refusal) if let Some(substitute) = self.substitute(&whole, &refusal) => Some(substitute),
+            result => result?,
+        };
+        Ok(Response::from_parts(head, ResponseBody::from_bytes(new.unwrap_or(whole.freeze()))))
+    }
+
+    /// `start` is what was read already.
+    fn in_parts(self, body: ResponseBody, framing: Framing, start: Bytes) -> ResponseBody {
+        let parts = Parts { body: Some(body), owner: self, framing, ready: VecDeque::new() };
+        let next = async |(mut parts, mut start): (Parts, Option<Bytes>)| loop {
+            if let Some(chunk) = parts.ready.pop_front() {
+                if chunk.is_err() {
+                    tokio::task::yield_now().await; // hyper discards what it has not written when a body fails.
+                }
+                return Some((chunk, (parts, start)));
+            }
+            let chunk = match start.take() {
+                Some(start) => Some(Ok(start)),
+                None => {
+                    parts.body.as_mut()?.frame().await.map(|frame| Ok(frame?.into_data().unwrap_or_default()))
+                }
+            };
+            parts.push(chunk).await;
+        };
+        ResponseBody::Guarded(stream::unfold((parts, Some(start)), next).fuse().boxed())
+    }
+
+    /// What stands for a refused message of a response that has several. It is empty if the message is only left out.
+    fn substitute(&self, message: &[u8], refusal: &Refusal) -> Option<Bytes> {
+        let text = refusal.to_string();
+        let substitute = match self.protocol {
+            Protocol::Mcp => match Message::read(message) {
+                Ok(message) if *message.kind() != Kind::Response => Vec::new(),
+                Ok(message)
+                    if message.result_fields().is_some_and(|result| result.get("content").is_some()) =>
+                {
+                    let result = json!({"content": [{"type": "text", "text": text}], "isError": true, "resultType": "complete"});
+                    Message::result(message.id_or_null(), &result).to_json()
+                }
+                message => Message::failure(message.ok()?.id_or_null(), REFUSED, &text).to_json(),
+            },
+            Protocol::File => {
+                let id: serde_json::Value = serde_json::from_slice(files::batch_line_id(message)?).ok()?;
+                let error =
+                    json!({"type": "invalid_request_error", "code": "content_filter", "message": text});
+                // OpenAI's SDKs read `error`, and Anthropic's `result`.
+                let result = json!({"type": "errored", "error": {"type": "error", "error": error}});
+                json!({"custom_id": id, "response": null, "error": error, "result": result})
+                    .to_string()
+                    .into()
+            }
+            Protocol::Model(_) | Protocol::Http => return None,
+        };
+        self.check.refuse(refused(refusal));
+        Some(substitute.into())
+    }
+}
+
+impl Drop for ResponseGuard {
+    fn drop(&mut self) {
+        self.check.add(&self.guard.take_results());
+    }
+}
+
+impl Parts {
+    /// Takes the next chunk of the body, or its end.
+    async fn push(&mut self, chunk: Option<Result<Bytes, ResponseAborted>>) {
+        let (is_end, mut is_aborted) = (!matches!(chunk, Some(Ok(_))), matches!(chunk, Some(Err(_))));
+        let (chunk, mut out) = (chunk.and_then(Result::ok), Vec::new());
+        let result = match &mut self.framing {
+            Framing::Events(events) => events.push(chunk.as_deref(), &self.owner, &mut out).await,
+            Framing::Lines(pending) => push_lines(pending, chunk.as_deref(), &self.owner, &mut out).await,
+            Framing::Unchanged => {
+                out.extend(chunk);
+                Ok(())
+            }
+        };
+        if is_end || result.is_err() {
+            self.body = None;
+            let writer =
+                if let Framing::Events(events) = &mut self.framing { events.writer.as_mut() } else { None };
+            result.as_ref().err().inspect(|refusal| self.owner.check.refuse(refused(refusal)));
+            match (result, writer) {
+                (Err(_), None) => is_aborted = true,
+                (Err(refusal), Some(writer)) => {
+                    let is_block = matches!(&refusal, Refusal::Guardrail(refusal) if refusal.is_block());
+                    let end = if is_block { StreamWriter::filter } else { StreamWriter::fail };
+                    end(writer, &refusal.into_error(), &self.owner.request_id, &mut out);
+                    writer.close(&mut out);
+                }
+                (Ok(()), writer) => writer.into_iter().for_each(|writer| writer.close(&mut out)),
+            }
+        }
+        let out = if out.len() == 1 { out.swap_remove(0) } else { out.concat().into() };
+        self.ready.extend(
+            (!out.is_empty())
+                .then_some(Ok(out))
+                .into_iter()
+                .chain(is_aborted.then_some(Err(ResponseAborted))),
+        );
+    }
+}
+
+impl Events {
+    async fn push(
+        &mut self,
+        chunk: Option<&[u8]>,
+        owner: &ResponseGuard,
+        out: &mut Vec<Bytes>,
+    ) -> Result<(), Refusal> {
+        let (mut blocks, mut at) = (Vec::new(), 0);
+        let too_large = |_| Refusal::TooLarge { limit: MAX_BYTES };
+        while let Some(block) =
+            self.splitter.next_block(chunk.unwrap_or_default(), &mut at).map_err(too_large)?
+        {
+            blocks.push(Bytes::copy_from_slice(block.raw));
+        }
+        blocks.extend(chunk.is_none().then(|| Bytes::copy_from_slice(self.splitter.pending())));
+        for block in blocks {
+            let data = Bytes::from(sse::parse(&block).data.into_owned());
+            if data.is_empty() {
+                // A line feed may be the rest of the previous block, which can be held.
+                out.extend((block != "\n" || self.filter.is_idle()).then_some(block));
+                continue;
+            }
+            let result = self.filter.push(block.clone(), data.clone()).await;
+            self.drain(out);
+            if let Err(refusal) = result {
+                let substitute = owner.substitute(&data, &refusal).ok_or(refusal)?;
+                out.extend((!substitute.is_empty()).then(|| sse::with_data(&block, &substitute)));
+            }
+        }
+        let result = if chunk.is_none() { self.filter.finish().await } else { Ok(()) };
+        self.drain(out);
+        result
+    }
+
+    fn drain(&mut self, out: &mut Vec<Bytes>) {
+        while let Some((block, new)) = self.filter.pop() {
+            let block = new.map_or_else(|| block.clone(), |data| sse::with_data(&block, &data));
+            match &mut self.writer {
+                Some(writer) => writer.write(block.clone(), &sse::parse(&block), out),
+                None => out.push(block),
+            }
+        }
+    }
+}
+
+async fn push_lines(
+    pending: &mut BytesMut,
+    chunk: Option<&[u8]>,
+    owner: &ResponseGuard,
+    out: &mut Vec<Bytes>,
+) -> Result<(), Refusal> {
+    let complete = match chunk {
+        Some(chunk) => memchr::memrchr(b'\n', chunk).map_or(0, |at| pending.len() + at + 1),
+        None => pending.len(),
+    };
+    pending.extend_from_slice(chunk.unwrap_or_default());
+    let lines = pending.split_to(complete).freeze();
+    for line in lines.split_inclusive(|byte| *byte == b'\n') {
+        match owner.guard.inspect(Phase::Response, line, Format::File).await {
+            Ok(new) => out.push(new.unwrap_or_else(|| lines.slice_ref(line))),
+            Err(refusal) => {
+                out.extend([owner.substitute(line, &refusal).ok_or(refusal)?, Bytes::from_static(b"\n")]);
+            }
+        }
+    }
+    if pending.len() > MAX_BYTES { Err(Refusal::TooLarge { limit: MAX_BYTES }) } else { Ok(()) }
+}
+
+fn is_batch_result(start: &[u8]) -> bool {
+    start.split(|byte| *byte == b'\n').next().and_then(files::batch_line_id).is_some()
+}
+
+fn refused(refusal: &Refusal) -> Refused {
+    Refused { reason: refusal.name(), message: refusal.to_string(), status: None }
+}

@@ -1,0 +1,53 @@
+//! Remembers what external checks have found in texts, so that a conversation's earlier messages are not sent again.
+
+use std::sync::{Mutex, PoisonError};
+use std::time::{Duration, Instant};
+
+use lru::LruCache;
+use tollgate_guardrails::Finding;
+
+const MAX_BYTES: usize = 32 << 20;
+/// A service's own configuration may change.
+const TTL: Duration = Duration::from_hours(1);
+/// About what an entry or a finding takes besides its texts.
+const OVERHEAD_BYTES: usize = 128;
+
+/// A hash of the service, the caller, the phase and the text.
+pub(crate) type Key = [u8; 32];
+
+pub(crate) struct VerdictCache(Mutex<Entries>);
+
+struct Entries {
+    by_key: LruCache<Key, (Instant, Vec<Finding>)>,
+    bytes: usize,
+}
+
+impl Default for VerdictCache {
+    fn default() -> Self {
+        Self(Mutex::new(Entries { by_key: LruCache::unbounded(), bytes: 0 }))
+    }
+}
+
+impl VerdictCache {
+    pub(crate) fn get(&self, key: &Key) -> Option<Vec<Finding>> {
+        let mut entries = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        entries.by_key.get(key).filter(|(at, _)| at.elapsed() < TTL).map(|(_, findings)| findings.clone())
+    }
+
+    pub(crate) fn insert(&self, key: Key, findings: Vec<Finding>) {
+        let mut entries = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        entries.bytes += size(&findings);
+        entries.bytes -= entries.by_key.put(key, (Instant::now(), findings)).map_or(0, |(_, old)| size(&old));
+        while entries.bytes > MAX_BYTES
+            && let Some((_, (_, oldest))) = entries.by_key.pop_lru()
+        {
+            entries.bytes -= size(&oldest);
+        }
+    }
+}
+
+fn size(findings: &[Finding]) -> usize {
+    let texts: usize =
+        findings.iter().filter_map(|finding| finding.replacement.as_ref()).map(String::len).sum();
+    OVERHEAD_BYTES * (1 + findings.len()) + texts
+}
