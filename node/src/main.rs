@@ -29,6 +29,7 @@ fn main() -> ExitCode {
         Command::Top(settings) => commands::top::top(&settings),
         Command::Budget(command) => commands::budget::run(&command),
         Command::Key(command) => commands::keys::run(&command),
+        Command::Guardrail(command) => commands::guardrail::run(&command),
         Command::Login(args) => commands::login::login(&args),
         Command::Logout(target) => commands::login::logout(&target),
         Command::Token(args) => commands::token::run(&args),

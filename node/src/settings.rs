@@ -3,6 +3,7 @@
 mod backup;
 mod budget;
 mod components;
+mod guardrail;
 mod import;
 mod keys;
 mod kubernetes;
@@ -24,6 +25,7 @@ use tollgate_runtime::clock;
 
 pub(crate) use backup::{BackupArgs, RestoreArgs};
 pub(crate) use budget::{AdjustmentArgs, BudgetCommand};
+pub(crate) use guardrail::{GuardrailCommand, GuardrailTestArgs};
 pub(crate) use import::{ImportCommand, LitellmArgs};
 pub(crate) use keys::{CreateKeyArgs, KeyCommand};
 pub(crate) use kubernetes::{KubernetesArgs, KubernetesCommand};
@@ -95,6 +97,9 @@ pub(crate) enum Command {
     /// Manage consumers' API keys.
     #[command(subcommand)]
     Key(KeyCommand),
+    /// Test Guardrails.
+    #[command(subcommand)]
+    Guardrail(GuardrailCommand),
     /// Sign in with your company's OpenID provider. Other commands then act with your role.
     Login(LoginArgs),
     /// Forget the session of `tollgate login`.

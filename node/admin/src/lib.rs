@@ -15,6 +15,7 @@ mod dashboard;
 pub mod doctor;
 mod explain;
 mod forecast;
+pub mod guardrails;
 mod incidents;
 mod keys;
 mod kubernetes;

@@ -79,6 +79,8 @@ fn usage() -> Vec<Route> {
             .query(refusals::PARAMETERS),
         Route::new(Method::POST, "/v1/explain", Readers, explain::explain, "Show the route and budgets of a model request without sending it.")
             .body([Content::of::<explain::ExplainRequest>(JSON)]),
+        Route::new(Method::POST, super::guardrails::PATH, Admins, super::guardrails::test, "Show what a text would trigger in each Guardrail.")
+            .body([Content::of::<super::guardrails::TestRequest>(JSON)]),
         Route::new(Method::GET, "/v1/budgets", AllRoles, budgets::list, "List the budgets and their balances.")
             .query(listing::parameters()),
         Route::new(Method::GET, "/v1/budgets/forecast", AllRoles, forecast::list, "Forecast when buckets run out, most used first.")

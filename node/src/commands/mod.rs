@@ -7,6 +7,7 @@ pub(crate) mod budget;
 pub(crate) mod crds;
 pub(crate) mod doctor;
 pub(crate) mod explain;
+pub(crate) mod guardrail;
 pub(crate) mod help;
 pub(crate) mod import;
 pub(crate) mod init;

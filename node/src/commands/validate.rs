@@ -1,18 +1,20 @@
 //! `tollgate validate`: prints each problem in the manifests on its own line. A setting that is recognized but not
 //! honoured is only a warning, and its resource is still served.
 
+use std::path::PathBuf;
 use std::process::ExitCode;
 
 use tollgate_config as config;
-use tollgate_crds::Severity;
+use tollgate_crds::{Problem, Severity, Snapshot};
 
 use super::fail;
 use crate::settings::Validate;
 
-pub(crate) fn run(settings: &Validate) -> ExitCode {
+/// Returns the configuration of files, the number of their resources, and their problems.
+pub(super) fn compile(files: &[PathBuf]) -> Result<(Snapshot, usize, Vec<Problem>), String> {
     let mut resources = Vec::new();
     let mut problems = Vec::new();
-    for file in config::read_files(&settings.files) {
+    for file in config::read_files(files) {
         let name = file.path.display().to_string();
         problems.extend(file.server_list.into_iter().flatten());
         match file.text {
@@ -22,12 +24,20 @@ pub(crate) fn run(settings: &Validate) -> ExitCode {
                 resources.extend(loaded);
                 problems.extend(found);
             }
-            Err(reason) => return fail(&format!("{name}: {reason}")),
+            Err(reason) => return Err(format!("{name}: {reason}")),
         }
     }
     let count = resources.len();
-    let (_snapshot, found) = tollgate_crds::compile(&config::add_defaults(resources));
+    let (snapshot, found) = tollgate_crds::compile(&config::add_defaults(resources));
     problems.extend(found);
+    Ok((snapshot, count, problems))
+}
+
+pub(crate) fn run(settings: &Validate) -> ExitCode {
+    let (_, count, problems) = match compile(&settings.files) {
+        Ok(compiled) => compiled,
+        Err(reason) => return fail(&reason),
+    };
     for problem in &problems {
         super::print(&format!("{problem}\n"));
     }

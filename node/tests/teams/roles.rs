@@ -59,6 +59,7 @@ const RULES: &[(&str, Rule)] = &[
     ("GET /v1/kubernetes",          READERS),
     ("GET /v1/regions",             READERS),
     ("POST /v1/explain",            READERS),
+    ("POST /v1/guardrails/test",    ADMINS),
     ("GET /v1/resources",                              READERS),
     ("GET /v1/resources/{kind}/{name}",                READERS),
     ("GET /v1/resources/{kind}/{namespace}/{name}",    READERS),

@@ -1,0 +1,123 @@
+//! Shows what a text would trigger in each Guardrail, whatever its `match`.
+
+use std::sync::Arc;
+
+use schemars::JsonSchema;
+use serde::{Deserialize, Serialize};
+use tollgate_config::ActiveConfig;
+use tollgate_crds::{Guardrail, Snapshot};
+use tollgate_pipeline::gateway::Gateway;
+use tollgate_pipeline::guardrails::trial::{self, Phase, Trial};
+use tollgate_ratelimit::selector::matches;
+
+use super::reply::{ApiError, Json, JsonResult};
+use super::route::Call;
+
+/// The path of the test.
+pub const PATH: &str = "/v1/guardrails/test";
+
+/// A text to test.
+#[derive(Deserialize, Serialize, JsonSchema)]
+#[serde(deny_unknown_fields)]
+pub struct TestRequest {
+    /// The text.
+    pub text: String,
+    /// The Guardrails, as `name` or `namespace/name`. `*` is a wildcard. Defaults to all.
+    #[serde(default)]
+    pub guardrail: Option<String>,
+    /// Applies the rules for responses instead of those for requests.
+    #[serde(default)]
+    pub response: bool,
+}
+
+/// What each Guardrail does with the text.
+#[derive(Serialize, JsonSchema)]
+pub struct TestReport {
+    guardrails: Vec<GuardrailReport>,
+}
+
+#[derive(Serialize, JsonSchema)]
+struct GuardrailReport {
+    name: String,
+    findings: Vec<Found>,
+    /// The rules whose service has objected to the whole text, has failed, or was not asked.
+    notes: Vec<String>,
+    /// The error that a client would get.
+    refused: Option<String>,
+    /// The text as it would be passed on, if it changes. A caller's placeholders have other digits.
+    masked: Option<String>,
+}
+
+#[derive(Serialize, JsonSchema)]
+struct Found {
+    rule: String,
+    /// `Block`, `Mask` or `Monitor`.
+    action: String,
+    /// The word in its placeholder.
+    label: String,
+    /// Counted from 1.
+    line: usize,
+    text: String,
+}
+
+/// No Guardrail has the name.
+#[derive(Debug, thiserror::Error)]
+#[error("no Guardrail matches `{0}`")]
+pub struct NoGuardrail(String);
+
+pub(super) async fn test(Call { admin, body, .. }: Call) -> JsonResult<TestReport> {
+    let (request, config) = (body.json().await?, admin.gateway.config.latest());
+    let report = run(&config.snapshot, &request, Some((&admin.gateway, &config))).await;
+    report.map(Json).map_err(|error| ApiError::bad_request(error.to_string()))
+}
+
+/// Tests the text. Without a node, no service is asked.
+pub async fn run(
+    snapshot: &Snapshot,
+    TestRequest { text, guardrail, response }: &TestRequest,
+    node: Option<(&Arc<Gateway>, &Arc<ActiveConfig>)>,
+) -> Result<TestReport, NoGuardrail> {
+    let (pattern, mut guardrails) = (guardrail.as_deref().unwrap_or("*"), Vec::new());
+    let phase = if *response { Phase::Response } else { Phase::Request };
+    let full = if pattern.contains('/') { pattern.to_owned() } else { format!("*/{pattern}") };
+    for guardrail in snapshot.quota.guardrails.iter().filter(|guardrail| matches(&full, &guardrail.name)) {
+        let mut report = describe(guardrail, text, trial::run(guardrail, (phase, text), node).await);
+        let skipped = guardrail
+            .rules
+            .iter()
+            .filter(|rule| node.is_none() && rule.service.is_some() && rule.applies_to(phase));
+        report.notes.extend(
+            skipped.map(|rule| format!("{}: not asked, because only a node calls services", rule.name)),
+        );
+        guardrails.push(report);
+    }
+    if guardrails.is_empty() { Err(NoGuardrail(pattern.to_owned())) } else { Ok(TestReport { guardrails }) }
+}
+
+fn describe(
+    guardrail: &Guardrail,
+    text: &str,
+    Trial { findings, results, text: new }: Trial,
+) -> GuardrailReport {
+    let is_located = |name: &Arc<str>| findings.iter().any(|(rule, _)| rule.name == *name);
+    let notes = results
+        .all()
+        .iter()
+        .filter(|one| !is_located(&one.rule))
+        .map(|one| format!("{}: {}", one.rule, one.result));
+    let (notes, mut line, mut counted) = (notes.collect(), 1, 0);
+    let findings = findings.into_iter().map(|(rule, finding)| {
+        line += text[std::mem::replace(&mut counted, finding.range.start)..finding.range.start]
+            .matches('\n')
+            .count();
+        let (action, label) = (format!("{:?}", rule.action), finding.label.into());
+        Found { rule: rule.name.to_string(), action, label, line, text: text[finding.range].to_owned() }
+    });
+    GuardrailReport {
+        name: guardrail.name.to_string(),
+        findings: findings.collect(),
+        notes,
+        refused: new.as_ref().err().map(ToString::to_string),
+        masked: new.ok().filter(|new| new != text),
+    }
+}
