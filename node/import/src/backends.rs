@@ -110,30 +110,33 @@ impl Backends {
     /// Call it after all budgets are written, because cost budgets need prices.
     pub(super) fn write(self, import: &mut Import<'_>) {
         prices::write(import, &self.0);
-        for Backend { name, connection: Connection { spec, policy, secret, .. }, .. } in self.0 {
-            // LiteLLM's HTTP client uses HTTPS_PROXY.
-            let metadata =
-                json!({"name": name, "annotations": {"tollgate.dev/forward-proxy": "environment"}});
-            import.manifests.push(json!({"kind": "AIServiceBackend", "metadata": metadata, "spec": spec}));
-            if let Some(data) = secret {
-                import.manifests.add("Secret", &name, data);
-            }
-            if let Some(mut policy) = policy {
-                policy["targetRefs"] =
-                    json!([{"group": "aigateway.envoyproxy.io", "kind": "AIServiceBackend", "name": name}]);
-                let credentials = [
-                    "/awsCredentials/credentialsFile/secretRef",
-                    "/gcpCredentials/credentialsFile/secretRef",
-                ];
-                for pointer in credentials.into_iter().chain(["/azureCredentials/clientSecretRef"]) {
-                    policy
-                        .pointer_mut(pointer)
-                        .into_iter()
-                        .for_each(|reference| *reference = json!({"name": name}));
-                }
-                import.manifests.add("BackendSecurityPolicy", &name, policy);
-            }
+        for Backend { name, connection, .. } in self.0 {
+            write_connection(import, &name, connection);
         }
+    }
+}
+
+/// Writes an AIServiceBackend whose name is reserved, with its credentials.
+pub(super) fn write_connection(
+    import: &mut Import<'_>,
+    name: &str,
+    Connection { spec, policy, secret, .. }: Connection,
+) {
+    // LiteLLM's HTTP client uses HTTPS_PROXY.
+    let metadata = json!({"name": name, "annotations": {"tollgate.dev/forward-proxy": "environment"}});
+    import.manifests.push(json!({"kind": "AIServiceBackend", "metadata": metadata, "spec": spec}));
+    if let Some(data) = secret {
+        import.manifests.add("Secret", name, data);
+    }
+    if let Some(mut policy) = policy {
+        policy["targetRefs"] =
+            json!([{"group": "aigateway.envoyproxy.io", "kind": "AIServiceBackend", "name": name}]);
+        let credentials =
+            ["/awsCredentials/credentialsFile/secretRef", "/gcpCredentials/credentialsFile/secretRef"];
+        for pointer in credentials.into_iter().chain(["/azureCredentials/clientSecretRef"]) {
+            policy.pointer_mut(pointer).into_iter().for_each(|reference| *reference = json!({"name": name}));
+        }
+        import.manifests.add("BackendSecurityPolicy", name, policy);
     }
 }
 

@@ -149,8 +149,12 @@ impl<'a> Converter<'_, 'a> {
         });
         let linked = linked.transpose()?;
         // Only true and values that are not booleans are left in a row.
-        let mut grant =
-            Grant { is_blocked: row.take("blocked").is_some(), models: Allowed::all(), at_once: None };
+        let mut grant = Grant {
+            is_blocked: row.take("blocked").is_some(),
+            models: Allowed::all(),
+            at_once: None,
+            labels: Vec::new(),
+        };
         for mut fields in [Some(row), linked].into_iter().flatten() {
             limits::write_all(self.import, &scope, &mut fields, self.models);
             fields.take("budget_duration"); // It has no effect without `max_budget`.
@@ -176,7 +180,9 @@ impl<'a> Converter<'_, 'a> {
                     );
                 }
             }
-            fields.child("metadata").finish(&mut self.import.report);
+            let mut metadata = fields.child("metadata");
+            grant.labels.extend(super::guardrails::labels(self.import, &mut metadata));
+            metadata.finish(&mut self.import.report);
             fields.finish(&mut self.import.report);
         }
         Ok(grant)
@@ -229,7 +235,7 @@ impl<'a> Converter<'_, 'a> {
             }
         };
         let label = |table: &Table, id: Option<&String>| id.map(|id| table.label(id));
-        let spec = json!({
+        let mut spec = json!({
             "organization": label(organizations, own_organization.as_ref().or(of_team.as_ref())),
             "team": label(teams, team.as_ref()),
             "user": label(users, user.as_ref()),
@@ -238,6 +244,9 @@ impl<'a> Converter<'_, 'a> {
             "limitedTo": limited_to,
             "apiKeys": [{"name": "litellm", "hash": format!("sha256:{hash}"), "notAfter": not_after, "limitedTo": {"addresses": addresses}}],
         });
+        for label in grants.iter().flat_map(|grant| &grant.labels) {
+            spec["labels"][label] = "enabled".into();
+        }
         self.import.manifests.push(json!({"kind": "Consumer", "metadata": {"name": name}, "spec": spec}));
         Ok(())
     }

@@ -23,6 +23,7 @@ mod database;
 mod deployments;
 mod fallbacks;
 mod fields;
+mod guardrails;
 mod keys;
 mod limits;
 mod manifests;
@@ -90,6 +91,7 @@ struct Import<'a> {
     manifests: Manifests,
     /// The time zone of calendar budgets.
     time_zone: Option<String>,
+    guardrails: guardrails::Labels,
 }
 
 /// Fails only if a file cannot be read, or if the import would widen access.
@@ -100,12 +102,19 @@ pub fn convert(input: Input<'_>) -> Result<Output, ImportError> {
     let mut config = Fields::new("", variables.to_templates(config.into()), &variables);
     let mut sections = settings::Sections::take(&mut config);
     let time_zone = sections.library.text("timezone");
-    let mut import =
-        Import { input, variables: &variables, report, manifests: Manifests::default(), time_zone };
+    let mut import = Import {
+        input,
+        variables: &variables,
+        report,
+        manifests: Manifests::default(),
+        time_zone,
+        guardrails: guardrails::Labels::new(),
+    };
 
     let deployments = deployments::read(&mut import, &mut config, &mut sections);
     let models = routes::write(&mut import, &deployments.all, &mut sections);
     let policy = settings::write(&mut import, &mut sections, &models)?;
+    guardrails::write(&mut import, &mut config);
     if let Some(export) = input.database {
         keys::write(&mut import, &database::Database::parse(export)?, &models, &policy)?;
     }

@@ -420,6 +420,37 @@ fn limits_of_keys_and_their_owners_become_budgets() {
 }
 
 #[test]
+fn guardrails_are_carried_over() {
+    let config = MODELS.to_owned() + include_str!("../testdata/guardrails.yaml");
+    let database = export(
+        json!({"keys": [{"token": hash(1), "key_alias": "k", "metadata": {"guardrails": ["vendor", "pii"]}}]}),
+    );
+    let imported = import(&[("config.yaml", &config)], &[], Some(&database)).unwrap();
+    #[rustfmt::skip]
+    let rows = [
+        ("pii",        "/rules/0", json!(["Block", "Both", null, ["CREDIT_CARD"]])),
+        ("pii",        "/rules/1", json!(["Mask", "Both", true, ["PERSON"]])),
+        ("vendor",     "/rules/0", json!(["Mask", "Responses", null, null])),
+        ("aws",        "/rules/0", json!(["Mask", null, null, null])),
+        ("moderation", "/rules/0", json!(["Block", "Both", null, null])),
+    ];
+    for (name, pointer, want) in rows {
+        let rule = imported.spec("Guardrail", name).pointer(pointer).unwrap();
+        assert_eq!(
+            json!([rule["action"], rule["applyTo"], rule["restore"], rule["service"]["entities"]]),
+            want,
+            "{name}"
+        );
+    }
+    assert_eq!(
+        imported.spec("Guardrail", "vendor")["match"]["labels"],
+        imported.spec("Consumer", "k")["labels"]
+    );
+    assert_eq!(imported.spec("Guardrail", "vendor")["rules"][0]["service"]["failOpen"], true);
+    imported.expect_reported(&["guardrails[4]", "guardrails[1]"]);
+}
+
+#[test]
 fn short_fireworks_names_are_completed() {
     for (model, prefix) in [
         ("qwen3", "accounts/fireworks/models/"),

@@ -10,7 +10,7 @@ use super::variables::map_strings;
 /// Leaves room for a suffix within the 63 characters of a DNS label.
 const MAX_NAME_CHARS: usize = 54;
 /// The order of kinds in the output.
-const KINDS: [&str; 8] = [
+const KINDS: [&str; 9] = [
     "AIServiceBackend",
     "BackendSecurityPolicy",
     "Secret",
@@ -19,6 +19,7 @@ const KINDS: [&str; 8] = [
     "PriceList",
     "Consumer",
     "Budget",
+    "Guardrail",
 ];
 
 #[derive(Default)]

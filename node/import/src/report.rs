@@ -7,7 +7,7 @@ use std::fmt;
 #[rustfmt::skip]
 const REASONS: [(Kind, &str, &str); 13] = [
     (Kind::Unenforced, "guardrail policies policy_ banned_keywords prompt_injection",
-        "Tollgate has no guardrails. An extAuth service in a SecurityPolicy can inspect requests"),
+        "This check is not imported. Write a Guardrail for it"),
     (Kind::Unenforced, "custom_auth enable_jwt_auth litellm_jwtauth enable_oauth2 role_permissions",
         "Only imported API keys are accepted. For tokens, add a SecurityPolicy with jwt or extAuth"),
     (Kind::Unenforced, "allowed_routes admin_only_routes allowed_model_region blocked_user_list enforce enable_tag_filtering \

@@ -22,6 +22,8 @@ pub(super) struct Grant {
     pub(super) is_blocked: bool,
     pub(super) models: Allowed,
     pub(super) at_once: Option<u64>,
+    /// The labels by which Guardrails select its keys.
+    pub(super) labels: Vec<String>,
 }
 
 pub(super) struct KeyLimits {

@@ -1,0 +1,157 @@
+//! Converts the `guardrails` of `config.yaml` (`proxy/guardrails/guardrail_initializers.py`).
+
+use std::collections::BTreeMap;
+
+use serde_json::{Value, json};
+
+use super::fields::{Fields, texts};
+use super::report::Kind;
+use super::{Import, backends, clouds, providers};
+
+const REQUEST_MODES: [&str; 4] = ["pre_call", "during_call", "pre_mcp_call", "during_mcp_call"];
+const RESPONSE_MODES: [&str; 2] = ["post_call", "post_mcp_call"];
+
+/// By LiteLLM's name, the label of the Consumers that a Guardrail covers. `None` if it covers all.
+pub(super) type Labels = BTreeMap<String, Option<String>>;
+
+pub(super) fn write(import: &mut Import<'_>, config: &mut Fields<'_>) {
+    for mut entry in config.children("guardrails", &mut import.report) {
+        let (own_name, mut params) =
+            (entry.text("guardrail_name").unwrap_or_default(), entry.child("litellm_params"));
+        let name = import.manifests.name("Guardrail", &own_name);
+        let Some(rules) = rules(import, &name, &mut params) else {
+            let reason = "Tollgate cannot run this guardrail. Vendors that have the generic guardrail API work through that";
+            import.report.add(Kind::Unenforced, entry.path, reason);
+            continue;
+        };
+        let label = (!params.flag("default_on")).then(|| format!("guardrail-{name}"));
+        if let Some(label) = &label {
+            let reason =
+                format!("A request cannot ask for it. It covers the Consumers that have the label {label}");
+            import.report.changed(entry.path.clone(), &reason);
+        }
+        let labels: BTreeMap<_, _> = label.iter().map(|label| (label, "enabled")).collect();
+        let spec = json!({"match": {"labels": labels}, "rules": rules});
+        import.manifests.push(json!({"kind": "Guardrail", "metadata": {"name": name}, "spec": spec}));
+        import.guardrails.insert(own_name, label);
+        params.finish(&mut import.report);
+        entry.finish(&mut import.report);
+    }
+}
+
+/// The labels for the guardrails that a key's or team's metadata names. Unless all were imported, the list is reported.
+pub(super) fn labels(import: &Import<'_>, metadata: &mut Fields<'_>) -> Vec<String> {
+    let names = metadata.peek("guardrails").and_then(texts).unwrap_or_default();
+    metadata.take_if("guardrails", |list| {
+        texts(list)?.iter().all(|name| import.guardrails.contains_key(name)).then_some(())
+    });
+    names.iter().filter_map(|name| import.guardrails.get(name)?.clone()).collect()
+}
+
+/// Returns `None` for a guardrail that Tollgate has no equivalent of.
+fn rules(import: &mut Import<'_>, name: &str, params: &mut Fields<'_>) -> Option<Vec<Value>> {
+    let modes = params.texts("mode");
+    let has = |known: &[&str]| modes.iter().any(|mode| known.contains(&&**mode));
+    let timeout = params.number("timeout");
+    let mut rule = match (has(&REQUEST_MODES), has(&RESPONSE_MODES)) {
+        (true, true) => json!({"applyTo": "Both"}),
+        (true, false) => json!({}),
+        (false, true) => json!({"applyTo": "Responses"}),
+        (false, false) => return None,
+    };
+    let kind = params.text("guardrail")?;
+    (rule["name"], rule["action"]) = (kind.replace('_', "-").into(), "Mask".into());
+    rule["service"] = match &*kind {
+        "hide-secrets" => {
+            rule["detect"] = json!(["secrets"]);
+            return Some(vec![rule]);
+        }
+        "generic_guardrail_api" => generic(import, name, params)?,
+        "presidio" => {
+            let url = address(import, params, "presidio_analyzer_api_base", "PRESIDIO_ANALYZER_API_BASE")?;
+            params.take("presidio_anonymizer_api_base"); // The gateway masks by itself.
+            let url =
+                if import.variables.evaluate(&url)?.contains("://") { url } else { format!("http://{url}") };
+            let threshold = |all: &Value| {
+                all["ALL"].as_f64().filter(|_| all.as_object().is_some_and(|all| all.len() == 1))
+            };
+            let percent =
+                params.take_if("presidio_score_thresholds", threshold).map_or(0.0, |score| score * 100.0);
+            let percent = format!("{:.0}", percent.clamp(0.0, 100.0)).parse::<u8>().ok();
+            json!({"type": "Presidio", "url": url, "language": params.text("presidio_language"), "scoreThresholdPercent": percent})
+        }
+        "bedrock" => {
+            let (identifier, version) =
+                (params.template("guardrailIdentifier")?, params.text("guardrailVersion")?);
+            let connection =
+                clouds::bedrock(import, providers::named("bedrock")?, params, &mut identifier.clone())
+                    .ok()?;
+            let backend = import.manifests.name("AIServiceBackend", &format!("guardrail-{name}"));
+            backends::write_connection(import, &backend, connection);
+            json!({"type": "Bedrock", "backend": backend, "guardrailIdentifier": identifier, "guardrailVersion": version})
+        }
+        "openai_moderation" => {
+            let url = params.template("api_base").unwrap_or_else(|| "https://api.openai.com/v1".to_owned());
+            let key =
+                params.template("api_key").unwrap_or_else(|| import.variables.reference("OPENAI_API_KEY"));
+            rule["action"] = "Block".into();
+            json!({"type": "OpenAIModeration", "url": url, "apiKeyRef": secret(import, name, &key), "model": params.text("model")})
+        }
+        _ => return None,
+    };
+    rule["service"]["timeout"] =
+        timeout.map(|seconds| format!("{:.0}ms", (seconds * 1e3).clamp(1.0, 6e4))).into();
+    Some(if kind == "presidio" { presidio_rules(rule, params) } else { vec![rule] })
+}
+
+fn generic(import: &mut Import<'_>, name: &str, params: &mut Fields<'_>) -> Option<Value> {
+    let url = address(import, params, "api_base", "GENERIC_GUARDRAIL_API_BASE")?;
+    let key = params.template("api_key").map(|key| secret(import, name, &key));
+    let is_lenient = params.take_if("fail_on_error", Value::as_bool) == Some(false);
+    let fails_open =
+        params.text("unreachable_fallback").is_some_and(|fallback| fallback == "fail_open") || is_lenient;
+    let parameters =
+        params.take_if("additional_provider_specific_params", |all| all.is_object().then(|| all.clone()));
+    Some(
+        json!({"type": "Generic", "url": url, "apiKeyRef": key, "failOpen": fails_open.then_some(true), "parameters": parameters}),
+    )
+}
+
+/// One rule for the entities that are masked, and one for those that are blocked.
+fn presidio_rules(mut rule: Value, params: &mut Fields<'_>) -> Vec<Value> {
+    let scope = params.text("presidio_filter_scope");
+    if rule["applyTo"] != "Responses" {
+        rule["applyTo"] = match scope.as_deref() {
+            Some("input") => Value::Null,
+            Some("output") => "Responses".into(),
+            Some(_) | None => "Both".into(),
+        };
+    }
+    let restores = params.flag("output_parse_pii") && rule["applyTo"] != "Responses";
+    let masking = |mut rule: Value| {
+        rule["restore"] = restores.then_some(true).into();
+        rule
+    };
+    let is_known = |action: &Value| action == "MASK" || action == "BLOCK";
+    let read =
+        |all: &Value| all.as_object().filter(|all| !all.is_empty() && all.values().all(is_known)).cloned();
+    let Some(entities) = params.take_if("pii_entities_config", read) else { return vec![masking(rule)] };
+    let of_action = |(own, action): (&str, &str)| {
+        let names: Vec<_> =
+            entities.iter().filter(|(_, wanted)| *wanted == own).map(|(name, _)| name).collect();
+        let mut rule = if own == "MASK" { masking(rule.clone()) } else { rule.clone() };
+        (rule["name"], rule["action"], rule["service"]["entities"]) =
+            (own.to_lowercase().into(), action.into(), json!(names));
+        (!names.is_empty()).then_some(rule)
+    };
+    [("BLOCK", "Block"), ("MASK", "Mask")].into_iter().filter_map(of_action).collect()
+}
+
+fn address(import: &Import<'_>, params: &mut Fields<'_>, field: &str, variable: &str) -> Option<String> {
+    let url = params.template(field).or_else(|| import.variables.first_set(&[variable]));
+    url.filter(|url| import.variables.evaluate(url).is_some())
+}
+
+fn secret(import: &mut Import<'_>, name: &str, key: &str) -> Value {
+    json!({"name": import.manifests.add("Secret", &format!("guardrail-{name}"), json!({"apiKey": key})), "key": "apiKey"})
+}
