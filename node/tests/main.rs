@@ -39,6 +39,7 @@ mod final_refusals;
 mod first_output;
 mod gateway;
 mod google;
+mod guardrails;
 mod http_routes;
 mod inline_backends;
 mod isolation;

@@ -15,6 +15,11 @@ pub fn on_path(program: &str) -> Result<PathBuf, String> {
 
 /// Installs `packages` once, and returns the folder with their programs. An error is a reason to skip the test.
 pub fn from_conda_forge(name: &str, packages: &[&str]) -> Result<PathBuf, String> {
+    Ok(conda_prefix(name, packages)?.join("bin"))
+}
+
+/// Like [`from_conda_forge`], but returns the prefix. `packages` may have options, such as `--no-deps`.
+pub fn conda_prefix(name: &str, packages: &[&str]) -> Result<PathBuf, String> {
     let folder = ensure_installed(&cache_path("test-programs", name, &packages.join(" "))?, |folder| {
         let mut create = Command::new(on_path("micromamba")?);
         create.args(["create", "--yes", "--quiet", "--override-channels", "--channel", "conda-forge"]);
@@ -22,5 +27,5 @@ pub fn from_conda_forge(name: &str, packages: &[&str]) -> Result<PathBuf, String
         create.env("CONDA_PKGS_DIRS", folder.join("packages"));
         run(create.arg("--prefix").arg(folder.join("env")).args(packages))
     })?;
-    Ok(folder.join("env/bin"))
+    Ok(folder.join("env"))
 }

@@ -291,13 +291,14 @@ fn upgrade(state: Arc<State>, request: Request<Incoming>) -> Reply {
             let starts_response =
                 text.contains("response.create") || text.contains("input_audio_buffer.append");
             state.received.lock().unwrap().push(text);
-            let response = json!({"id": format!("resp_{}", rand::random::<u64>()), "usage": usage()});
+            let response =
+                json!({"id": format!("resp_{}", rand::random::<u64>()), "note": "text", "usage": usage()});
             replies = if starts_response {
                 ["response.created", "response.done"]
                     .map(|kind| json!({"type": kind, "response": response}))
                     .into()
             } else {
-                vec![json!({"type": "received"})]
+                vec![json!({"type": "received", "note": "text"})]
             };
         }
     });
@@ -312,7 +313,10 @@ fn endless_events() -> Reply {
     reply.body(StreamBody::new(frames).boxed_unsync()).unwrap()
 }
 
+/// Every object has some text, which a Guardrail could find.
 fn whole(body: &Value) -> Reply {
+    let mut body = body.clone();
+    body.as_object_mut().and_then(|members| members.insert("note".to_owned(), "text".into()));
     typed("application/json", body.to_string())
 }
 

@@ -107,25 +107,22 @@ impl<'a> Caller<'a> {
 
     /// Makes the call, and checks that its content reaches the upstream only if it is served.
     pub(super) async fn call(&mut self, content: &Content) -> Result<(), Refused> {
-        if self.entry == Entry::BatchLine(Batch::OpenAiFile) {
-            self.upstream.store(&self.file(), content.batch_file());
-        }
-        let call = requests::call(self.entry, &self.id, content);
-        let has_body = match &call {
-            Call::Request(request) => !request.body.is_empty(),
-            Call::Event { .. } => true,
-            Call::Stream(_) | Call::Handshake(_) | Call::Explain => false,
-        };
-        // Otherwise the authorization service could deny a call without seeing its body.
-        let note = if has_body { "" } else { &content.text[..content.text.len().min(100)] };
-        let outcome = self.send(call, note).await;
+        let (has_body, outcome) =
+            (requests::call(self.entry, &self.id, content).has_body(), self.send(content).await);
         let is_forwarded = has_body && ![Entry::WarmUp, Entry::McpMessage].contains(&self.entry);
         let has_arrived = self.upstream.has_received(&content.marker);
         assert_eq!(has_arrived, is_forwarded && outcome.is_ok(), "arrival at the upstream after {outcome:?}");
         outcome
     }
 
-    async fn send(&mut self, call: Call, note: &str) -> Result<(), Refused> {
+    /// Makes the call.
+    pub(super) async fn send(&mut self, content: &Content) -> Result<(), Refused> {
+        if self.entry == Entry::BatchLine(Batch::OpenAiFile) {
+            self.upstream.store(&self.file(), content.batch_file());
+        }
+        let call = requests::call(self.entry, &self.id, content);
+        // Otherwise the authorization service could deny a call without seeing its body.
+        let note = if call.has_body() { "" } else { &content.text[..content.text.len().min(100)] };
         let (gateway, name, entry) = (self.gateway, self.name.clone(), self.entry);
         let complete = |request: TestRequest| {
             if entry == Entry::UploadPart {
@@ -175,6 +172,9 @@ fn outcome(entry: Entry, response: &TestResponse) -> Result<(), Refused> {
         response.status
     } else if entry == Entry::ModelList && !message.contains(LISTED_MODEL) {
         404
+    } else if entry == Entry::ObjectRead(Read::Download) && message.contains("content_filter") {
+        assert!(message.lines().all(|line| line.contains("content_filter")), "{message}");
+        400
     } else if [Entry::McpMessage, Entry::ToolCall, Entry::McpBatch].contains(&entry) {
         let last = response.events().last().map_or_else(|| response.json(), Event::json);
         json_rpc_status(&last)
@@ -190,6 +190,8 @@ fn json_rpc_status(message: &Value) -> u16 {
         200
     } else if let Ok(status) = serde_json::from_value(message["error"]["data"]["status"].clone()) {
         status
+    } else if text.contains("guardrail") {
+        400
     } else if text.contains("unknown tool") {
         404
     } else if text.contains("budget") || text.contains("limit") {

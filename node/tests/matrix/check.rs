@@ -13,7 +13,7 @@ use crate::every_route::socket::Refused;
 use crate::every_route::upstream::{BATCH_LINES, EXPENSIVE, HOLD, Upstream};
 use crate::every_route::{post, signed};
 
-/// The authorization service denies what contains this word.
+/// The authorization service and the Guardrail deny what contains this word.
 pub(super) const DENIED: &str = "CONFIDENTIAL";
 /// Within `--max-body`, but more than [`fill_memory`] leaves free.
 const LARGE_BYTES: usize = 2 << 20;
@@ -71,6 +71,23 @@ pub(super) async fn during(caller: &mut Caller<'_>, policy: Policy) {
         }
         Policy::Concurrency => verify(expected, &[429], beside_a_running_request(caller).await),
         Policy::Capacity => verify(expected, &[429], caller.call(&plain).await),
+        Policy::GuardrailBlock => {
+            served(caller.call(&plain).await);
+            verify(expected, &[400], caller.call(&Content::new(DENIED)).await);
+        }
+        Policy::GuardrailMask => {
+            let content = Content::new(DENIED);
+            let outcome = caller.call(&content).await;
+            // The size of a resumable upload is declared in advance, so a part is blocked instead.
+            verify(
+                if caller.entry == Entry::UploadPart { expected } else { Expectation::Exempt("masks") },
+                &[400],
+                outcome,
+            );
+            let is_exempt = expected != Expectation::Applies;
+            assert!(is_exempt || !caller.upstream.has_received(&content.text), "the upstream got the value");
+        }
+        Policy::ResponseBlock => verify(expected, &[400], caller.send(&plain).await),
         Policy::Memory => {
             served(caller.call(&plain).await);
             verify(expected, &[413, 503], caller.call(&Content::new(&"a".repeat(LARGE_BYTES))).await);

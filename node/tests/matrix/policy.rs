@@ -3,6 +3,7 @@
 use tollgate_crds::Access;
 use tollgate_pipeline::call::kind::Step;
 
+use super::check::DENIED;
 use crate::every_route::upstream::BATCH_LINES;
 use crate::every_route::{backend, resource};
 
@@ -29,6 +30,11 @@ pub(super) enum Policy {
     /// A budget per session that refuses calls without one.
     SessionBudget,
     Capacity,
+    /// A Guardrail that blocks requests.
+    GuardrailBlock,
+    GuardrailMask,
+    /// A Guardrail that blocks every response with any text.
+    ResponseBlock,
     /// `limitedTo.requestsAtOnce`
     Concurrency,
     /// `--body-memory`
@@ -43,7 +49,8 @@ pub(super) const SESSION_HEADER: &str = "agent-session-id";
 
 impl Policy {
     pub(super) fn all() -> Vec<Self> {
-        let steps = [Step::ModelLimit, Step::ObjectIds, Step::Slot, Step::Budgets, Step::Capacity];
+        let steps =
+            [Step::ModelLimit, Step::ObjectIds, Step::Slot, Step::Budgets, Step::Capacity, Step::Guardrails];
         let access = Access {
             policy: String::new(),
             jwt: None,
@@ -67,6 +74,7 @@ impl Policy {
             Step::ModelLimit => vec![Self::ModelLimit],
             // These have no column: `objects` and `isolation` test the owners of IDs, and `--max-running`.
             Step::ObjectIds | Step::Slot => Vec::new(),
+            Step::Guardrails => vec![Self::GuardrailBlock, Self::GuardrailMask, Self::ResponseBlock],
             Step::Capacity => vec![Self::Capacity],
             Step::Budgets => vec![
                 Self::RequestBudget,
@@ -116,6 +124,9 @@ impl Policy {
             | Self::CostBudget
             | Self::SessionBudget
             | Self::Capacity
+            | Self::GuardrailBlock
+            | Self::GuardrailMask
+            | Self::ResponseBlock
             | Self::Memory
             | Self::Ledger
             | Self::AccessLog => "",
@@ -125,6 +136,9 @@ impl Policy {
     /// Adds its resources to `routes`. `service` is the address of the authorization service.
     pub(super) fn add_to(self, routes: &str, service: std::net::SocketAddr) -> String {
         let budget = |spec: &str| routes.to_owned() + &resource("Budget", "each", spec);
+        let guardrail = |fields: &str| {
+            routes.to_owned() + &resource("Guardrail", "all", &format!("rules: [{{name: word, {fields}}}]"))
+        };
         let (requests, lifetime) =
             (format!("unit: requests, limit: {BATCH_LINES}"), "window: {lifetime: true}");
         match self {
@@ -149,6 +163,9 @@ impl Policy {
                         "match: {backends: ['*']}, limits: {concurrency: 1}, maxWait: 0s",
                     )
             }
+            Self::GuardrailBlock => guardrail(&format!("patterns: [{DENIED}]")),
+            Self::GuardrailMask => guardrail(&format!("patterns: [{DENIED}], action: Mask")),
+            Self::ResponseBlock => guardrail("patterns: ['.+'], applyTo: Responses"),
             Self::ExtAuth => with_ext_auth(routes) + &backend("auth", service),
             Self::Revocation
             | Self::ModelLimit

@@ -42,6 +42,16 @@ pub(super) enum Call {
 const TUNNEL: &str = "/plain/socket";
 const MCP_VERSION: &str = "2025-03-26"; // The last one with JSON-RPC batches.
 
+impl Call {
+    pub(super) fn has_body(&self) -> bool {
+        match self {
+            Self::Request(request) => !request.body.is_empty(),
+            Self::Event { .. } => true,
+            Self::Stream(_) | Self::Handshake(_) | Self::Explain => false,
+        }
+    }
+}
+
 impl Content {
     pub(super) fn new(words: &str) -> Self {
         static COUNT: AtomicUsize = AtomicUsize::new(0);

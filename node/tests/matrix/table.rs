@@ -32,6 +32,8 @@ pub(super) fn expectation(entry: Entry, policy: Policy) -> Expectation {
             budget(entry)
         }
         Policy::Capacity => capacity(entry),
+        Policy::GuardrailBlock | Policy::GuardrailMask => guardrail(entry),
+        Policy::ResponseBlock => response_guardrail(entry),
         Policy::RateLimit => rate_limit(entry),
         Policy::EndUserBudget => end_user_budget(entry),
         Policy::Concurrency => concurrency(entry),
@@ -163,6 +165,30 @@ fn capacity(entry: Entry) -> Expectation {
         DryRun => Exempt("it reports the queue"),
         ResponsesHandshake | WarmUp | Upload | UploadPart | ObjectWrite(_) | ObjectRead(_) | McpMessage | McpStream
         | ToolCall | McpBatch | ModelList | KeyInfo => Exempt("it runs no model"),
+    }
+}
+
+#[rustfmt::skip]
+fn guardrail(entry: Entry) -> Expectation {
+    match entry {
+        Model(_) | Cloud(_) | ResponsesTurn | WarmUp | RealtimeResponse | RealtimeAudio | RealtimeEvent | BatchCreation
+        | BatchLine(_) | Upload | UploadPart | ObjectWrite(_) | HttpRequest | McpMessage | ToolCall | McpBatch => Applies,
+        TunnelBytes => Exempt("the gateway does not know the tunnel's protocol, so its handshake counts as unreadable"),
+        ResponsesHandshake | RealtimeHandshake | ObjectRead(_) | HttpStream | TunnelHandshake | McpStream | ModelList
+        | KeyInfo | DryRun => NO_BODY,
+    }
+}
+
+#[rustfmt::skip]
+fn response_guardrail(entry: Entry) -> Expectation {
+    match entry {
+        Model(Endpoint::Speech) => Exempt("audio is unreadable"),
+        Model(_) | Cloud(_) | ResponsesTurn | RealtimeResponse | RealtimeAudio | RealtimeEvent | BatchCreation
+        | BatchLine(_) | Upload | UploadPart | ObjectWrite(_) | ObjectRead(_) | HttpRequest | McpMessage | ToolCall
+        | McpBatch => Applies,
+        TunnelBytes => Exempt("the gateway does not know the tunnel's protocol, so its handshake counts as unreadable"),
+        ResponsesHandshake | RealtimeHandshake | TunnelHandshake | HttpStream | McpStream => Exempt("it has no content yet"),
+        WarmUp | ModelList | KeyInfo | DryRun => Exempt("the gateway responds by itself"),
     }
 }
 

@@ -1,0 +1,167 @@
+//! External checks, against scripted services.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use bytes::Bytes;
+use http::Request;
+use serde_json::{Value, json};
+use tokio::sync::SetOnce;
+use tollgate_harness::Gateway;
+use tollgate_harness::manifest_builder::{Backend as Aws, Key, Manifest};
+use tollgate_harness::mock::{Mock, Script, Step};
+
+use super::streams::{Backend, chat_content, chat_stream};
+use super::{EMAIL, MASK_EMAIL, chat, guardrail, results, start, start_with, text};
+use crate::every_route::upstream::Upstream;
+
+const SECRET: &str = "---\nkind: Secret\nmetadata: {name: guard}\nstringData: {key: key-of-the-guard}\n";
+
+fn rule(name: &str, (kind, service): (&str, &Mock), settings: &str, fields: &str) -> String {
+    format!(
+        "{{name: {name}, service: {{type: {kind}, url: 'http://{}', {settings}}}, {fields}}}",
+        service.address
+    )
+}
+
+fn body(request: &Request<Bytes>) -> Value {
+    serde_json::from_slice(request.body()).unwrap()
+}
+
+/// A vendor that blocks one word, and replaces a name.
+fn vendor(request: &Request<Bytes>) -> Script {
+    let texts = body(request)["texts"].to_string();
+    let new: Value = serde_json::from_str(&texts.replace("Ann Smith", "<NAME>")).unwrap();
+    let action = if texts.contains("jailbreak") { "BLOCKED" } else { "GUARDRAIL_INTERVENED" };
+    Script::json(200, json!({"action": action, "texts": new, "blocked_reason": texts}).to_string())
+}
+
+#[tokio::test]
+async fn a_service_gets_only_new_messages_and_no_masked_value() {
+    let (upstream, service) = (Upstream::start().await, Mock::start(vendor).await);
+    let rule = rule("vendor", ("Generic", &service), "apiKeyRef: {name: guard, key: key}", "action: Mask");
+    let gateway = start(&upstream, &(guardrail(&format!("{MASK_EMAIL}, {rule}")) + SECRET)).await;
+    let second = format!("Mail {EMAIL}");
+    gateway.send(&chat(&["I am Ann Smith"])).await.expect(200);
+    gateway.send(&chat(&["I am Ann Smith", &second])).await.expect(200);
+    let refused = gateway.send(&chat(&["jailbreak", "I am Ann Smith"])).await.expect(400);
+    assert!(
+        !refused.text().contains("jailbreak")
+            && !upstream.has_received("Ann Smith")
+            && upstream.has_received("I am <NAME>")
+    );
+    let requests = service.take_requests();
+    let texts: Vec<_> = requests.iter().map(|request| body(request)["texts"].take()).collect();
+    assert_eq!(
+        texts,
+        [
+            json!(["I am Ann Smith"]),
+            json!([format!("Mail {}", "*".repeat(EMAIL.len()))]),
+            json!(["jailbreak"])
+        ]
+    );
+    assert_eq!(
+        (requests[0].uri().path(), requests[0].headers()["x-api-key"].to_str().unwrap()),
+        ("/beta/litellm_basic_guardrail_api", "key-of-the-guard")
+    );
+}
+
+#[tokio::test]
+async fn a_service_that_fails_refuses_the_request_unless_it_fails_open() {
+    let (upstream, service) = (Upstream::start().await, Backend::start().await);
+    let slow = Script::json(200, r#"{"action": "NONE"}"#).with(0, Step::Pause(Duration::from_mins(1)));
+    for (fails_open, status) in [(false, 503), (true, 200)] {
+        let rule = rule(
+            "vendor",
+            ("Generic", &service.mock),
+            &format!("timeout: 300ms, failOpen: {fails_open}"),
+            "",
+        );
+        let gateway = start(&upstream, &guardrail(&rule)).await;
+        for script in [Script::json(500, "{}"), Script::json(200, "<html>"), slow.clone()] {
+            service.play(script);
+            assert_eq!(
+                results(&gateway, &gateway.send(&chat(&["Hello"])).await.expect(status)).await,
+                ["request failed"]
+            );
+        }
+    }
+}
+
+#[tokio::test]
+async fn services_run_side_by_side() {
+    let gates: [_; 2] = std::array::from_fn(|_| Arc::new(SetOnce::new()));
+    // Each responds only when the other has been asked.
+    let service = async |own: usize, response: Value| {
+        let gates = gates.clone();
+        Mock::start(move |_| {
+            gates[own].set(()).unwrap();
+            Script::json(200, response.to_string()).with(0, Step::Gate(Arc::clone(&gates[1 - own])))
+        })
+        .await
+    };
+    let (one, other) = (
+        service(0, json!({"action": "NONE"})).await,
+        service(1, json!({"results": [{"flagged": true}]})).await,
+    );
+    let rules = [rule("a", ("Generic", &one), "", ""), rule("b", ("OpenAIModeration", &other), "", "")];
+    let upstream = Upstream::start().await;
+    let refused =
+        start(&upstream, &guardrail(&rules.join(", "))).await.send(&chat(&["Hello"])).await.expect(400);
+    assert!(refused.text().contains("default/g/b"), "{refused:?}");
+    assert_eq!(
+        body(&other.take_requests()[0]),
+        json!({"model": "omni-moderation-latest", "input": ["Hello"]})
+    );
+}
+
+#[tokio::test]
+async fn bedrock_gets_a_signed_call_and_its_mask_is_applied() {
+    let entity = json!({"match": "Ann", "type": "NAME", "action": "ANONYMIZED"});
+    let verdict = json!({"action": "GUARDRAIL_INTERVENED", "assessments": [{"sensitiveInformationPolicy": {"piiEntities": [entity]}}]});
+    let (upstream, service) =
+        (Upstream::start().await, Mock::start(move |_| Script::json(200, verdict.to_string())).await);
+    let urls = [upstream.address, service.address].map(|address| format!("http://{address}"));
+    let manifest = Manifest::new()
+        .backend(&Aws { name: "openai", schema: "OpenAI", url: &urls[0], key: Key::Bearer("k") })
+        .backend(&Aws { name: "aws", schema: "AWSBedrock", url: &urls[1], key: Key::Amazon("secret") })
+        .rule("gpt-test", &["openai"], "");
+    let settings = "type: Bedrock, backend: aws, guardrailIdentifier: 'arn:aws:g/1', guardrailVersion: DRAFT";
+    let gateway = Gateway::start(
+        &(manifest.text() + &guardrail(&format!("{{name: a, action: Mask, service: {{{settings}}}}}"))),
+    )
+    .await;
+    gateway.send(&chat(&["I am Ann"])).await.expect(200);
+    let request = service.take_requests().remove(0);
+    assert_eq!(request.uri().path(), "/guardrail/arn%3Aaws%3Ag%2F1/version/DRAFT/apply");
+    assert_eq!(body(&request), json!({"source": "INPUT", "content": [{"text": {"text": "I am Ann"}}]}));
+    assert!(request.headers()["authorization"].to_str().unwrap().contains("/us-east-1/bedrock/aws4_request"));
+    assert!(upstream.has_received("I am [NAME_"));
+}
+
+#[tokio::test]
+async fn a_stream_is_checked_in_windows_that_overlap() {
+    let (backend, service) = (Backend::start().await, Mock::start(vendor).await);
+    let gateway = start_with(
+        &backend.mock,
+        &guardrail(&rule("vendor", ("Generic", &service), "", "action: Mask, applyTo: Responses")),
+    )
+    .await;
+    for offset in (370..530).step_by(3) {
+        let whole = format!("{}Ann Smith{}", ".".repeat(offset), "-".repeat(1_500));
+        let fragments: Vec<_> =
+            whole.as_bytes().chunks(16).map(|chunk| std::str::from_utf8(chunk).unwrap()).collect();
+        backend.play(chat_stream(&fragments));
+        let response = gateway.send(&chat(&["Hello"]).streamed()).await.expect(200);
+        assert_eq!(chat_content(&response), whole.replace("Ann Smith", "<NAME>"), "at {offset}");
+    }
+    let longest = service.take_requests().iter().map(|request| text(&body(request)["texts"][0]).len()).max();
+    assert!(longest < Some(1_000), "{longest:?}");
+
+    backend.play(chat_stream(&[&"a ".repeat(400), &"b ".repeat(400), "jail", "break"]));
+    let response = gateway.send(&chat(&["Hello"]).streamed()).await.expect(200);
+    assert!(
+        chat_content(&response) == "a ".repeat(400) && response.text().contains("content_filter"),
+        "{response:?}"
+    );
+}
