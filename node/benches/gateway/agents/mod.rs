@@ -27,6 +27,9 @@ const AMPLE: &str = "1000 USD";
 /// One that cannot, so that the gateway counts the prompt's tokens.
 const SCARCE: &str = "10 USD";
 
+const GUARDRAIL: &str = "---\nkind: Guardrail\nmetadata: {name: all}\nspec: {rules: [{name: all, action: Mask, applyTo: Both, \
+    detect: [secrets, email, phone, creditCard, iban, usSsn, ipAddress]}]}\n";
+
 /// One way to reach the provider.
 #[derive(Clone, Copy)]
 struct Path {
@@ -34,16 +37,24 @@ struct Path {
     kind: TargetKind,
     dialect: Dialect,
     user_limit: &'static str,
+    /// More resources.
+    manifest: &'static str,
 }
 
-const DIRECT: Path =
-    Path { name: "direct", kind: TargetKind::Direct, dialect: Dialect::OpenAi, user_limit: AMPLE };
+const DIRECT: Path = Path {
+    name: "direct",
+    kind: TargetKind::Direct,
+    dialect: Dialect::OpenAi,
+    user_limit: AMPLE,
+    manifest: "",
+};
 const BARE: Path = Path { name: "bare hyper", kind: TargetKind::Bare, ..DIRECT };
 const ENVOY: Path = Path { name: "envoy", kind: TargetKind::Envoy, ..DIRECT };
 const LITELLM: Path = Path { name: "litellm", kind: TargetKind::LiteLlm, ..DIRECT };
 const PASSED: Path = Path { name: "tollgate, passed", kind: TargetKind::Tollgate, ..DIRECT };
 const TRANSLATED: Path = Path { name: "tollgate, translated", dialect: Dialect::Anthropic, ..PASSED };
 const COUNTED: Path = Path { name: "tollgate, tokens counted", user_limit: SCARCE, ..PASSED };
+const GUARDED: Path = Path { name: "tollgate, all detectors", manifest: GUARDRAIL, ..PASSED };
 
 #[derive(Clone, Copy)]
 struct Load {
@@ -69,7 +80,7 @@ pub(crate) async fn compare(options: &Options, launcher: &Launcher) {
         (full, &[DIRECT, BARE, ENVOY, PASSED, TRANSLATED][..]),
         (
             Load { streams: full.streams.div_ceil(SCALE), ..full },
-            &[DIRECT, LITELLM, PASSED, TRANSLATED, COUNTED],
+            &[DIRECT, LITELLM, PASSED, TRANSLATED, COUNTED, GUARDED],
         ),
         (Load { kilobytes: KILOBYTES / SCALE, ..full }, &[DIRECT, PASSED, TRANSLATED]),
     ];
@@ -98,7 +109,8 @@ pub(crate) async fn compare(options: &Options, launcher: &Launcher) {
 }
 
 async fn measure(launcher: &Launcher, path: Path, load: Load) -> Result<Measured, String> {
-    let target = launcher.start_with(path.kind, &users_and_budgets(load.streams, path.user_limit)).await?;
+    let manifest = users_and_budgets(load.streams, path.user_limit) + path.manifest;
+    let target = launcher.start_with(path.kind, &manifest).await?;
     let body = path.dialect.body(load.kilobytes);
     let head = |user| chat::head(target.address, (path.dialect.path(), &key(user)), body.len());
     let plan = Plan {
