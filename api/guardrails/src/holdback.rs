@@ -7,6 +7,7 @@ use regex_automata::util::start;
 use regex_automata::{Anchored, hybrid::LazyStateID};
 
 use crate::detect::CONTEXT_BYTES;
+use crate::escapes;
 use crate::scanner::{Finding, Scanner};
 
 /// A longer run that could still become a finding is decided as if the text ended there.
@@ -75,8 +76,10 @@ impl Holdback {
     /// Whether more text could change what matches at `decided`.
     fn may_continue(&mut self) -> bool {
         let (dfa, bytes) = (&self.scanner.prefixes, self.buffer.as_bytes());
-        let config =
-            start::Config::new().anchored(Anchored::Yes).look_behind(bytes[..self.decided].last().copied());
+        let starts_word = bytes[self.decided].is_ascii_alphanumeric()
+            && escapes::ending_in(&self.buffer, self.decided..self.decided + 1).next().is_some();
+        let before = bytes[..self.decided].last().copied().filter(|_| !starts_word);
+        let config = start::Config::new().anchored(Anchored::Yes).look_behind(before);
         let known = self.progress.filter(|(.., generation)| *generation == self.cache.clear_count());
         let first = known.map_or_else(
             || dfa.start_state(&mut self.cache, &config).map(|state| (state, self.decided)),
@@ -109,7 +112,7 @@ impl Holdback {
         let mut findings: Vec<Finding> = self.findings.drain(..count).collect();
         shift(&mut findings, self.released);
         let text = self.buffer[self.released..end].to_owned();
-        let dropped = self.buffer.floor_char_boundary(end.saturating_sub(CONTEXT_BYTES));
+        let dropped = self.buffer.floor_char_boundary(end.saturating_sub(CONTEXT_BYTES + escapes::MAX_BYTES));
         self.buffer.drain(..dropped);
         shift(&mut self.findings, dropped);
         (self.released, self.decided) = (end - dropped, self.decided - dropped);

@@ -8,6 +8,7 @@
 //! ```
 
 mod detect;
+mod escapes;
 mod holdback;
 mod masks;
 mod scanner;

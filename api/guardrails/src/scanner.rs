@@ -1,4 +1,4 @@
-//! Runs all rules over a text. A pattern with a literal searches for that, and the others share one pass.
+//! Runs all rules over a text. If each pattern has a literal, it searches for that. Otherwise all share one pass.
 
 use std::borrow::Cow;
 use std::ops::Range;
@@ -9,10 +9,15 @@ use regex_automata::nfa::thompson::{self, WhichCaptures};
 use regex_automata::{Anchored, Input, Match, MatchKind};
 
 use crate::detect::{CONTEXT_BYTES, Candidate, Check, Detector};
+use crate::escapes;
 
 /// The label of an operator's patterns and words.
 const OWN_LABEL: &str = "REDACTED";
 const MAX_AUTOMATON_BYTES: usize = 32 << 20;
+/// How far an operator's pattern is tried after an escape. Without a bound, many escapes would take quadratic time.
+const OWN_BYTES_AFTER_ESCAPE: usize = 1 << 10;
+/// Only a value up to this size is also read together with its member's name.
+const MAX_NAMED_BYTES: usize = 4 << 10;
 
 /// What one rule looks for.
 #[derive(Clone, Debug, Default)]
@@ -61,8 +66,8 @@ pub enum InvalidRule {
 /// Compiled rules.
 #[derive(Debug)]
 pub struct Scanner {
-    /// Finds the candidates of the patterns that have no literal to search for, and their indexes.
-    slow: (Regex, Vec<usize>),
+    /// Finds the candidates of all patterns, unless each has a literal to search for.
+    shared: Option<Regex>,
     /// Tells whether a text can still become a match.
     pub(crate) prefixes: DFA,
     /// By pattern.
@@ -79,6 +84,7 @@ struct Target {
     rule: usize,
     label: &'static str,
     check: Check,
+    has_boundary: bool,
 }
 
 impl Scanner {
@@ -115,12 +121,17 @@ impl Scanner {
             Regex::builder().configure(config.clone()).build_many(patterns).map_err(|error| too_large(&error))
         };
         let targets = patterns.iter().zip(targets).map(|(pattern, (rule, label, check))| {
-            Ok(Target { regex: build(&[pattern])?, rule, label, check })
+            Ok(Target {
+                regex: build(&[pattern])?,
+                rule,
+                label,
+                check,
+                has_boundary: pattern.contains(r"\b"),
+            })
         });
         let targets = targets.collect::<Result<Vec<_>, InvalidRule>>()?;
-        let indexes: Vec<usize> =
-            (0..targets.len()).filter(|index| !targets[*index].regex.is_accelerated()).collect();
-        let slow = (build(&indexes.iter().map(|index| &patterns[*index]).collect::<Vec<_>>())?, indexes);
+        let has_slow = targets.iter().any(|target| !target.regex.is_accelerated());
+        let shared = has_slow.then(|| build(&patterns.iter().collect::<Vec<_>>())).transpose()?;
         let prefixes = DFA::builder()
             .configure(DFA::config().match_kind(MatchKind::All).skip_cache_capacity_check(true))
             .thompson(thompson::Config::new().which_captures(WhichCaptures::None).nfa_size_limit(limit))
@@ -129,7 +140,7 @@ impl Scanner {
             .iter()
             .filter_map(|pattern| regex_syntax::parse(pattern).ok()?.properties().minimum_len());
         Ok(Self {
-            slow,
+            shared,
             min_bytes: min_bytes.min().unwrap_or(0),
             prefixes: prefixes.map_err(|error| too_large(&error))?,
             targets,
@@ -145,6 +156,24 @@ impl Scanner {
         self.scan_range(text, 0..text.len(), &mut Vec::new())
     }
 
+    /// The findings in a JSON member's value that need its name as context, as in `"phone": "5552671"`.
+    pub fn scan_named(&self, name: &str, value: &str) -> Vec<Finding> {
+        if value.len() > MAX_NAMED_BYTES
+            || name.len() > CONTEXT_BYTES
+            || !value.contains(|c: char| c.is_ascii_digit())
+        {
+            return Vec::new();
+        }
+        let start = name.len() + ": ".len();
+        let within = |finding: Finding| {
+            Some(Finding {
+                range: finding.range.start.checked_sub(start)?..finding.range.end - start,
+                ..finding
+            })
+        };
+        self.scan(&format!("{name}: {value}")).into_iter().filter_map(within).collect()
+    }
+
     /// Tries the candidates that start in `range`. `resume` has, by pattern, the end of its last candidate.
     pub(crate) fn scan_range(
         &self,
@@ -153,22 +182,20 @@ impl Scanner {
         resume: &mut Vec<usize>,
     ) -> Vec<Finding> {
         resume.resize(self.targets.len(), 0);
-        let (mut findings, mut at, (slow, indexes)) = (Vec::new(), range.start, &self.slow);
+        let (mut findings, mut at) = (Vec::new(), range.start);
         let next = |regex: &Regex, from: usize| {
             regex.search(&Input::new(text).range(from..)).filter(|found| found.start() < range.end)
         };
-        for (target, resume) in
-            self.targets.iter().zip(resume.iter_mut()).filter(|(target, _)| target.regex.is_accelerated())
-        {
+        for (target, resume) in self.targets.iter().zip(resume.iter_mut()).filter(|_| self.shared.is_none()) {
             while let Some(found) = next(&target.regex, range.start.max(*resume)) {
                 findings.extend(self.check(text, target, found, resume));
             }
         }
-        while let Some(first) = next(slow, at) {
+        while let Some(first) = self.shared.as_ref().and_then(|shared| next(shared, at)) {
             // Another pattern's candidate may start within this one.
             for start in first.start()..first.end().min(range.end) {
                 let input = Input::new(text).range(start..).anchored(Anchored::Yes);
-                for (target, index) in indexes.iter().map(|index| (&self.targets[*index], *index)) {
+                for (index, target) in self.targets.iter().enumerate() {
                     let found = (resume[index] <= start).then(|| target.regex.search(&input)).flatten();
                     findings
                         .extend(found.and_then(|found| self.check(text, target, found, &mut resume[index])));
@@ -176,25 +203,54 @@ impl Scanner {
             }
             at = first.end();
         }
+        for escape in escapes::ending_in(text, range) {
+            findings.extend(self.after_escape(text, escape));
+        }
         findings.sort_by_key(Finding::order);
+        findings.dedup();
         findings
     }
 
+    /// Tries the patterns with a word boundary as if the text started after the escape.
+    fn after_escape(&self, text: &str, escape: Range<usize>) -> impl Iterator<Item = Finding> {
+        let (rest, before) = (&text[escape.end..], context(text, escape.start + 1));
+        let may_start = rest.starts_with(|c: char| c.is_ascii_alphanumeric() || "+(".contains(c));
+        self.targets.iter().filter(move |target| may_start && target.has_boundary).filter_map(move |target| {
+            let limit = if target.label == OWN_LABEL { OWN_BYTES_AFTER_ESCAPE } else { usize::MAX };
+            let input = Input::new(rest).range(..rest.floor_char_boundary(limit)).anchored(Anchored::Yes);
+            let part =
+                (target.check)(Candidate { before, text: &rest[..target.regex.search(&input)?.end()] })?;
+            self.finding(text, target, escape.end + part.start..escape.end + part.end)
+        })
+    }
+
     fn check(&self, text: &str, target: &Target, found: Match, resume: &mut usize) -> Option<Finding> {
-        let (&Target { rule, label, check, .. }, start) = (target, found.start());
+        let start = found.start();
         *resume = found.end();
-        let before = &text[text.ceil_char_boundary(start.saturating_sub(CONTEXT_BYTES))..start];
-        let part = check(Candidate { before, text: &text[found.range()] })?;
+        let part = (target.check)(Candidate { before: context(text, start), text: &text[found.range()] })?;
         let range = start + part.start..start + part.end;
         // A second value may follow in the rest of the candidate.
         *resume = range.end;
-        (!self.exceptions[rule].is_match(&text[range.clone()])).then_some(Finding {
-            rule,
-            label: label.into(),
-            range,
-            replacement: None,
-        })
+        self.finding(
+            text,
+            target,
+            if target.label == OWN_LABEL { range } else { escapes::without_start(text, range) },
+        )
     }
+
+    fn finding(
+        &self,
+        text: &str,
+        &Target { rule, label, .. }: &Target,
+        range: Range<usize>,
+    ) -> Option<Finding> {
+        let is_allowed = self.exceptions[rule].is_match(&text[range.clone()]);
+        (!is_allowed).then_some(Finding { rule, label: label.into(), range, replacement: None })
+    }
+}
+
+fn context(text: &str, end: usize) -> &str {
+    &text[text.ceil_char_boundary(end.saturating_sub(CONTEXT_BYTES))..end]
 }
 
 impl Finding {

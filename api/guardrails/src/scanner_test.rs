@@ -32,6 +32,11 @@ const TEXTS: &[(&str, &str)] = &[
     ("SECRET", "aws_secret_access_key = «§»"),
     ("SECRET", "a «-----BEGIN RSA PRIVATE KEY-----\n§§\n§==\n-----END RSA PRIVATE KEY-----» b"),
     ("", "sk-xxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxx AKIAIOSFODNN7EXAMPLE task-§ \"-----BEGIN PRIVATE KEY-----\""),
+    ("SECRET", "\"keys:\\n«ghp_§»\" \x1b[1;32m«ghp_§»\x1b[0m Bearer%20«sk-§» AWS_SESSION_TOKEN=«§§§»"),
+    ("EMAIL", "to:\\n«ann@example.org» \\u003c«bo@example.org» «o'brien@example.ie» b'«cy@example.org»' x@self.weight"),
+    ("PHONE", "a\\n«+49\u{a0}30\u{a0}1234567», «415\u{2011}555\u{2011}2671» or phone\\t«5552671»"),
+    ("CARD", "a\\n«4111111111111111» and «4111\u{202f}1111\u{202f}1111\u{202f}1111»"),
+    ("REDACTED", "a\\n«TCK-12345» \\t«blue»"),
     ("EMAIL", "Write to «ann.o+x@mail.example.org». 给«bo@example.cn»写"),
     ("", "icon@2x.png git@example.com:a/b.git react@18.2.0 @decorator.name"),
     ("PHONE", "«+49 30 1234567», «(415) 555-2671 x12», «020 7946 0958» or phone: «5552671»"),
@@ -159,6 +164,22 @@ fn a_stream_is_masked_like_its_whole_text() {
 fn a_number_in_arguments_is_masked_as_a_string() {
     let json = streamed(&["{\"card\": 41111111", "11111111}"], TextKind::Arguments, &mut masks("ann"));
     assert_eq!(json, format!("{{\"card\": \"{}\"}}", masked("4111111111111111", &mut masks("ann"))));
+}
+
+#[test]
+fn a_streamed_json_text_stays_json_and_other_text_is_still_masked() {
+    for (text, expected) in [
+        (
+            r#"{"n": 4111111111111111, "a": "x\nann\u0040example.org"}"#,
+            r#"{"n": "[CARD]", "a": "x\n[EMAIL]"}"#,
+        ),
+        ("{ no JSON } for ann@example.org", "{ no JSON } for [EMAIL]"),
+    ] {
+        let masked = streamed(&[&text[..9], &text[9..]], TextKind::Plain, &mut masks("a"));
+        let parts =
+            masked.split('_').enumerate().map(|(index, part)| if index == 0 { part } else { &part[12..] });
+        assert_eq!(parts.collect::<String>(), expected);
+    }
 }
 
 #[test]

@@ -21,7 +21,7 @@ pub struct StreamedText {
     pending: String,
     start: usize,
     findings: Vec<Finding>,
-    /// Set for tool arguments.
+    /// Set for tool arguments, and for other text that starts like a JSON object.
     json: Option<Unescaper>,
     is_complete: bool,
     /// The replacements in the final part that later fragments still need, at raw offsets.
@@ -39,6 +39,8 @@ struct Unescaper {
     /// An escape whose end has not arrived.
     escape: String,
     is_in_string: bool,
+    /// Whether the text may be no JSON after all.
+    is_guess: bool,
 }
 
 #[derive(Clone, Copy, PartialEq, Eq)]
@@ -65,6 +67,9 @@ impl StreamedText {
 
     /// Adds a fragment.
     pub fn push(&mut self, fragment: &str) {
+        if self.start == 0 && self.pending.is_empty() && fragment.trim_start().starts_with('{') {
+            self.json.get_or_insert_with(|| Unescaper { is_guess: true, ..Unescaper::default() });
+        }
         let decoded = self.json.as_mut().map(|json| json.push(fragment));
         let text = decoded.as_deref().unwrap_or(fragment);
         self.pending.push_str(text);
@@ -210,10 +215,16 @@ impl Unescaper {
         self.marks.get(offset).map_or(self.decoded, |(raw, _)| *raw)
     }
 
-    /// The JSON must stay valid, so only the parts within strings and numbers are replaced.
+    /// The JSON must stay valid, so only the parts within strings and numbers are replaced, unless it is no JSON.
     fn encode(&self, range: Range<usize>, text: &str, pending: &str) -> Vec<Replacement> {
         let is_number =
             |at: usize| self.marks[at].1 == Place::Outside && pending.as_bytes()[at].is_ascii_digit();
+        let has_text_outside = range.clone().any(|at| self.marks[at].1 == Place::Outside && !is_number(at));
+        let is_outside = range.clone().all(|at| self.marks[at].1 == Place::Outside);
+        if has_text_outside && (self.is_guess || is_outside) {
+            let range = self.raw_offset(range.start)..self.raw_offset(range.end);
+            return vec![Replacement { range, text: text.to_owned() }];
+        }
         let mut parts: Vec<(Range<usize>, bool)> = Vec::new();
         for at in range.filter(|at| self.marks[*at].1 == Place::String || is_number(*at)) {
             match parts.last_mut().filter(|(part, _)| part.end == at) {

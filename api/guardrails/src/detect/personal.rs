@@ -5,10 +5,11 @@ use std::ops::Range;
 
 use super::Candidate;
 
-pub(super) const EMAIL: &str = r"[A-Za-z0-9][A-Za-z0-9._%+-]*@(?:[A-Za-z0-9-]+\.)+[A-Za-z]{2,24}";
-/// A whole run of digits and separators, so that no part of a longer number is taken for a value.
-pub(super) const NUMBER: &str =
-    r"(?:\+|\(\+?|\b)[0-9](?:(?:[ .-]|\)[ .-]?|[ .-]?\()?[0-9]){6,}(?: ?(?:x|ext\.? ?)[0-9]{1,6})?\b";
+pub(super) const EMAIL: &str =
+    r"(?:[A-Za-z0-9]|[OoDd]')(?:[A-Za-z0-9._%+-]|\.[OoDd]')*@(?:[A-Za-z0-9-]+\.)+[A-Za-z]{2,24}";
+/// A whole run of digits and separators, so that no part of a longer number is taken for a value. Word processors and web
+/// pages have non-breaking ones.
+pub(super) const NUMBER: &str = r"(?:\+|\(\+?|\b)[0-9](?:(?:[ .-]|(?u:[\xa0\u202f\u2011])|\)(?:[ .-]|(?u:\xa0))?|[ .-]?\()?[0-9]){6,}(?: ?(?:x|ext\.? ?)[0-9]{1,6})?\b";
 pub(super) const IBAN: &str = r"\b[A-Za-z]{2}[0-9]{2}(?: ?[A-Za-z0-9]{4}){2,7}(?: ?[A-Za-z0-9]{1,3})?\b";
 pub(super) const IPV4: &str = r"\b[0-9]{1,3}(?:\.[0-9]{1,3}){3,}\b";
 pub(super) const IPV6: &str = r"\b[0-9A-Fa-f]{3,4}(?:::?[0-9A-Fa-f]{1,4}){2,}\b";
@@ -42,8 +43,13 @@ fn shape(groups: &[&str]) -> Vec<usize> {
 pub(super) fn email(candidate: Candidate<'_>) -> Option<Range<usize>> {
     let (local, domain) = candidate.text.split_once('@')?;
     let is_login = local == "git" || candidate.before.ends_with("://");
-    candidate
-        .whole_if(local.len() <= 64 && !is_login && !FILE_EXTENSIONS.contains(&domain.rsplit('.').next()?))
+    let is_product = domain.starts_with("self."); // Python multiplies matrices with `@`.
+    candidate.whole_if(
+        local.len() <= 64
+            && !is_login
+            && !is_product
+            && !FILE_EXTENSIONS.contains(&domain.rsplit('.').next()?),
+    )
 }
 
 /// ISO/IEC 7812. A card number may be followed by its expiry date or another number.
@@ -68,7 +74,7 @@ pub(super) fn card(candidate: Candidate<'_>) -> Option<Range<usize>> {
             && (is_issued || is_named && (12..=19).contains(&digits.len()))
             && has_luhn_digit(&digits)
     };
-    ends.filter(|end| *end <= 24 && !candidate.is_attached())
+    ends.filter(|end| *end <= 32 && !candidate.is_attached())
         .filter(is_card)
         .max()
         .map(|end| start..start + end)
@@ -89,7 +95,7 @@ pub(super) fn ssn(candidate: Candidate<'_>) -> Option<Range<usize>> {
     let text = &candidate.text[start..];
     let (groups, is_named) = (groups(text), candidate.follows(&["ssn", "social"]));
     let has_shape = match shape(&groups)[..] {
-        [3, 2, 4] => is_named || text.matches('-').count() == 2,
+        [3, 2, 4] => is_named || text.matches(['-', '\u{2011}']).count() == 2,
         [9] => is_named,
         _ => false,
     };
@@ -120,7 +126,8 @@ pub(super) fn phone(candidate: Candidate<'_>) -> Option<Range<usize>> {
             && (!is_plain || count >= 11)
             && !(shape.len() == 2 && text.contains('.'))
     } else {
-        let is_american = matches!(shape[..], [3, 3, 4] | [1 | 3, 3, 3, 4]) && text.contains(['-', '.', '(']);
+        let is_american =
+            matches!(shape[..], [3, 3, 4] | [1 | 3, 3, 3, 4]) && text.contains(['-', '\u{2011}', '.', '(']);
         let has_trunk_prefix = groups[0].starts_with('0')
             && groups[0].bytes().any(|digit| digit != b'0')
             && (2..=5).contains(&shape.len())

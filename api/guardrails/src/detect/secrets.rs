@@ -24,8 +24,8 @@ pub(super) const PATTERNS: &[(&str, Check)] = &[
     (r"\b(?:[sr]k_(?:live|test)_[A-Za-z0-9]{24,250}|whsec_[A-Za-z0-9+/]{32,90}={0,2}|SG\.[A-Za-z0-9_-]{22}\.[A-Za-z0-9_-]{43})", token),
     // A signed JSON Web Token (RFC 7519)
     (r"\beyJ[A-Za-z0-9_-]{10,}\.eyJ[A-Za-z0-9_-]{10,}\.[A-Za-z0-9_-]{20,}", token),
-    // These have no prefix: AWS's secret access keys, and the keys in Azure's connection strings
-    (r#"(?i:secret_?access_?key|aws_secret_key|AccountKey|SharedAccessKey)["']? {0,4}[:=] {0,4}["']?[A-Za-z0-9+/]{40,90}={0,2}"#, assigned),
+    // These have no prefix: AWS's secret access keys and session tokens, and the keys in Azure's connection strings
+    (r#"(?i:secret_?access_?key|aws_secret_key|session_?token|AccountKey|SharedAccessKey)["']? {0,4}[:=] {0,4}["']?[A-Za-z0-9+/]{40,}={0,2}"#, assigned),
     // RFC 7468 and RFC 9580. The end is optional, because a key may be cut off.
     (r"-----BEGIN [A-Z ]{0,20}PRIVATE KEY(?: BLOCK)?-----(?:[A-Za-z0-9+/=\s\\:,.()]|-[A-Za-z0-9])+(?:-----END [A-Z ]{0,40}-----)?", private_key),
 ];

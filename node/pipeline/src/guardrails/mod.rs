@@ -109,16 +109,18 @@ impl Guard {
 
     /// The findings of each span. Services are not asked about what is blocked anyway.
     async fn find(&self, phase: Phase, spans: &[Span<'_>]) -> Result<Vec<Vec<Finding>>, Refusal> {
-        let scan = |span: &Span<'_>| {
+        let scan = |(index, span): (usize, &Span<'_>)| {
+            let name = spans[..index].last().filter(|before| before.is_keyword);
             let of_scanner = |(scanner, first): (&Arc<Scanner>, usize)| {
-                scanner
-                    .scan(span.text)
-                    .into_iter()
-                    .map(move |finding| Finding { rule: first + finding.rule, ..finding })
+                let mut found = scanner.scan(span.text);
+                let mut more = name.map_or_else(Vec::new, |name| scanner.scan_named(name.text, span.text));
+                more.retain(|finding| !found.contains(finding));
+                found.append(&mut more);
+                found.into_iter().map(move |finding| Finding { rule: first + finding.rule, ..finding })
             };
             self.scanners(phase).flat_map(of_scanner).collect()
         };
-        let mut findings: Vec<Vec<Finding>> = spans.iter().map(scan).collect();
+        let mut findings: Vec<Vec<Finding>> = spans.iter().enumerate().map(scan).collect();
         if self.has_services(phase) && !self.blocks(findings.iter().flatten()) {
             let is_prose = |index: &usize| !spans[*index].is_keyword && !spans[*index].text.trim().is_empty();
             let prose: Vec<usize> = (0..spans.len()).filter(is_prose).collect();
