@@ -59,6 +59,7 @@ const MIN_FILE_CHARS: usize = 128;
 
 /// Where a value is.
 #[derive(Clone, Copy, Default)]
+#[expect(clippy::struct_excessive_bools, reason = "independent properties")]
 struct Place<'n> {
     /// The member that has it, or its list.
     name: &'n str,
@@ -67,6 +68,8 @@ struct Place<'n> {
     is_signed: bool,
     is_free_form: bool,
     is_in_item: bool,
+    /// Whether the API is unknown, so that nothing is opaque.
+    is_foreign: bool,
 }
 
 /// The body is not JSON, or is nested too deeply.
@@ -87,6 +90,11 @@ struct Walker<'w, 'v> {
 /// Returns `None` if the body is not JSON. Some of its texts may have been visited by then.
 pub(super) fn visit_api(body: &str, skipped: &[Range<usize>], visit: &mut Visitor<'_>) -> Option<Visited> {
     Walker::run(body, (Place::default(), skipped), visit).ok().map(Walker::finish)
+}
+
+/// Like [`visit_api`], but IDs and keywords are read too.
+pub(super) fn visit_foreign(body: &str, visit: &mut Visitor<'_>) -> Option<Visited> {
+    Walker::run(body, (Place { is_foreign: true, ..Place::default() }, &[]), visit).ok().map(Walker::finish)
 }
 
 /// Like [`visit_api`], for JSON in which nothing is opaque.
@@ -111,6 +119,7 @@ impl Place<'_> {
             depth: self.depth,
             message: self.message,
             is_in_item: self.is_in_item,
+            is_foreign: self.is_foreign,
             is_signed: self.is_signed || !self.is_free_form && SIGNED.contains(&name),
             is_free_form: self.is_free_form || is_arguments || is_result || FREE_FORM.contains(&name),
         }
@@ -192,7 +201,7 @@ impl<'w, 'v> Walker<'w, 'v> {
             }
             Some(b'"') => {
                 let (start, text) = self.string()?;
-                if place.is_free_form || !OPAQUE.contains(&place.name) {
+                if place.is_free_form || place.is_foreign || !OPAQUE.contains(&place.name) {
                     let replacements = self.read(&text, place);
                     self.add_escaped(start, replacements);
                 }
@@ -303,17 +312,21 @@ impl<'w, 'v> Walker<'w, 'v> {
                 return decoded.unwrap_or_default();
             }
         }
-        let is_json =
-            text.trim_start().starts_with(['{', '[']) && (place.is_free_form || text.contains('\\'));
+        let starts_like_json = text.trim_start().starts_with(['{', '[']);
+        let is_json = || serde_json::from_str::<serde::de::IgnoredAny>(text).is_ok();
         let inner = Place { is_free_form: true, ..place };
-        if is_json
-            && serde_json::from_str::<serde::de::IgnoredAny>(text).is_ok()
+        if starts_like_json
+            && (place.is_free_form || text.contains('\\'))
+            && is_json()
             && let Ok(walker) = Walker::run(text, (inner, &[]), self.visit)
         {
             self.has_unreadable |= walker.has_unreadable;
             return walker.replacements;
         }
-        let replacements = self.show(text, place, KEYWORDS.contains(&place.name) && !place.is_free_form);
+        let mut replacements = self.show(text, place, KEYWORDS.contains(&place.name) && !place.is_free_form);
+        if !replacements.is_empty() && starts_like_json && is_json() {
+            keep_json_valid(text, &mut replacements);
+        }
         decoded.unwrap_or(replacements)
     }
 
@@ -332,6 +345,19 @@ impl<'w, 'v> Walker<'w, 'v> {
             text: escaped(&text),
         });
         self.replacements.extend(moved);
+    }
+}
+
+/// Escapes the replacements within the strings of JSON that has no escapes, and quotes those of numbers.
+fn keep_json_valid(json: &str, replacements: &mut [Replacement]) {
+    let (mut quotes, mut counted) = (0, 0);
+    for Replacement { range, text } in replacements {
+        (quotes, counted) = (quotes + json[counted..range.start].matches('"').count(), range.start);
+        if quotes % 2 == 1 {
+            *text = escaped(text);
+        } else if json[range.clone()].bytes().all(|byte| byte.is_ascii_digit()) {
+            *text = format!("\"{}\"", escaped(text));
+        }
     }
 }
 

@@ -103,6 +103,17 @@ fn a_number_in_arguments_is_a_text() {
 }
 
 #[test]
+fn a_text_that_is_json_stays_json() {
+    let mut replace = |span: Span<'_>| {
+        let new = |(at, _)| Replacement { range: at..at + 2, text: "a\nb".to_owned() };
+        span.text.match_indices("42").map(new).collect()
+    };
+    let body = |inner: Value| json!({"content": inner.to_string()}).to_string();
+    let visited = visit(&body(json!([42, "x42"])), &mut replace).unwrap();
+    assert_eq!(visited.body, Some(body(json!(["a\nb", "xa\nb"]))));
+}
+
+#[test]
 fn content_that_is_no_text_is_reported() {
     let binary = BASE64.encode([0xff; 200]);
     for content in [

@@ -51,6 +51,8 @@ pub fn splice(text: &str, replacements: &[Replacement]) -> String {
 pub enum Format<'a> {
     /// A request, response or event of an API. The strings at these positions are skipped.
     Api(&'a [Range<usize>]),
+    /// A body of an unknown API, in which an ID or a keyword may be a value too.
+    Foreign,
     /// Any text, JSON, JSON lines, or a binary file.
     File,
     /// A multipart form with this content type.
@@ -70,9 +72,10 @@ impl<'a> Format<'a> {
     /// A whole body of an API.
     pub const API: Self = Self::Api(&[]);
 
-    /// The format of a request to an API, which is JSON or a form.
-    pub fn of_request(content_type: &'a str) -> Self {
-        if crate::form::is_form(content_type) { Self::Form(content_type) } else { Self::API }
+    /// The format of a form, or else this one.
+    #[must_use]
+    pub fn unless_form(self, content_type: &'a str) -> Self {
+        if crate::form::is_form(content_type) { Self::Form(content_type) } else { self }
     }
 }
 
@@ -82,6 +85,7 @@ pub fn visit(body: &[u8], format: Format<'_>, visitor: &mut Visitor<'_>) -> Visi
         Format::Api(skipped) => {
             std::str::from_utf8(body).ok().and_then(|text| json::visit_api(text, skipped, visitor))
         }
+        Format::Foreign => std::str::from_utf8(body).ok().and_then(|text| json::visit_foreign(text, visitor)),
         Format::Form(content_type) => files::visit_form(content_type, body, visitor),
         Format::File => None,
     };

@@ -3,9 +3,10 @@
 use serde_json::{Value, json};
 use tollgate_harness::TestRequest;
 use tollgate_harness::gateway::{Gateway, Settings};
+use tollgate_harness::mock::{Mock, Script};
 use tollgate_harness::request::form;
 
-use super::{EMAIL, MASK_EMAIL, chat, guardrail, placeholder, results, start};
+use super::{EMAIL, MASK_EMAIL, chat, guardrail, placeholder, results, start, start_with};
 use crate::every_route::upstream::Upstream;
 use crate::every_route::{post, routes, upload};
 
@@ -106,4 +107,54 @@ async fn tool_descriptions_results_and_errors_are_masked() {
             gateway.send(&request.header("mcp-session-id", session.header("mcp-session-id").unwrap())).await;
         assert!(response.text().contains("[EMAIL_") && !response.text().contains(EMAIL), "{response:?}");
     }
+}
+
+#[tokio::test]
+async fn a_backends_error_is_read_like_a_response() {
+    let backend =
+        Mock::start(|_| Script::json(400, json!({"error": {"message": format!("bad {EMAIL}")}}).to_string()))
+            .await;
+    for (action, expected) in [("Mask", "bad [EMAIL_"), ("Block", "blocked the response")] {
+        let rule = format!("{{name: mail, detect: [email], action: {action}, applyTo: Responses}}");
+        let gateway = start_with(&backend, &guardrail(&rule)).await;
+        for request in [chat(&["Hi"]), chat(&["Hi"]).streamed(), post("/v1/vector_stores", &json!({}))] {
+            let response = gateway.send(&request).await.expect(400);
+            assert!(response.text().contains(expected) && !response.text().contains(EMAIL), "{response:?}");
+            assert_eq!(results(&gateway, &response).await, [format!("response {}ed", action.to_lowercase())]);
+        }
+    }
+}
+
+#[tokio::test]
+async fn a_members_name_is_context_for_its_value() {
+    let (upstream, key) = (Upstream::start().await, "q7Lr2Vx9Tb4Nc8Kd1Mf6Pg3Hs5Jw0Yz+Ae/UiOoB");
+    let gateway = start(&upstream, &guardrail("{name: a, detect: [secrets, phone], action: Mask}")).await;
+    let response = json!({"SecretAccessKey": key, "phone": "4155552671", "count": "4155552672"});
+    let body = json!({"contents": [{"parts": [{"functionResponse": {"name": "f", "response": response}}]}]});
+    gateway.send(&post("/v1beta/models/gemini-test:generateContent", &body)).await.expect(200);
+    assert_eq!(
+        [key, "4155552671", "4155552672"].map(|value| upstream.has_received(value)),
+        [false, false, true]
+    );
+}
+
+#[tokio::test]
+async fn an_unknown_api_has_no_opaque_member_and_its_stream_counts_as_unreadable() {
+    let user = json!({"users": [{"id": EMAIL}]});
+    let (body, event) = (user.to_string(), format!("data: {}\n\n", json!({"token": {"text": EMAIL}})));
+    let backend = Mock::start(move |request| {
+        if request.uri().path().ends_with("events") {
+            Script::stream(vec![event.clone()])
+        } else {
+            Script::json(200, body.clone())
+        }
+    })
+    .await;
+    let gateway = start_with(&backend, &guardrail(MASK_EMAIL)).await;
+    let whole = gateway.send(&post("/plain/users", &user)).await.expect(200);
+    placeholder(whole.text());
+    placeholder(&String::from_utf8_lossy(backend.take_requests()[0].body()));
+    let stream = gateway.send(&TestRequest::get("/plain/events")).await.expect(200);
+    placeholder(stream.text());
+    assert_eq!(results(&gateway, &stream).await, ["response unreadable", "response masked"]);
 }

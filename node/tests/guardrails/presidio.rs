@@ -32,4 +32,11 @@ async fn a_name_is_masked_and_restored() {
     assert!(rest.starts_with(" and I live here."), "{sent}");
     backend.play(chat_stream(&["Hello, [PER", "SON_", digits, "]!"]));
     assert_eq!(chat_content(&gateway.send(&request).await.expect(200)), "Hello, Sarah Johnson!");
+
+    // spaCy would refuse this text in one piece. Equal pieces are sent once.
+    let long = format!("{}My name is Sarah Johnson.", "-------\n".repeat(130_000));
+    backend.mock.take_requests();
+    gateway.send(&chat(&[&long]).streamed()).await.expect(200);
+    let sent = backend.mock.take_requests().pop().unwrap().into_body();
+    assert!(String::from_utf8_lossy(&sent).contains(&format!("-\\nMy name is [PERSON_{digits}].")));
 }

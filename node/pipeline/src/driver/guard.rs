@@ -98,7 +98,8 @@ impl State {
         let (body, content_type) =
             (self.call.body.clone(), guardrails::content_type(&self.call.headers).to_owned());
         let is_form = self.call.peek.form.is_some() || self.call.kind == Kind::Http;
-        let format = if is_form { Format::of_request(&content_type) } else { Format::API };
+        let format = if self.call.kind == Kind::Http { Format::Foreign } else { Format::API };
+        let format = if is_form { format.unless_form(&content_type) } else { format };
         if let Some(masked) = self.inspect(&body, format, context).await? {
             let call = &mut self.call;
             call.memory.grow(masked.len())?;

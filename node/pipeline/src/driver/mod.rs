@@ -211,7 +211,7 @@ impl Admitted {
         context: &mut RequestContext,
     ) -> Result<Response<ResponseBody>, Refusal> {
         let guard = self.response_guard(context);
-        ResponseGuard::apply(guard, respond::unmetered(response, self.admission, context)?).await
+        ResponseGuard::apply(guard, respond::unmetered(response, self.admission, context)).await
     }
 
     /// Records that the call is being sent, for a protocol that sends it in several requests.

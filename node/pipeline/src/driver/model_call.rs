@@ -59,7 +59,7 @@ impl Admitted {
         let guard = self.response_guard(context);
         // Guardrails read events, and make the list afterwards.
         self.state.call.peek.as_list &= guard.is_none();
-        ResponseGuard::apply(guard, self.forward(context).await?).await
+        ResponseGuard::apply(guard, self.forward(context).await).await
     }
 
     async fn forward(self, context: &mut RequestContext) -> Result<Response<ResponseBody>, Refusal> {

@@ -29,6 +29,9 @@ use crate::send::transport;
 use crate::verdict_cache::Key;
 
 const CONCURRENT_CALLS: usize = 8;
+/// A longer text is sent in pieces that overlap. spaCy, for one, refuses more than a million characters.
+const PIECE_BYTES: usize = 64 << 10;
+const OVERLAP_BYTES: usize = 256;
 /// A response may be this much larger than its request, plus a fixed size.
 const MAX_RESPONSE: (usize, usize) = (16, 1 << 20);
 
@@ -66,9 +69,9 @@ impl Guard {
         let (mut all, mut asked, mut failure) = (vec![Vec::new(); texts.len()], Vec::new(), None);
         for (index, rule) in self.rules_of(phase) {
             let both = self.services.as_ref().zip(rule.service.as_ref());
-            asked.extend(
-                both.map(|(services, service)| (index, service, services.check(service, phase, texts))),
-            );
+            asked.extend(both.map(|(services, service)| {
+                (index, service, services.check_in_pieces(service, phase, texts))
+            }));
         }
         let (rules, checks): (Vec<_>, Vec<_>) =
             asked.into_iter().map(|(index, service, check)| ((index, service), check)).unzip();
@@ -110,6 +113,34 @@ impl Services {
         let end_user = consumer.authenticated().and_then(|known| known.end_user.as_deref());
         let caller = format!("{:?}", (consumer.owner(), end_user));
         Self { gateway: Arc::clone(gateway), config: Arc::clone(config), caller, call }
+    }
+
+    /// The generic API returns whole texts, so it gets them whole.
+    async fn check_in_pieces(
+        &self,
+        service: &GuardrailService,
+        phase: Phase,
+        texts: &[Text<'_>],
+    ) -> Result<Verdict, ServiceError> {
+        let size =
+            if matches!(service.protocol, Protocol::Generic { .. }) { usize::MAX } else { PIECE_BYTES };
+        let (mut pieces, mut places) = (Vec::new(), Vec::new());
+        for (index, &Text { text, message }) in texts.iter().enumerate() {
+            for start in (0..text.len()).step_by(size) {
+                let end = text.floor_char_boundary(start.saturating_add(size));
+                let start = text.floor_char_boundary(start.saturating_sub(OVERLAP_BYTES));
+                pieces.push(Text { text: &text[start..end], message });
+                places.push((index, start));
+            }
+        }
+        let Verdict { findings: of_pieces, is_rejected } = self.check(service, phase, &pieces).await?;
+        let mut findings = vec![Vec::new(); texts.len()];
+        for ((index, start), found) in places.into_iter().zip(of_pieces) {
+            let moved =
+                |one: Finding| Finding { range: start + one.range.start..start + one.range.end, ..one };
+            findings[index].extend(found.into_iter().map(moved));
+        }
+        Ok(Verdict { findings, is_rejected })
     }
 
     /// Sends only the texts that the service has not seen recently, each once.

@@ -80,16 +80,38 @@ impl ResponseGuard {
         Self { guard, protocol, check, request_id: context.request_id().to_owned(), memory }
     }
 
-    /// Returns the response as the client may get it.
+    /// Returns the response, or the backend's error, as the client may get it.
     pub async fn apply(
         guard: Option<Self>,
-        response: Response<ResponseBody>,
+        response: Result<Response<ResponseBody>, Refusal>,
     ) -> Result<Response<ResponseBody>, Refusal> {
-        let Some(guard) = guard else { return Ok(response) };
+        let Some(guard) = guard else { return response };
         let check = Arc::clone(&guard.check);
-        Box::pin(guard.read(response)).await.inspect_err(|refusal| {
+        let checked = match response {
+            Ok(response) => Box::pin(guard.read(response)).await,
+            Err(mut refusal) => match Box::pin(guard.read_error(&mut refusal)).await {
+                Ok(()) => return Err(refusal),
+                Err(blocked) => Err(blocked),
+            },
+        };
+        checked.inspect_err(|refusal| {
             check.refuse(Refused { status: Some(refusal.status()), ..refused(refusal) });
         })
+    }
+
+    /// A backend's error may quote the prompt or the output.
+    async fn read_error(self, refusal: &mut Refusal) -> Result<(), Refusal> {
+        if let Refusal::Upstream { body, .. } = refusal
+            && let Some(new) = self.guard.inspect(Phase::Response, body, Format::API).await?
+        {
+            *body = new;
+        } else if let Refusal::EarlyStreamError(error) = refusal
+            && let Some(new) =
+                self.guard.inspect(Phase::Response, error.message.as_bytes(), Format::File).await?
+        {
+            error.message = String::from_utf8_lossy(&new).into_owned();
+        }
+        Ok(())
     }
 
     async fn read(mut self, response: Response<ResponseBody>) -> Result<Response<ResponseBody>, Refusal> {
@@ -100,7 +122,18 @@ impl ResponseGuard {
         }
         let (mut head, mut body) = response.into_parts();
         head.headers.remove(header::CONTENT_LENGTH);
-        if filter::is_event_stream(&head.headers) {
+        let is_http = matches!(self.protocol, Protocol::Http);
+        let has_lines = is_http && guardrails::content_type(&head.headers).contains("ndjson");
+        if has_lines || is_http && filter::is_event_stream(&head.headers) {
+            // Each part is checked, but how an unknown API joins their texts cannot be told.
+            self.guard.unreadable(Phase::Response)?;
+        }
+        if has_lines {
+            return Ok(Response::from_parts(
+                head,
+                self.in_parts(body, Framing::Lines(BytesMut::new()), Bytes::new()),
+            ));
+        } else if filter::is_event_stream(&head.headers) {
             let stream = if let Protocol::Model(stream) = self.protocol { Some(stream) } else { None };
             if let Some(content_type) =
                 stream.map(ClientStream::content_type).filter(|own| *own != "text/event-stream")
@@ -141,7 +174,11 @@ impl ResponseGuard {
                 ));
             }
         }
-        let format = if matches!(self.protocol, Protocol::File) { Format::File } else { Format::API };
+        let format = match self.protocol {
+            Protocol::File => Format::File,
+            Protocol::Http => Format::Foreign,
+            Protocol::Model(_) | Protocol::Mcp => Format::API,
+        };
         let new = match self.guard.inspect(Phase::Response, &whole, format).await {
             Err(refusal) if let Some(substitute) = self.substitute(&whole, &refusal) => Some(substitute),
             result => result?,

@@ -277,14 +277,15 @@ impl ObjectRequest<'_> {
         let batch = match input {
             Input::Json(body) if route.action == Action::CreateBatch => {
                 let new = batch::NewBatch { route, call, account, scope, origin: *origin, body };
-                new.create(ingress, admitted, context).await.map_err(|refusal| scope.explain(refusal))?
+                new.create(ingress, admitted, context).await.map_err(|refusal| scope.explain(refusal))
             }
             Input::Json(_) | Input::Form(_) => {
-                account.collect_batch(self.send(input).await?.into_body()).await?
+                async { account.collect_batch(self.send(input).await?.into_body()).await }.await
             }
         };
         let viewer = Viewer { cipher: ingress.gateway.cipher(), scope: scope.clone() };
-        ResponseGuard::apply(guard, json(batch::present(&batch, viewer, *origin, &call.base_url()))).await
+        let response = batch.map(|batch| json(batch::present(&batch, viewer, *origin, &call.base_url())));
+        ResponseGuard::apply(guard, response).await
     }
 
     async fn run(

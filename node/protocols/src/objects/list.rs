@@ -69,7 +69,7 @@ pub(super) async fn serve(
     objects.retain(|object| ids.insert(object[format.id].to_string()));
     let mut response = json(query.page(format, objects).to_string().into());
     for admitted in slots {
-        response = ResponseGuard::apply(admitted.response_guard(context), response).await?;
+        response = ResponseGuard::apply(admitted.response_guard(context), Ok(response)).await?;
     }
     Ok(response)
 }

@@ -57,13 +57,16 @@ pub(super) async fn proceed(
         query: &query,
         payload,
     };
-    let (head, body) = upload.send("", |payload| account.send(request(payload))).await?.into_parts();
+    let (head, body) = match upload.send("", |payload| account.send(request(payload))).await {
+        Ok(response) => response.into_parts(),
+        Err(refusal) => return ResponseGuard::apply(admitted.response_guard(context), Err(refusal)).await,
+    };
     let mut response = Response::new(ResponseBody::from_bytes(account.collect(body).await?));
     response
         .headers_mut()
         .extend(hop::client_visible(&head.headers).map(|(name, value)| (name.clone(), value.clone())));
     rewrite_url(response.headers_mut(), gateway, &call, (origin, &admitted.upload_parameters()));
-    let response = ResponseGuard::apply(admitted.response_guard(context), response).await?;
+    let response = ResponseGuard::apply(admitted.response_guard(context), Ok(response)).await?;
     let scope = Scope::new(gateway.cipher(), &Consumer::Anonymous, ObjectPolicy::default());
     Ok(filter::with_ids(response, scope.into_rewriter(origin, OwnIds::Stored)))
 }
