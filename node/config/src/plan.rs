@@ -241,9 +241,11 @@ impl DesiredState {
         if file.text.is_err() && !resources.values().any(|stored| is_from(stored, file)) {
             loaded.push(Arc::new(keyless_consumer(&file.name, UNREADABLE_PLACEHOLDER)));
         }
-        // A Budget without a readable name would refuse all requests. If the file has loaded before, skip that Budget,
+        // A Budget or Guardrail without a readable name would refuse all requests. If the file has loaded before, skip it,
         // so that the file's last valid version stays active.
-        let is_unnamed = |resource: &Arc<Loaded>| resource.kind == "Budget" && resource.name.name.is_empty();
+        let is_unnamed = |resource: &Arc<Loaded>| {
+            ["Budget", "Guardrail"].contains(&resource.kind) && resource.name.name.is_empty()
+        };
         if loaded.iter().any(is_unnamed) && resources.values().any(is_from_file) {
             loaded.retain(|resource| !is_unnamed(resource));
         }

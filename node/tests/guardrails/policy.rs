@@ -72,6 +72,21 @@ async fn an_invalid_guardrail_refuses_only_what_it_matches() {
 }
 
 #[tokio::test]
+async fn a_document_that_does_not_load_refuses_requests_too() {
+    let (upstream, valid) = (Upstream::start().await, guardrail("{name: a, patterns: [word]}"));
+    for (from, to) in [
+        ("word", r#""\d+""#),
+        ("name: g", "name: No_Leaks"),
+        ("Guardrail", "GuardRail"),
+        ("kind:", "apiVersion: tollgate.dev/v1\nkind:"),
+    ] {
+        assert!(valid.contains(from), "{valid}");
+        let gateway = start(&upstream, &valid.replace(from, to)).await;
+        assert_eq!(gateway.send(&chat(&["Hello"])).await.status, 503, "{to}");
+    }
+}
+
+#[tokio::test]
 async fn a_resumable_upload_keeps_the_guardrails_of_its_caller() {
     let (upstream, callers) =
         (Upstream::start().await, consumer("ann", "team: support") + &consumer("bob", ""));

@@ -26,7 +26,7 @@ pub(super) fn compile(
         checks.extend(ConsumerCheck::all(index, (loaded, "spec.match"), &empty.selector));
         report_unmatched(context, loaded, &empty.selector, problems);
         let (rules, scanners) = read(context, entry, problems).unwrap_or_else(|(field, value, expected)| {
-            let expected = format!("{expected}; the requests that this Guardrail matches are refused");
+            let expected = format!("{expected} (until then, the requests that it matches are refused)");
             problems.push(loaded.problem(&format!("spec.rules{field}"), excerpt(&value), expected));
             Default::default()
         });
@@ -100,7 +100,8 @@ fn read(
             unreadable,
         } = spec;
         let invalid = |field: &str, expected: &str| {
-            Err((format!("[{i}]{field}"), name.to_string(), expected.to_owned()))
+            let value = if field == ".name" { name.to_string() } else { String::new() };
+            Err((format!("[{i}]{field}"), value, expected.to_owned()))
         };
         let is_built_in = !(detect.is_empty() && patterns.is_empty() && words.is_empty());
         let blocks_unreadable = *unreadable == Unreadable::Block;
