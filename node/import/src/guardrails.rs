@@ -20,7 +20,9 @@ pub(super) fn write(import: &mut Import<'_>, config: &mut Fields<'_>) {
             (entry.text("guardrail_name").unwrap_or_default(), entry.child("litellm_params"));
         let name = import.manifests.name("Guardrail", &own_name);
         let Some(rules) = rules(import, &name, &mut params) else {
-            let reason = "Tollgate cannot run this guardrail. Vendors that have the generic guardrail API work through that";
+            let reason = &format!(
+                "Tollgate cannot run {name}. Vendors that have the generic guardrail API work through that"
+            );
             import.report.add(Kind::Unenforced, entry.path, reason);
             continue;
         };
@@ -51,6 +53,23 @@ pub(super) fn labels(import: &Import<'_>, metadata: &mut Fields<'_>) -> Vec<Stri
 /// Returns `None` for a guardrail that Tollgate has no equivalent of.
 fn rules(import: &mut Import<'_>, name: &str, params: &mut Fields<'_>) -> Option<Vec<Value>> {
     let modes = params.texts("mode");
+    if modes != ["logging_only"] {
+        return enforcing_rules(import, name, params, &modes);
+    }
+    let mut rules =
+        enforcing_rules(import, name, params, &[REQUEST_MODES[0], RESPONSE_MODES[0]].map(String::from))?;
+    for rule in &mut rules {
+        (rule["action"], rule["restore"]) = ("Monitor".into(), Value::Null);
+    }
+    Some(rules)
+}
+
+fn enforcing_rules(
+    import: &mut Import<'_>,
+    name: &str,
+    params: &mut Fields<'_>,
+    modes: &[String],
+) -> Option<Vec<Value>> {
     let has = |known: &[&str]| modes.iter().any(|mode| known.contains(&&**mode));
     let timeout = params.number("timeout");
     let mut rule = match (has(&REQUEST_MODES), has(&RESPONSE_MODES)) {

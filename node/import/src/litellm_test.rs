@@ -432,6 +432,7 @@ fn guardrails_are_carried_over() {
         ("pii",        "/rules/1", json!(["Mask", "Both", true, ["PERSON"]])),
         ("vendor",     "/rules/0", json!(["Mask", "Responses", null, null])),
         ("aws",        "/rules/0", json!(["Mask", null, null, null])),
+        ("watch",      "/rules/0", json!(["Monitor", "Both", null, null])),
         ("moderation", "/rules/0", json!(["Block", "Both", null, null])),
     ];
     for (name, pointer, want) in rows {

@@ -23,3 +23,5 @@ guardrails:
   litellm_params: {guardrail: openai_moderation, mode: [pre_call, post_call], default_on: true, api_key: secret-key}
 - guardrail_name: unknown
   litellm_params: {guardrail: my_module.Custom, mode: pre_call}
+- guardrail_name: watch
+  litellm_params: {guardrail: openai_moderation, mode: logging_only, default_on: true, api_key: secret-key}
