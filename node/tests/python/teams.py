@@ -198,6 +198,7 @@ def admin_pages_and_filters(page):
     expect(page.locator("#budgets td.text")).to_have_text(["default/teams, team=zebra-39"])
     page.fill("[name=budgets_search]", "")
     page.fill("#filters [name=team]", "zebra-7")
+    page.wait_for_timeout(500)  # The search's delayed refresh must not erase what is being typed.
     page.keyboard.press("Enter")
     expect(page.locator("#budgets td.text")).to_have_text(["default/teams, team=zebra-7"])
     expect(page.locator("#keys td.text")).to_have_text(["zebra-7/key-1"])

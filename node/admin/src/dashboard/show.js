@@ -17,9 +17,10 @@ const poll = (show, contents, errorId, interval = REFRESH_MS) => {
 const panels = [poll(nodes, ["nodes", "backends"], "state"), poll(spend, ["spend", "spenders", "total"], "notes"),
   poll(budgets, ["budgets", "burn"], "burning"), poll(keys, ["keys"], "keys-error", 5 * REFRESH_MS), poll(incidents, ["incidents"], "silent")];
 const fields = document.querySelectorAll("main [name]");
+const refreshPanels = () => panels.forEach(refresh => refresh());
 const show = () => {
   for (const field of fields) if (field !== document.activeElement || !field.name.endsWith("_search")) field.value = chosen(field.name);
-  panels.forEach(refresh => refresh());
+  refreshPanels();
 };
 const go = to => { history.pushState(null, "", to); show(); };
 
@@ -62,7 +63,7 @@ addEventListener("popstate", show);
 for (const field of fields) {
   const select = () => address({ [field.name]: field.value.trim(), spenders_page: "", budgets_page: "", keys_page: "" });
   let typing; // A search of 100,000 keys takes longer than a keystroke.
-  if (field.type === "search") field.oninput = () => { history.replaceState(null, "", select()); clearTimeout(typing); typing = setTimeout(show, 250); };
+  if (field.type === "search") field.oninput = () => { history.replaceState(null, "", select()); clearTimeout(typing); typing = setTimeout(refreshPanels, 250); };
   else field.onchange = () => go(select());
 }
 addEventListener("click", event => {
