@@ -13,6 +13,8 @@ const CLASS: &str = r#"{"apiVersion": "gateway.networking.k8s.io/v1", "kind": "G
     "spec": {"controllerName": "gateway.envoyproxy.io/gatewayclass-controller"}}"#;
 const UNKNOWN_FIELD: &str = r#"{"apiVersion": "tollgate.dev/v1alpha1", "kind": "Consumer", "metadata": {"name": "dave"},
     "spec": {"tame": "chat"}}"#;
+const GUARDRAIL: &str = r#"{"apiVersion": "tollgate.dev/v1alpha1", "kind": "Guardrail", "metadata": {"name": "mail"},
+    "spec": {"rules": [{"name": "mail", "detect": ["email"], "action": "Mask"}]}}"#;
 const NEW_KEY: &str = r#"{"consumer": "carol",
     "add": {"name": "a", "hash": "sha256:0123456789abcdef0123456789abcdef0123456789abcdef0123456789abcdef"}}"#;
 const BACKUP_KEY: &str = r#"{"key": "0123456789abcdef0123456789abcdef0123456789abcdef0123456789abcdef"}"#;
@@ -65,6 +67,9 @@ const CALLS: &[(&str, &str, &str, u16)] = &[
     ("PUT /v1/resources",            "", CONSUMER, 200),
     ("PUT /v1/resources",            "", UNKNOWN_FIELD, 422),
     ("POST /v1/resources",           "", CLASS, 200),
+    ("POST /v1/guardrails/test",     "", r#"{"text": "ann@example.org"}"#, 400), // There is no Guardrail.
+    ("POST /v1/resources",           "", GUARDRAIL, 200),
+    ("POST /v1/guardrails/test",     "", r#"{"text": "ann@example.org"}"#, 200),
     ("GET /v1/resources",            "", "", 200),
     ("GET /v1/resources",            "/v1/resources/?kind=budgets", "", 200),
     ("DELETE /v1/resources",         "/v1/resources?dry-run=true", CONSUMER, 200),

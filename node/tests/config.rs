@@ -129,7 +129,16 @@ async fn crds_are_printed() {
         "MCPRoute",
         "QuotaPolicy",
     ];
-    let own = ["Consumer", "Budget", "Capacity", "PriceList", "BillingAccount", "SignIn", "AdminToken"];
+    let own = [
+        "Consumer",
+        "Budget",
+        "Capacity",
+        "Guardrail",
+        "PriceList",
+        "BillingAccount",
+        "SignIn",
+        "AdminToken",
+    ];
     for kind in ai.iter().chain(&own) {
         let named = |text: &&&str| {
             text.contains(&format!("kind: {kind}\n")) && text.contains("kind: CustomResourceDefinition")
