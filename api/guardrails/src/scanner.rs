@@ -1,4 +1,4 @@
-//! Runs all rules over a text. If each pattern has a literal, it searches for that. Otherwise all share one pass.
+//! Runs all rules over a text: the operator's patterns in one pass, and the built-in ones only where they can match.
 
 use std::borrow::Cow;
 use std::ops::Range;
@@ -8,7 +8,7 @@ use regex_automata::meta::Regex;
 use regex_automata::nfa::thompson::{self, WhichCaptures};
 use regex_automata::{Anchored, Input, Match, MatchKind};
 
-use crate::detect::{CONTEXT_BYTES, Candidate, Check, Detector};
+use crate::detect::{CONTEXT_BYTES, Candidate, Check, Detector, hints};
 use crate::escapes;
 
 /// The label of an operator's patterns and words.
@@ -66,8 +66,8 @@ pub enum InvalidRule {
 /// Compiled rules.
 #[derive(Debug)]
 pub struct Scanner {
-    /// Finds the candidates of all patterns, unless each has a literal to search for.
-    shared: Option<Regex>,
+    built_in: Option<Search>,
+    own: Option<Search>,
     /// Tells whether a text can still become a match.
     pub(crate) prefixes: DFA,
     /// By pattern.
@@ -76,6 +76,14 @@ pub struct Scanner {
     min_bytes: usize,
     /// By rule.
     exceptions: Vec<Regex>,
+}
+
+/// Patterns that share a pass.
+#[derive(Debug)]
+struct Search {
+    regex: Regex,
+    /// Indexes of targets.
+    targets: Vec<usize>,
 }
 
 #[derive(Debug)]
@@ -130,8 +138,11 @@ impl Scanner {
             })
         });
         let targets = targets.collect::<Result<Vec<_>, InvalidRule>>()?;
-        let has_slow = targets.iter().any(|target| !target.regex.is_accelerated());
-        let shared = has_slow.then(|| build(&patterns.iter().collect::<Vec<_>>())).transpose()?;
+        let search = |indexes: Vec<usize>| {
+            let own: Vec<_> = indexes.iter().map(|index| &patterns[*index]).collect();
+            (!own.is_empty()).then(|| Ok(Search { regex: build(&own)?, targets: indexes })).transpose()
+        };
+        let (own, built_in) = (0..targets.len()).partition(|index| targets[*index].label == OWN_LABEL);
         let prefixes = DFA::builder()
             .configure(DFA::config().match_kind(MatchKind::All).skip_cache_capacity_check(true))
             .thompson(thompson::Config::new().which_captures(WhichCaptures::None).nfa_size_limit(limit))
@@ -140,7 +151,8 @@ impl Scanner {
             .iter()
             .filter_map(|pattern| regex_syntax::parse(pattern).ok()?.properties().minimum_len());
         Ok(Self {
-            shared,
+            built_in: search(built_in)?,
+            own: search(own)?,
             min_bytes: min_bytes.min().unwrap_or(0),
             prefixes: prefixes.map_err(|error| too_large(&error))?,
             targets,
@@ -181,47 +193,51 @@ impl Scanner {
         range: Range<usize>,
         resume: &mut Vec<usize>,
     ) -> Vec<Finding> {
-        resume.resize(self.targets.len(), 0);
-        let (mut findings, mut at) = (Vec::new(), range.start);
-        let next = |regex: &Regex, from: usize| {
-            regex.search(&Input::new(text).range(from..)).filter(|found| found.start() < range.end)
-        };
-        for (target, resume) in self.targets.iter().zip(resume.iter_mut()).filter(|_| self.shared.is_none()) {
-            while let Some(found) = next(&target.regex, range.start.max(*resume)) {
-                findings.extend(self.check(text, target, found, resume));
-            }
-        }
-        while let Some(first) = self.shared.as_ref().and_then(|shared| next(shared, at)) {
-            // Another pattern's candidate may start within this one.
-            for start in first.start()..first.end().min(range.end) {
-                let input = Input::new(text).range(start..).anchored(Anchored::Yes);
-                for (index, target) in self.targets.iter().enumerate() {
-                    let found = (resume[index] <= start).then(|| target.regex.search(&input)).flatten();
-                    findings
-                        .extend(found.and_then(|found| self.check(text, target, found, &mut resume[index])));
+        let parts = self
+            .built_in
+            .iter()
+            .flat_map(|search| hints::parts(text, range.start).map(move |part| (search, part)));
+        let parts = parts.take_while(|(_, part)| part.start < range.end);
+        let mut findings = Vec::new();
+        for (search, part) in parts.chain(self.own.iter().map(|search| (search, range.start..text.len()))) {
+            resume.resize(self.targets.len(), 0);
+            let (mut at, end) = (part.start, part.end.min(range.end));
+            while let Some(first) =
+                search.regex.search(&Input::new(text).range(at..part.end)).filter(|found| found.start() < end)
+            {
+                // Another pattern's candidate may start within this one.
+                for start in first.start()..first.end().min(end) {
+                    let input = Input::new(text).range(start..).anchored(Anchored::Yes);
+                    let is_candidate = start == first.start() || search.regex.is_match(input.clone());
+                    for &index in search.targets.iter().filter(|_| is_candidate) {
+                        let (target, resume) = (&self.targets[index], &mut resume[index]);
+                        let found = (*resume <= start).then(|| target.regex.search(&input)).flatten();
+                        findings.extend(found.and_then(|found| self.check(text, target, found, resume)));
+                    }
                 }
+                at = first.end();
             }
-            at = first.end();
-        }
-        for escape in escapes::ending_in(text, range) {
-            findings.extend(self.after_escape(text, escape));
+            for escape in escapes::ending_in(text, part.start..end) {
+                let targets = search.targets.iter().map(|index| &self.targets[*index]);
+                findings.extend(targets.filter_map(|target| self.after_escape(text, target, escape.clone())));
+            }
         }
         findings.sort_by_key(Finding::order);
         findings.dedup();
         findings
     }
 
-    /// Tries the patterns with a word boundary as if the text started after the escape.
-    fn after_escape(&self, text: &str, escape: Range<usize>) -> impl Iterator<Item = Finding> {
+    /// Tries a pattern with a word boundary as if the text started after the escape.
+    fn after_escape(&self, text: &str, target: &Target, escape: Range<usize>) -> Option<Finding> {
         let (rest, before) = (&text[escape.end..], context(text, escape.start + 1));
-        let may_start = rest.starts_with(|c: char| c.is_ascii_alphanumeric() || "+(".contains(c));
-        self.targets.iter().filter(move |target| may_start && target.has_boundary).filter_map(move |target| {
-            let limit = if target.label == OWN_LABEL { OWN_BYTES_AFTER_ESCAPE } else { usize::MAX };
-            let input = Input::new(rest).range(..rest.floor_char_boundary(limit)).anchored(Anchored::Yes);
-            let part =
-                (target.check)(Candidate { before, text: &rest[..target.regex.search(&input)?.end()] })?;
-            self.finding(text, target, escape.end + part.start..escape.end + part.end)
-        })
+        if !target.has_boundary || !rest.starts_with(|c: char| c.is_ascii_alphanumeric() || "+(".contains(c))
+        {
+            return None;
+        }
+        let limit = if target.label == OWN_LABEL { OWN_BYTES_AFTER_ESCAPE } else { usize::MAX };
+        let input = Input::new(rest).range(..rest.floor_char_boundary(limit)).anchored(Anchored::Yes);
+        let part = (target.check)(Candidate { before, text: &rest[..target.regex.search(&input)?.end()] })?;
+        self.finding(text, target, escape.end + part.start..escape.end + part.end)
     }
 
     fn check(&self, text: &str, target: &Target, found: Match, resume: &mut usize) -> Option<Finding> {

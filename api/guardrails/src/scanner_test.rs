@@ -45,6 +45,13 @@ const TEXTS: &[(&str, &str)] = &[
     ("", "4111 1111 1111 1112 0.4111111111111111 id_4111111111111111 41111111111111110000000"),
     ("IBAN", "«DE89 3704 0044 0532 0130 00» then «BE68 5390 0754 7034» and more, «GB82WEST12345698765432»"),
     ("", "DE88370400440532013000"),
+    ("IBAN", "«DE89-3704-0044-0532-0130-00»"),
+    ("CARD", "«4111.1111.1111.1111»"),
+    ("", "4111.1111 1111.1111, 10 11 12 13 14 15 16 17 18 19 20 21 22 23 24 25 26 27 28 29 30 31 32 33 020 7946 0958"),
+    // The fewest hints that a value can have.
+    ("SECRET", "a{«AKIAQWERTYUIOPASDFGH»};«-----BEGIN PRIVATE KEY-----\n§\n-----END PRIVATE KEY-----»"),
+    ("IP", "[«fd00::a:1»],«1.2.3.4»"),
+    ("EMAIL", "<«a@b.de»>"),
     ("SSN", "«536-22-1234» or SSN «536221234»"),
     ("", "000-22-1234 a-536-22-1234 536221234"),
     ("IP", "from «203.0.113.7»:443 and «2001:db8::8a2e:370:7334»."),
@@ -144,6 +151,16 @@ fn values_are_found_and_lookalikes_are_not() {
 }
 
 #[test]
+fn a_value_is_found_at_any_offset() {
+    for (_, marked) in TEXTS {
+        let (text, ranges) = sample(marked, &mut StdRng::seed_from_u64(1));
+        for offset in 0..64 {
+            assert_eq!(SCANNER.scan(&("\n".repeat(offset) + &text)).len(), ranges.len(), "{offset}: {text}");
+        }
+    }
+}
+
+#[test]
 fn a_stream_is_masked_like_its_whole_text() {
     for seed in 0..400 {
         let mut rng = StdRng::seed_from_u64(seed);
@@ -199,6 +216,13 @@ fn only_what_may_become_a_value_is_held() {
     let released =
         ["Hello, wor", "ld! Call +1 415", " 555", " 2671, now. "].map(|chunk| holdback.push(chunk).text);
     assert_eq!(released, ["Hello, ", "world! Call ", "", "+1 415 555 2671, now. "]);
+}
+
+#[test]
+fn a_long_run_of_numbers_is_not_held() {
+    let (mut holdback, number) = (Holdback::new(&SCANNER), "1798690319000000 ");
+    let released: usize = (0..20).map(|_| holdback.push(number).text.len()).sum();
+    assert!(released >= 17 * number.len(), "{released}");
 }
 
 #[test]

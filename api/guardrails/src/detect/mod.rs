@@ -1,5 +1,6 @@
 //! The built-in detectors. A pattern finds candidates, and a check accepts or rejects each.
 
+pub(crate) mod hints;
 mod personal;
 mod secrets;
 
@@ -52,7 +53,7 @@ impl Detector {
         }
     }
 
-    /// Its patterns, in which classes and word boundaries are ASCII.
+    /// Its patterns, in which classes and word boundaries are ASCII. They are tried only where there are [`hints`].
     pub(crate) const fn patterns(self) -> &'static [(&'static str, Check)] {
         match self {
             Self::Secrets => secrets::PATTERNS,

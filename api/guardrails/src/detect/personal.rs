@@ -3,14 +3,15 @@
 use std::net::{Ipv4Addr, Ipv6Addr};
 use std::ops::Range;
 
-use super::Candidate;
+use super::{CONTEXT_BYTES, Candidate, hints};
 
 pub(super) const EMAIL: &str =
     r"(?:[A-Za-z0-9]|[OoDd]')(?:[A-Za-z0-9._%+-]|\.[OoDd]')*@(?:[A-Za-z0-9-]+\.)+[A-Za-z]{2,24}";
 /// A whole run of digits and separators, so that no part of a longer number is taken for a value. Word processors and web
-/// pages have non-breaking ones.
-pub(super) const NUMBER: &str = r"(?:\+|\(\+?|\b)[0-9](?:(?:[ .-]|(?u:[\xa0\u202f\u2011])|\)(?:[ .-]|(?u:\xa0))?|[ .-]?\()?[0-9]){6,}(?: ?(?:x|ext\.? ?)[0-9]{1,6})?\b";
-pub(super) const IBAN: &str = r"\b[A-Za-z]{2}[0-9]{2}(?: ?[A-Za-z0-9]{4}){2,7}(?: ?[A-Za-z0-9]{1,3})?\b";
+/// pages have non-breaking ones. The bound keeps a stream of numbers moving.
+pub(super) const NUMBER: &str = r"(?:\+|\(\+?|\b)[0-9](?:(?:[ .-]|(?u:[\xa0\u202f\u2011])|\)(?:[ .-]|(?u:\xa0))?|[ .-]?\()?[0-9]){6,47}(?: ?(?:x|ext\.? ?)[0-9]{1,6})?\b";
+pub(super) const IBAN: &str =
+    r"\b[A-Za-z]{2}[0-9]{2}(?:[ -]?[A-Za-z0-9]{4}){2,7}(?:[ -]?[A-Za-z0-9]{1,3})?\b";
 pub(super) const IPV4: &str = r"\b[0-9]{1,3}(?:\.[0-9]{1,3}){3,}\b";
 pub(super) const IPV6: &str = r"\b[0-9A-Fa-f]{3,4}(?:::?[0-9A-Fa-f]{1,4}){2,}\b";
 
@@ -29,6 +30,18 @@ impl Candidate<'_> {
             [.., last] => last.is_ascii_alphanumeric() || *last == b'_',
             [] => false,
         }
+    }
+
+    /// Whether it is the rest of a run that is longer than [`NUMBER`] allows.
+    fn continues_run(self) -> bool {
+        let in_run = |c: char| c.is_ascii_digit() || " .-".contains(c);
+        self.before.len() == CONTEXT_BYTES
+            && self
+                .before
+                .strip_suffix(' ')
+                .is_some_and(|before| before.ends_with(|c: char| c.is_ascii_digit()))
+            && self.before.chars().all(in_run)
+            && self.text.starts_with(in_run)
     }
 }
 
@@ -70,7 +83,8 @@ pub(super) fn card(candidate: Candidate<'_>) -> Option<Range<usize>> {
                 | ([b'5' | b'6', ..] | [b'2', b'2'..=b'7', ..], 16)
         );
         is_grouped
-            && !text.contains(['.', '+', '(', 'x'])
+            && !text.contains(['+', '(', 'x'])
+            && (!text.contains('.') || !text.contains([' ', '-']))
             && (is_issued || is_named && (12..=19).contains(&digits.len()))
             && has_luhn_digit(&digits)
     };
@@ -99,8 +113,8 @@ pub(super) fn ssn(candidate: Candidate<'_>) -> Option<Range<usize>> {
         [9] => is_named,
         _ => false,
     };
-    let digits =
-        Some(groups.concat()).filter(|_| has_shape && !text.starts_with('+') && !candidate.is_attached())?;
+    let is_whole = !text.starts_with('+') && !candidate.is_attached() && !candidate.continues_run();
+    let digits = Some(groups.concat()).filter(|_| has_shape && is_whole)?;
     let is_assigned = !["000", "666"].contains(&&digits[..3])
         && !digits.starts_with('9')
         && &digits[3..5] != "00"
@@ -139,14 +153,15 @@ pub(super) fn phone(candidate: Candidate<'_>) -> Option<Range<usize>> {
                 || has_trunk_prefix
                 || (7..=15).contains(&count) && candidate.follows(&PHONE_WORDS))
     };
-    (is_valid && !candidate.is_attached()).then_some(start..candidate.text.len())
+    (is_valid && !candidate.is_attached() && !candidate.continues_run())
+        .then_some(start..candidate.text.len())
 }
 
 /// ISO 13616. The pattern may have taken the next words for groups.
 pub(super) fn iban(Candidate { text, .. }: Candidate<'_>) -> Option<Range<usize>> {
-    let ends = text.match_indices(' ').map(|(at, _)| at).chain([text.len()]);
-    ends.filter(|end| *end >= 15)
-        .find(|end| text[..*end].replace(' ', "").to_ascii_uppercase().parse::<iban::Iban>().is_ok())
+    let ends = text.match_indices([' ', '-']).map(|(at, _)| at).chain([text.len()]);
+    ends.filter(|end| *end >= 15 && hints::is_in(&text[..*end]))
+        .find(|end| text[..*end].replace([' ', '-'], "").to_ascii_uppercase().parse::<iban::Iban>().is_ok())
         .map(|end| 0..end)
 }
 
@@ -158,7 +173,5 @@ pub(super) fn ipv4(candidate: Candidate<'_>) -> Option<Range<usize>> {
 }
 
 pub(super) fn ipv6(candidate: Candidate<'_>) -> Option<Range<usize>> {
-    candidate.whole_if(
-        candidate.text.parse::<Ipv6Addr>().is_ok() && candidate.text.contains(|c: char| c.is_ascii_digit()),
-    )
+    candidate.whole_if(candidate.text.parse::<Ipv6Addr>().is_ok() && hints::is_in(candidate.text))
 }
