@@ -9,6 +9,7 @@ mod events;
 mod services;
 pub mod trial;
 
+use std::ops::Range;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 use bytes::Bytes;
@@ -64,10 +65,22 @@ impl Guard {
         body: &[u8],
         format: Format<'_>,
     ) -> Result<Option<Bytes>, Refusal> {
-        let (mut joined, mut spans) = (String::with_capacity(body.len()), Vec::new());
+        // A text without a finding is copied only if a later step reads it.
+        let keeps_all = self.has_services(phase)
+            || match phase {
+                Phase::Request => self.rules_of(phase).any(|(_, rule)| rule.restores),
+                Phase::Response => !self.masks().is_empty(),
+            };
+        let (mut joined, mut spans, mut findings) =
+            (String::new(), Vec::<(Range<usize>, Span<'_>)>::new(), Vec::new());
+        joined.reserve(if keeps_all { body.len() } else { 0 });
         let visited = spans::visit(body, format, &mut |span| {
-            spans.push((joined.len()..joined.len() + span.text.len(), Span { text: "", ..span }));
-            joined.push_str(span.text);
+            let name = spans.last().filter(|(_, before)| before.is_keyword);
+            let found = self.scan(phase, span.text, name.map(|(range, _)| &joined[range.clone()]));
+            let text = if keeps_all || span.is_keyword || !found.is_empty() { span.text } else { "" };
+            spans.push((joined.len()..joined.len() + text.len(), Span { text: "", ..span }));
+            joined.push_str(text);
+            findings.push(found);
             Vec::new()
         });
         if visited.has_unreadable {
@@ -75,7 +88,7 @@ impl Guard {
         }
         let spans: Vec<_> =
             spans.into_iter().map(|(range, span)| Span { text: &joined[range], ..span }).collect();
-        let findings = self.find(phase, &spans).await?;
+        self.complete(phase, &spans, &mut findings).await?;
         let replacements =
             spans.iter().zip(findings).map(|(span, findings)| self.decide(phase, *span, findings));
         let replacements = replacements.collect::<Result<Vec<_>, _>>()?;
@@ -107,20 +120,27 @@ impl Guard {
         std::mem::take(&mut self.results.lock().unwrap_or_else(PoisonError::into_inner))
     }
 
-    /// The findings of each span. Services are not asked about what is blocked anyway.
-    async fn find(&self, phase: Phase, spans: &[Span<'_>]) -> Result<Vec<Vec<Finding>>, Refusal> {
-        let scan = |(index, span): (usize, &Span<'_>)| {
-            let name = spans[..index].last().filter(|before| before.is_keyword);
-            let of_scanner = |(scanner, first): (&Arc<Scanner>, usize)| {
-                let mut found = scanner.scan(span.text);
-                let mut more = name.map_or_else(Vec::new, |name| scanner.scan_named(name.text, span.text));
-                more.retain(|finding| !found.contains(finding));
-                found.append(&mut more);
-                found.into_iter().map(move |finding| Finding { rule: first + finding.rule, ..finding })
-            };
-            self.scanners(phase).flat_map(of_scanner).collect()
-        };
-        let mut findings: Vec<Vec<Finding>> = spans.iter().enumerate().map(scan).collect();
+    /// What the built-in detectors and the patterns find in a text, which may be the value of the member `name`.
+    fn scan(&self, phase: Phase, text: &str, name: Option<&str>) -> Vec<Finding> {
+        let mut all = Vec::new();
+        for (scanner, first) in self.scanners(phase) {
+            let mut found = scanner.scan(text);
+            let mut more = name.map_or_else(Vec::new, |name| scanner.scan_named(name, text));
+            more.retain(|finding| !found.contains(finding));
+            found.append(&mut more);
+            all.extend(found.into_iter().map(|finding| Finding { rule: first + finding.rule, ..finding }));
+        }
+        all
+    }
+
+    /// Adds the services' findings to each span's, and repeats of values. Services are not asked about what is blocked
+    /// anyway.
+    async fn complete(
+        &self,
+        phase: Phase,
+        spans: &[Span<'_>],
+        findings: &mut [Vec<Finding>],
+    ) -> Result<(), Refusal> {
         if self.has_services(phase) && !self.blocks(findings.iter().flatten()) {
             let is_prose = |index: &usize| !spans[*index].is_keyword && !spans[*index].text.trim().is_empty();
             let prose: Vec<usize> = (0..spans.len()).filter(is_prose).collect();
@@ -137,9 +157,9 @@ impl Guard {
         }
         let is_restored = |finding: &Finding| self.rules[finding.rule].restores;
         if phase == Phase::Request && findings.iter().flatten().any(is_restored) {
-            add_repeats(&spans.iter().map(|span| span.text).collect::<Vec<_>>(), &mut findings, is_restored);
+            add_repeats(&spans.iter().map(|span| span.text).collect::<Vec<_>>(), findings, is_restored);
         }
-        Ok(findings)
+        Ok(())
     }
 
     /// Applies the actions of the findings' rules to a text, and restores the values in a response.

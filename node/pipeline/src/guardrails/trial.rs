@@ -38,7 +38,8 @@ pub async fn run(
     };
     let (span, mut findings) =
         (Span { text, message: None, is_signed: false, is_keyword: false }, Vec::new());
-    let text = guard.find(phase, &[span]).await.and_then(|found| {
+    let mut found = vec![guard.scan(phase, span.text, None)];
+    let text = guard.complete(phase, &[span], &mut found).await.and_then(|()| {
         findings = found.concat();
         Ok(splice(text, &guard.decide(phase, span, findings.clone())?))
     });
