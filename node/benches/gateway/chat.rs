@@ -133,10 +133,11 @@ pub(crate) const STREAM_HEAD: &[u8] =
     b"HTTP/1.1 200 OK\r\ncontent-type: text/event-stream\r\ncache-control: no-cache\r\n\
       transfer-encoding: chunked\r\n\r\n";
 
-/// Appends one event as an HTTP chunk. The event's text is the current time.
+/// Appends one event as an HTTP chunk. The event's text is the current time. It ends like a clause, because
+/// a Guardrail holds a number or a word until the next event shows where it ends.
 pub(crate) fn push_event(out: &mut Vec<u8>) {
     let event = format!(
-        "data: {{{EVENT_START},\"choices\":[{{\"index\":0,\"delta\":{{\"role\":\"assistant\",\"content\":\"{} \"}},\
+        "data: {{{EVENT_START},\"choices\":[{{\"index\":0,\"delta\":{{\"role\":\"assistant\",\"content\":\"{} us, \"}},\
          \"finish_reason\":null}}]}}\n\n",
         now_us()
     );
