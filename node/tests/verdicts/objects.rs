@@ -17,6 +17,7 @@ pub(crate) fn all() -> Vec<(&'static str, &'static str, Vec<Value>)> {
     all.push(("consumers", "v1alpha1", consumers()));
     all.push(("budgets", "v1alpha1", budgets()));
     all.push(("capacities", "v1alpha1", capacities()));
+    all.push(("guardrails", "v1alpha1", guardrails()));
     all.push(("billingaccounts", "v1alpha1", billing_accounts()));
     all.push(("pricelists", "v1alpha1", prices()));
     all
@@ -244,6 +245,18 @@ fn capacities() -> Vec<Value> {
         "limits": {"requestsPerMinute": 10, "tokensPerMinute": "2M"}, "sharedBy": "team", "maxWait": "30s",
         "maxQueueSize": "1Mi", "onFull": "Spill", "classes": [class, {"objective": "gold"}],
     })]
+}
+
+fn guardrails() -> Vec<Value> {
+    let own = json!({"name": "own", "detect": ["email"], "patterns": ["a+"], "words": ["w"], "except": ["aa"],
+        "action": "Mask", "applyTo": "Both", "restore": true, "unreadable": "Block"});
+    let service = json!({"type": "Presidio", "url": "https://a.example", "apiKeyRef": {"name": "s", "key": "k"}, "backend": "b",
+        "timeout": "5s", "failOpen": true, "parameters": {"a": 1}, "language": "en", "entities": ["PERSON"],
+        "scoreThresholdPercent": 40, "guardrailIdentifier": "g", "guardrailVersion": "1", "model": "m", "categories": ["hate"]});
+    vec![
+        json!({"match": {"team": "t"}, "rules": [own]}),
+        json!({"rules": [{"name": "s", "service": service}]}),
+    ]
 }
 
 fn billing_accounts() -> Vec<Value> {
