@@ -140,7 +140,9 @@ fn keys_are_found_and_protected_rules_need_an_explicit_lookup() {
     let own = snapshot("own_quota").quota.consumers;
     assert_eq!(own.find(b"sk-alice", 0).unwrap().key.as_ref(), "default/alice/laptop");
     assert_eq!(own.find(b"abc", 1_798_761_599).unwrap().consumer.full_name, "default/service");
-    let expired = KeyRejection::Expired { key: "default/service/by-hash".to_owned() };
+    let key = own.find(b"abc", 0).unwrap();
+    assert_eq!(&*key.key, "default/service/by-hash");
+    let expired = KeyRejection::Expired(key.clone());
     assert_eq!(own.find(b"abc", 1_798_761_600), Err(expired), "2027-01-01T00:00:00Z");
 
     let access = snapshot("access");

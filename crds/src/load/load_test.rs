@@ -26,7 +26,7 @@ fn errors_include_the_line_number() {
         ("apiVersion: v1\nkind: ConfigMap\nmetadata: {name: a, nam: b}", "metadata.nam: expected a known field name"), // strict there too
         ("apiVersion: apps/v1\nkind: Deployment\nmetadata: {name: a}", "not honoured: expected a gateway resource: Deployment"), // infrastructure
         ("apiVersion: aigateway.envoyproxy.io/v1beta1\nkind: Other\nmetadata: {name: a}", "not honoured: expected a supported kind: Other of group aigateway.envoyproxy.io is not supported"), // of others
-        ("apiVersion: v1\nkind: ConfigMap\nmetadata: {name: a}\ndata:\n  x: 1", "in.yaml:5: ConfigMap default/a: data.x: expected a string, got 1"), // no text
+        ("apiVersion: v1\nkind: ConfigMap\nmetadata: {name: a}\ndata:\n  x: 1", "in.yaml:5: ConfigMap default/a: data.x: expected a string (put it in quotes), got 1"), // no text
         ("apiVersion: v1\nkind: ConfigMap\nmetadata: {name: a}\ndata:\n  x: a\n  x: b", "in.yaml:6: document 1: expected unique keys in a mapping, got x"), // twice
         ("apiVersion: v1\nkind: ConfigMap\nmetadata: {name: a}\ndata:\n  x: ${NO}", "in.yaml:5: document 1: data.x: expected the variable NO to be set, or a default: ${NO:-…}, got ${NO}"), // not set
         ("apiVersion: v1\nkind: Secret\nmetadata: {name: a}\nstringData: [sk-1]", "stringData: expected a mapping, got [redacted]"), // no secrets shown
@@ -84,9 +84,10 @@ fn variables_are_values_and_never_yaml() {
     assert_eq!(problems, []);
     assert_eq!(loaded[0].metadata().annotations["x"], "}\nspec: {}\n# ");
     assert_eq!(loaded[0].json()["spec"]["listeners"][0]["port"], 8080);
-    // A quoted variable is a string, which is not a valid port. Values from variables are redacted.
-    let quoted = text.replace("${PORT}", "\"${PORT}\"");
-    let (_, problems) = parse("in.yaml", &quoted, &variables);
+    let (loaded, _) = parse("in.yaml", &text.replace("${PORT}", "\"${PORT}\""), &variables);
+    assert_eq!(loaded[0].json()["spec"]["listeners"][0]["port"], 8080);
+    // Values from variables are redacted.
+    let (_, problems) = parse("in.yaml", &text.replace("${PORT}", "\"${EVIL}\""), &variables);
     assert_eq!(
         problems[0].to_string(),
         "in.yaml:11: Gateway default/a: spec.listeners[0].port: expected an integer from 1 to 65535, got [redacted]"

@@ -119,7 +119,7 @@ fn load_one(
     if origin.source.variables.is_some() {
         shorthand::expand(&mut json, &lines);
     }
-    let Identified { origin: named, known, metadata, fields } = match identify(origin, &json, &lines) {
+    let Identified { origin: named, known, metadata, mut fields } = match identify(origin, &json, &lines) {
         Ok(identified) => identified,
         Err(errors) => {
             loaded.extend(placeholder::for_object(origin, &json, lines, models));
@@ -127,6 +127,11 @@ fn load_one(
             return problems.extend(errors.into_iter().filter(|_| origin.is_complete));
         }
     };
+    // The JSON is what the cluster stores, and every node reads that without short forms.
+    if let Some(stored) = json.as_object_mut().filter(|_| origin.source.variables.is_some()) {
+        known.shape().correct_quotes(stored);
+        known.shape().correct_quotes(&mut fields);
+    }
     let (resource, inline) = match content(&named, &lines, known, fields) {
         Ok(content) if origin.is_complete => content,
         Ok(_) => (rejected(known, &json), InlineBackend::default()),
@@ -261,6 +266,11 @@ fn content(
     let inline = spec.map(|spec| inline_backend::expand(spec, lines)).transpose();
     let inline = inline.map_err(|error| origin.problems(lines, vec![error]))?.unwrap_or_default();
     let mut errors = check(&mut value, known.shape(), "", &|path| lines.text(path));
+    let is_unit = |error: &&mut SchemaError| known.definition.kind == "Budget" && error.path == "spec.unit";
+    for error in errors.iter_mut().filter(is_unit) {
+        "a unit such as requests or totalTokens, or cost with a limit such as 100 USD"
+            .clone_into(&mut error.expected);
+    }
     if !errors.is_empty() {
         // Redact Consumer key fields too, because a plaintext key may have been put in place of its hash.
         let is_hidden = |path: &str| match known.definition.kind {

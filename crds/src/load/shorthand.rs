@@ -6,7 +6,8 @@
 //! | `models: [gpt-5, "claude-*"]` in a route's rule | `matches` on `x-ai-eg-model` |
 //! | `model: gpt-5` of a route's backend | `modelNameOverride` |
 //! | `key: TEXT` of a Consumer, without a `name` | its `hash`, and a name |
-//! | a Budget's `limit: 100 USD`, without a `unit` | `unit: cost` |
+//! | a Budget's `limit: 100 USD` or `$100`, without a `unit` | `unit: cost` |
+//! | `"3"` for an integer, `"true"` for a boolean, `1.5` for a decimal string | the type that the schema has |
 //!
 //! `inline_backend` expands the short form of an AIServiceBackend.
 
@@ -14,6 +15,7 @@ use ring::digest::{SHA256, digest};
 use serde_json::{Map, Value, json};
 
 use super::lines::Lines;
+use crate::compile::is_money;
 use crate::resources::kinds;
 use crate::snapshot::MODEL_HEADER;
 
@@ -31,14 +33,8 @@ pub(super) fn expand(object: &mut Value, lines: &Lines) {
                 hash_key(entry, i, lines);
             }
         }
-        "Budget" => {
-            // Any currency code counts, so that a wrong one is reported instead of the missing unit.
-            let has_currency =
-                |limit: &str| limit.bytes().rev().take_while(u8::is_ascii_uppercase).count() >= 3;
-            let is_money = spec.get("limit").and_then(Value::as_str).is_some_and(has_currency);
-            if is_money {
-                spec.entry("unit").or_insert("cost".into());
-            }
+        "Budget" if spec.get("limit").and_then(Value::as_str).is_some_and(is_money) => {
+            spec.entry("unit").or_insert("cost".into());
         }
         _ => {}
     }
@@ -155,6 +151,7 @@ mod tests {
                      format!("{{apiKeys: [{{name: key-1, hash: \"{abc}\"}}, {{name: x, hash: \"{number}\"}}]}}")),
             (CONSUMER, "\n  apiKeys:\n  - key: ${DIGITS}".to_owned(), format!("{{apiKeys: [{{name: key-1, hash: \"{number}\"}}]}}")),
             (BUDGET, "{limit: 1.50 USD, window: {every: day}}".to_owned(), "{limit: 1.50 USD, unit: cost, window: {every: day}}".to_owned()),
+            (BUDGET, "{limit: $1500, window: {every: day}}".to_owned(), "{limit: $1500, unit: cost, window: {every: day}}".to_owned()),
             (BUDGET, "{limit: 5 UDS, window: {every: day}}".to_owned(), "{limit: 5 UDS, unit: cost, window: {every: day}}".to_owned()),
         ];
         let variable = |name: &str| (name == "DIGITS").then(|| "0123".to_owned());
@@ -191,6 +188,24 @@ mod tests {
                 !loaded[0].source().redacted(crate::Audience::Admins).to_string().contains("sk-1"),
                 "{spec}"
             );
+        }
+    }
+
+    #[test]
+    fn quotes_that_change_no_meaning_are_accepted_in_files_and_named_elsewhere() {
+        let prices = "apiVersion: tollgate.dev/v1alpha1\nkind: PriceList\nmetadata: {name: a}\n";
+        #[rustfmt::skip]
+        let rows = [
+            (ROUTE,  "{rules: [{backendRefs: [{name: b, weight: '3'}]}]}",                           "without quotes, got \"3\""),
+            (BUDGET, "{unit: requests, limit: 1, window: {lifetime: 'true'}}",                       "without quotes, got \"true\""),
+            (prices, "{prices: [{models: [m], perMillionTokens: {input: 0.0000001, output: '2'}}]}", "(put it in quotes), got 1e-7"),
+        ];
+        for (head, spec, message) in rows {
+            let text = format!("{head}spec: {spec}\n");
+            let (loaded, problems) = parse("a.yaml", &text, &|_| None);
+            assert_eq!([problems, parse_as_is("api", &loaded[0].json().to_string()).1], [[], []], "{spec}");
+            let problem = parse_as_is("a.yaml", &text).1[0].to_string();
+            assert!(problem.ends_with(message), "{problem}");
         }
     }
 

@@ -93,7 +93,8 @@ fn price_lists() {
     #[rustfmt::skip]
     check("PriceList", vec![
         (with("perRequest", json!("0.01")),                            "", "beside tokens"),
-        (with("perMillionTokens", json!({"input": 1.25})),             "input: a string", "numbers with a point lose digits"),
+        (with("perMillionTokens", json!({"input": 1.25})),             "", "a price without quotes"),
+        (with("perMillionTokens", json!({"input": -1.25})), "input: a string", "a negative price"),
         (with("perMillionTokens", json!({"input": "1,25"})),           "a string matching", "a comma"),
         (with("perMillionTokens", json!({"input": "-1"})),             "a string matching", "negative"),
         (with("perMillionTokens", json!({"output": "1"})),             "perMillionTokens.input is required", "input is required"),

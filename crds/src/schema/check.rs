@@ -68,6 +68,16 @@ impl Checker<'_> {
             (ShapeKind::IntegerOrString, Value::Number(number)) if number.is_u64() => {
                 *value = Value::String(number.to_string());
             }
+            (ShapeKind::String(text), value @ (Value::Number(_) | Value::Bool(_))) => {
+                self.text(&value.to_string(), text);
+                if self.errors.len() == before || shape.kind.convert(value).is_some() {
+                    self.errors.truncate(before);
+                    self.report(summarize(value), "a string (put it in quotes)".to_owned());
+                }
+            }
+            (kind, value) if kind.convert(value).is_some() => {
+                self.report(value.to_string(), kind.expected() + " without quotes");
+            }
             (kind, value) => self.report(summarize(value), kind.expected()),
         }
         if self.errors.len() == before && !shape.rules.is_empty() {
@@ -152,7 +162,10 @@ impl Checker<'_> {
         } else if let Some(pattern) =
             shape.pattern.as_ref().map(Lazy::get).filter(|pattern| !pattern.is_match(value))
         {
-            self.report(excerpt(value), format!("a string matching {pattern}"));
+            let is_duration =
+                ["12h", "30m"].iter().all(|text| pattern.is_match(text)) && !pattern.is_match("12x");
+            let example = if is_duration { "a duration such as 12h or 30m, that is " } else { "" };
+            self.report(excerpt(value), format!("{example}a string matching {pattern}"));
         } else if shape.date_time && date_time::parse_unix_seconds(value).is_none() {
             self.report(excerpt(value), "an RFC 3339 timestamp such as 2026-01-31T12:00:00Z".to_owned());
         }
@@ -195,7 +208,47 @@ impl Checker<'_> {
     }
 }
 
+impl Shape {
+    /// Adds and removes the quotes that change no meaning in a mapping's fields.
+    pub(crate) fn correct_quotes(&self, fields: &mut Map<String, Value>) {
+        let ShapeKind::Object(object) = &self.kind else { return };
+        for (name, value) in fields {
+            if let Some(shape) = object.fields.get(name).or(object.additional.as_deref()) {
+                shape.correct_value(value);
+            }
+        }
+    }
+
+    fn correct_value(&self, value: &mut Value) {
+        match (&self.kind, value) {
+            (_, Value::Object(fields)) => self.correct_quotes(fields),
+            (ShapeKind::List(list), Value::Array(items)) => {
+                for item in items {
+                    list.item.correct_value(item);
+                }
+            }
+            (kind, value) => *value = kind.convert(value).unwrap_or_else(|| value.take()),
+        }
+    }
+}
+
 impl ShapeKind {
+    /// The value with this type, if it has another one and its meaning is clear. A name such as `1.10` or `007` has lost
+    /// digits as a number, so only amounts become strings.
+    fn convert(&self, value: &Value) -> Option<Value> {
+        match (self, value) {
+            (Self::Integer { .. } | Self::IntegerEnum(_), Value::String(text)) => {
+                text.parse::<i64>().ok().map(Value::from)
+            }
+            (Self::Boolean, Value::String(text)) => text.parse::<bool>().ok().map(Value::from),
+            (Self::String(StringShape { pattern: Some(pattern), .. }), Value::Number(number)) => {
+                let is_amount = pattern.get().is_match("0.5") && !pattern.get().is_match("a");
+                number.as_f64().filter(|_| is_amount).map(|number| number.to_string().into())
+            }
+            _ => None,
+        }
+    }
+
     fn expected(&self) -> String {
         match self {
             Self::Any => "any value".to_owned(),

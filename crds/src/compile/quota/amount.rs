@@ -6,15 +6,48 @@ use tollgate_ratelimit::unit::{Amount, MAX_AMOUNT, Unit};
 /// Parses an amount in the given unit. An error describes what was expected.
 pub fn read(text: &str, unit: &Unit) -> Result<Amount, String> {
     if *unit == Unit::Cost {
-        return parse_usd(text)
+        return parse_usd(&in_usd(text)?)
             .map_err(|error| error.to_string().trim_start_matches("expected ").to_owned())
             .map_err(|message| message.split(", not ").next().unwrap_or_default().to_owned());
     }
-    let is_money = text.trim_end().ends_with(|c: char| c.is_ascii_uppercase()) && text.contains(' ');
-    if is_money {
+    if is_money(text) {
         return Err("an integer (an amount of money requires unit: cost)".to_owned());
     }
-    count(text)
+    count(&without_groups(text, &[',', '_']).unwrap_or_else(|| text.to_owned()))
+}
+
+/// Whether an amount has a currency. Any counts, so that a wrong one is reported instead of a missing unit.
+pub(crate) fn is_money(text: &str) -> bool {
+    let is_code = |word: &str| word.len() == 3 && word.bytes().all(|byte| byte.is_ascii_uppercase());
+    let mut words = text.split(|c: char| !c.is_alphabetic());
+    text.contains(['$', '€', '£', '¥']) || words.any(|word| is_code(word) || word.eq_ignore_ascii_case("usd"))
+}
+
+/// Rewrites `$1,500`, `1500usd` and `USD 1500` as `1500 USD`. Other text is returned as it is.
+fn in_usd(text: &str) -> Result<String, String> {
+    let upper = text.trim().to_ascii_uppercase();
+    let after_sign = ["$", "US$"].iter().find_map(|sign| upper.strip_prefix(sign));
+    let rest = after_sign.unwrap_or(&upper);
+    let number = ["USD", "$"].iter().find_map(|name| rest.strip_suffix(name).or(rest.strip_prefix(name)));
+    let Some(number) = number.or(after_sign).map(str::trim) else { return Ok(text.to_owned()) };
+    let (whole, fraction) = number.split_at(number.find('.').unwrap_or(number.len()));
+    let Some(plain) = without_groups(whole, &[',', '_']) else { return Ok(format!("{number} USD")) };
+    // In much of Europe, `1,500 USD` is one dollar and a half.
+    if after_sign.is_none() && fraction.is_empty() && whole.matches(',').count() == 1 {
+        return Err(format!("{plain} USD or {} USD: the comma could mean either", whole.replace(',', ".")));
+    }
+    Ok(format!("{plain}{fraction} USD"))
+}
+
+/// Removes the separators between groups of three digits. `None` if the text is not grouped like that.
+fn without_groups(text: &str, separators: &[char]) -> Option<String> {
+    let (first, rest) = text.split_once(separators)?;
+    let is_grouped = (1..=3).contains(&first.len())
+        && !first.starts_with('0')
+        && rest
+            .split(separators)
+            .all(|group| group.len() == 3 && group.bytes().all(|byte| byte.is_ascii_digit()));
+    is_grouped.then(|| text.replace(separators, ""))
 }
 
 fn count(text: &str) -> Result<Amount, String> {
@@ -55,6 +88,16 @@ mod tests {
             ("M",                   &tokens,     Err("an integer with"), "no digits"),
             ("250.00 USD",          &tokens,     Err("an amount of money requires unit: cost"), "money for tokens"),
             ("250.00 USD",          &Unit::Cost, Ok(250_000_000_000),    "money"),
+            ("$1500",               &Unit::Cost, Ok(1_500_000_000_000),  "a dollar sign"),
+            ("$1,500",              &Unit::Cost, Ok(1_500_000_000_000),  "whoever writes the sign first groups with commas"),
+            ("1,500.50usd",         &Unit::Cost, Ok(1_500_500_000_000),  "the point tells what the comma is"),
+            ("USD 2",               &Unit::Cost, Ok(2_000_000_000),      "the code first"),
+            ("1,500 USD",           &Unit::Cost, Err("1500 USD or 1.500 USD"), "ambiguous"),
+            ("$1,50",               &Unit::Cost, Err("at most one point"), "no group of three"),
+            ("€100",                &Unit::Cost, Err("a sum in USD"),    "another currency's sign"),
+            ("$5",                  &tokens,     Err("an amount of money requires unit: cost"), "dollars for tokens"),
+            ("1,000,000",           &tokens,     Ok(1_000_000),          "an integer has no fraction"),
+            ("1,5M",                &tokens,     Err("an integer with"), "a decimal comma"),
             ("250",                 &Unit::Cost, Err("a sum in USD"),    "dollars are not guessed"),
             ("250.00 EUR",          &Unit::Cost, Err("a sum in USD"),    "another currency"),
             ("0.0000000001 USD",    &Unit::Cost, Err("at most nine digits"), "finer than the ledger"),

@@ -401,12 +401,13 @@ fn unpriced(context: &BudgetContext<'_>, loaded: &Loaded, compiled: &CompiledBud
     let all = if compiled.budget.unit == Unit::Cost { context.base.unpriced() } else { &[] };
     let expected = all.iter().filter(|one| one.is_covered_by(compiled)).map(|one| {
         format!(
-            "a price for every matched model ({} at {} has none, so its requests are refused; see `tollgate prices --help`)",
+            "a price for the model {} at {}, because this budget counts its cost and refuses its requests without one \
+             (add it to a PriceList, with 0 if it is free, or see `tollgate prices --help`)",
             one.model,
             one.backend()
         )
     });
-    distinct_problems(expected, || loaded.problem("spec.unit", "cost", ""))
+    distinct_problems(expected, || loaded.problem("spec.limit", "", ""))
 }
 
 /// Returns `problem` with each of the distinct texts. Finding its line takes time, so that is done only once.
