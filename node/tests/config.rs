@@ -134,6 +134,7 @@ async fn crds_are_printed() {
         "Budget",
         "Capacity",
         "Guardrail",
+        "ContentLog",
         "PriceList",
         "BillingAccount",
         "SignIn",

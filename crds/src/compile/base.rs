@@ -44,7 +44,7 @@ impl Base {
     ) -> Self {
         let routing = compile_routing(&mut index, tenants, &mut problems);
         let prices = Arc::new(quota::compile_prices(&index, &mut problems));
-        let quota::Policies { budgets, capacities, guardrails, checks } =
+        let quota::Policies { budgets, capacities, guardrails, content_logs, checks } =
             quota::compile_policies(&index, &routing, &mut problems);
         let services = guardrails
             .iter()
@@ -58,6 +58,7 @@ impl Base {
                 prices,
                 capacities,
                 guardrails,
+                content_logs,
                 objectives: quota::objectives(&index),
                 ..routing.quota
             },

@@ -12,10 +12,10 @@ use crate::problem::Problem;
 use crate::resources::{
     AdminTokenSpec, AiGatewayRouteSpec, AiServiceBackendSpec, BackendSecurityPolicySpec, BackendSpec,
     BackendTlsPolicySpec, BackendTrafficPolicySpec, BillingAccountSpec, CapacitySpec,
-    ClientTrafficPolicySpec, ConfigMapContent, EndpointSliceContent, EnvoyProxySpec, ExtensionPolicySpec,
-    GatewayClassSpec, GatewayConfigSpec, GatewaySpec, GuardrailSpec, HttpRouteSpec, InferenceObjectiveSpec,
-    InferencePoolSpec, McpRouteSpec, NamespaceContent, PodContent, PriceListSpec, Protection,
-    QuotaPolicySpec, ReferenceGrantSpec, RejectedPolicy, Resource, SERVICE_LABEL, SecretContent,
+    ClientTrafficPolicySpec, ConfigMapContent, ContentLogSpec, EndpointSliceContent, EnvoyProxySpec,
+    ExtensionPolicySpec, GatewayClassSpec, GatewayConfigSpec, GatewaySpec, GuardrailSpec, HttpRouteSpec,
+    InferenceObjectiveSpec, InferencePoolSpec, McpRouteSpec, NamespaceContent, PodContent, PriceListSpec,
+    Protection, QuotaPolicySpec, ReferenceGrantSpec, RejectedPolicy, Resource, SERVICE_LABEL, SecretContent,
     SecurityPolicySpec, ServiceSpec, SignInSpec,
 };
 use crate::snapshot::{ReferenceSet, ResourceName, labels_match};
@@ -78,6 +78,7 @@ pub(super) struct Index<'a> {
     pub(super) quota_policies: Entries<'a, QuotaPolicySpec>,
     pub(super) capacities: Entries<'a, CapacitySpec>,
     pub(super) guardrails: Entries<'a, GuardrailSpec>,
+    pub(super) content_logs: Entries<'a, ContentLogSpec>,
     pub(super) objectives: Entries<'a, InferenceObjectiveSpec>,
     pub(super) price_lists: Entries<'a, PriceListSpec>,
     pub(super) billing_accounts: Entries<'a, BillingAccountSpec>,
@@ -134,6 +135,7 @@ impl<'a> Index<'a> {
                 Resource::McpRoute(spec) => index.mcp_routes.add(loaded, spec),
                 Resource::Secret(_) | Resource::Consumer(_) | Resource::Budget(_) => true,
                 Resource::Capacity(spec) => index.capacities.add(loaded, spec),
+                Resource::ContentLog(spec) => index.content_logs.add(loaded, spec),
                 Resource::Guardrail(spec) => index.guardrails.add(loaded, spec),
                 Resource::InferenceObjective(spec) => index.objectives.add(loaded, spec),
                 Resource::PriceList(spec) => index.price_lists.add(loaded, spec),

@@ -55,6 +55,7 @@ pub use aws::keys as aws_keys;
 pub use certificates::certified_key;
 pub use google::account as google_account;
 pub use incremental::{Compilation, Replacement};
+pub(crate) use quota::is_money;
 pub use quota::{read_amount, stages};
 pub use settings::CompileSettings;
 

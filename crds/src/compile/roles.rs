@@ -100,7 +100,7 @@ pub(super) fn sign_in_issuers(index: &Index<'_>) -> Vec<Option<String>> {
 
 /// An error is the expected value of the rule's `team`.
 fn rule(
-    RoleRuleSpec { group, user, role, team }: &RoleRuleSpec,
+    RoleRuleSpec { group, user, role, team, read_content }: &RoleRuleSpec,
     team_claim: Option<&NameText>,
 ) -> Result<RoleRule, &'static str> {
     let stars = |text: Option<&str>| text.unwrap_or_default().matches('*').count();
@@ -115,6 +115,7 @@ fn rule(
         user: user.as_deref().map(str::to_lowercase),
         role: *role,
         team: text(team.as_ref()),
+        read_content: *read_content,
     })
 }
 
@@ -122,7 +123,8 @@ fn rule(
 pub(super) fn admin_tokens(index: &Index<'_>, problems: &mut Vec<Problem>) -> AdminTokenTable {
     let mut table = AdminTokenTable::default();
     for Entry { loaded, spec } in index.admin_tokens.oldest_first() {
-        let AdminTokenSpec { role, organization, team, user, secret_ref, hash, not_after } = spec;
+        let AdminTokenSpec { role, organization, team, user, read_content, secret_ref, hash, not_after } =
+            spec;
         let before = problems.len();
         for (field, value, needed_by) in [("team", team, Role::TeamAdmin), ("user", user, Role::Member)] {
             let expected = match value {
@@ -145,6 +147,7 @@ pub(super) fn admin_tokens(index: &Index<'_>, problems: &mut Vec<Problem>) -> Ad
                 organization: text(organization.as_ref()),
                 team: text(team.as_ref()),
                 user: text(user.as_ref()),
+                read_content: *read_content,
             },
             not_after_s: not_after.as_deref().and_then(parse_unix_seconds),
         };
@@ -189,7 +192,7 @@ pub(super) fn is_base_url(url: &str) -> bool {
 }
 
 /// Parses a number with one unit.
-fn period(text: &str) -> Option<Duration> {
+pub(super) fn period(text: &str) -> Option<Duration> {
     let units = [('d', 86_400), ('h', 3_600), ('m', 60), ('s', 1)];
     units.into_iter().find_map(|(unit, seconds)| {
         Some(Duration::from_secs(text.strip_suffix(unit)?.parse::<u64>().ok()? * seconds))

@@ -23,6 +23,9 @@ pub struct AdminTokenSpec {
     pub(crate) team: Option<NameText>,
     /// The user that the token acts for. Required for the role member.
     pub(crate) user: Option<NameText>,
+    /// Lets the token read the prompts and responses that ContentLogs have stored, within its role.
+    #[serde(default)]
+    pub(crate) read_content: bool,
     /// The Secret that holds the token. Exactly one of `secretRef` and `hash` must be set.
     pub(crate) secret_ref: Option<KeyReference>,
     /// The SHA-256 hash of the token, as `sha256:` followed by 64 lowercase hex digits.

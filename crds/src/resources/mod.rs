@@ -21,6 +21,7 @@ mod client_traffic_policy;
 mod client_validation;
 mod config_map;
 mod consumer;
+mod content_log;
 mod crd;
 mod crd_defaults;
 mod definition;
@@ -69,6 +70,7 @@ pub use capacity::{CapacitySpec, OnFull};
 pub use client_traffic_policy::ClientTrafficPolicySpec;
 pub use config_map::ConfigMapContent;
 pub use consumer::ConsumerSpec;
+pub use content_log::{ContentLogSpec, SpanConvention};
 pub use endpoint_slice::EndpointSliceContent;
 pub use envoy_proxy::EnvoyProxySpec;
 pub use extension_policy::ExtensionPolicySpec;
@@ -132,6 +134,7 @@ pub(crate) use client_validation::{
     StringMatchType, ValidationMode,
 };
 pub(crate) use consumer::{ApiKey, CertificateSubject, JwtSubject, KeyReference, LimitedTo};
+pub(crate) use content_log::ContentOnFull;
 pub use crd::crd_yaml;
 pub(crate) use definition::{Definition, metadata_schema};
 pub(crate) use endpoint_slice::SERVICE_LABEL;
@@ -178,7 +181,7 @@ pub(crate) use service::ServicePort;
 pub(crate) use sign_in::{ClaimNames, RoleRuleSpec};
 pub(crate) use text::{
     AmountText, DateText, DayText, GatewayDuration, Group, HeaderName, Hostname, KindName, NameText,
-    ObjectName, Pattern, PriceText, Untyped,
+    ObjectName, Pattern, PriceText, QuantityText, Untyped,
 };
 pub(crate) use unsupported::unsupported_kind_message;
 
@@ -250,6 +253,8 @@ pub enum Resource {
     Budget(Box<BudgetSpec>),
     /// A Capacity.
     Capacity(Box<CapacitySpec>),
+    /// A ContentLog.
+    ContentLog(Box<ContentLogSpec>),
     /// A Guardrail.
     Guardrail(Box<GuardrailSpec>),
     /// An InferenceObjective.
@@ -269,7 +274,7 @@ pub enum Resource {
 }
 
 /// Returns the definitions of all supported kinds.
-pub(crate) fn definitions() -> [Definition; 33] {
+pub(crate) fn definitions() -> [Definition; 34] {
     [
         gateway_class::definition(),
         gateway::definition(),
@@ -300,6 +305,7 @@ pub(crate) fn definitions() -> [Definition; 33] {
         budget::definition(),
         capacity::definition(),
         guardrail::definition(),
+        content_log::definition(),
         price_list::definition(),
         billing_account::definition(),
         sign_in::definition(),

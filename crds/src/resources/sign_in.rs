@@ -8,7 +8,7 @@ use super::text::{GatewayDuration, NameText, Pattern};
 use super::{KeyReference, Resource, TOLLGATE_GROUP};
 use crate::snapshot::Role;
 
-/// Lets people sign in to the dashboard, the admin API and the CLI with OpenID Connect. A cluster has at most one.
+/// Lets people sign in to the console, the admin API and the CLI with OpenID Connect. A cluster has at most one.
 #[derive(Clone, Debug, Deserialize, JsonSchema)]
 #[serde(rename_all = "camelCase", deny_unknown_fields)]
 pub struct SignInSpec {
@@ -78,6 +78,9 @@ pub(crate) struct RoleRuleSpec {
     pub(crate) role: Role,
     /// The team. `*` stands for the text that the only `*` in `group` matched. Defaults to the team claim.
     pub(crate) team: Option<NameText>,
+    /// Lets these people read the prompts and responses that ContentLogs have stored, within this rule's role.
+    #[serde(default)]
+    pub(crate) read_content: bool,
 }
 
 pub(super) fn definition() -> Definition {

@@ -68,8 +68,8 @@ pub use objects::{ObjectIds, ObjectPolicy, ObjectSharing, SessionAffinity};
 pub use provider_account::{CLIENT_IDENTITY, key_identity};
 pub use quota::{
     Access, Allowlist, ApiKeyAccess, BudgetRequest, BudgetTable, Capacity, Claim, ClaimHeader,
-    CompiledBudget, Consumer, ConsumerTable, Cors, ExtAuth, ExtAuthProtocol, Forbidden, FoundPrice,
-    Guardrail, GuardrailRule, GuardrailService, Issuer, IssuerTable, Jwks, JwtAccess, KeyRecord,
+    CompiledBudget, Consumer, ConsumerTable, ContentLog, Cors, Coverage, ExtAuth, ExtAuthProtocol, Forbidden,
+    FoundPrice, Guardrail, GuardrailRule, GuardrailService, Issuer, IssuerTable, Jwks, JwtAccess, KeyRecord,
     KeyRejection, KeySource, ModelFacts, NO_SESSION, Objective, OwnPrices, Price, PriceOrigin, PriceTable,
     Quota, ReservationMode, is_pool,
 };

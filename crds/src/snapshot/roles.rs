@@ -33,6 +33,9 @@ pub struct Grant {
     pub team: Option<String>,
     /// The user. Never contains `*`.
     pub user: Option<String>,
+    /// Whether it may read the logged content of the requests that its role sees.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub read_content: bool,
 }
 
 /// A token for the admin API.

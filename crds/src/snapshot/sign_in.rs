@@ -57,6 +57,7 @@ pub(crate) struct RoleRule {
     pub(crate) user: Option<String>,
     pub(crate) role: Role,
     pub(crate) team: Option<String>,
+    pub(crate) read_content: bool,
 }
 
 /// What the provider says about a person. Sessions hold it as JSON, so new fields need a default.
@@ -194,7 +195,15 @@ impl SignIn {
             Some(_) | None => *highest,
         };
         let may_call_models = role == Role::Admin || in_team().any(|role| role != Role::ReadOnly);
-        let grant = Grant { role, organization: organization.clone(), team, user: Some(user.clone()) };
+        // A permission for one's own or one team's content must not grow with a role from another rule.
+        let read_content = self
+            .rules
+            .iter()
+            .filter(|rule| rule.read_content)
+            .flat_map(|rule| rule.roles_of(person))
+            .any(|(given, of_team)| given >= Role::ReadOnly || given == role && of_team == team);
+        let grant =
+            Grant { role, organization: organization.clone(), team, user: Some(user.clone()), read_content };
         Ok(Authorization { grant, may_call_models, teams })
     }
 

@@ -1332,6 +1332,219 @@ spec:
 apiVersion: apiextensions.k8s.io/v1
 kind: CustomResourceDefinition
 metadata:
+  name: contentlogs.tollgate.dev
+spec:
+  group: tollgate.dev
+  names:
+    kind: ContentLog
+    listKind: ContentLogList
+    plural: contentlogs
+    singular: contentlog
+  scope: Namespaced
+  versions:
+  - additionalPrinterColumns:
+    - description: Type of the latest condition.
+      jsonPath: ".status.conditions[-1:].type"
+      name: Status
+      type: string
+    name: v1alpha1
+    schema:
+      openAPIV3Schema:
+        description: "Stores the prompts and responses of requests, after masking and encrypted, on the node that served them."
+        properties:
+          apiVersion:
+            description: API group and version of this object.
+            type: string
+          kind:
+            description: Kind of this object.
+            type: string
+          metadata:
+            type: object
+          spec:
+            description: "Stores the prompts and responses of requests, after masking and encrypted, on the node that served them."
+            properties:
+              export:
+                description: "Also copies the content to the nodes' --content-export."
+                type: boolean
+              match:
+                description: "Selects the requests, as in a Budget. Defaults to all."
+                properties:
+                  backends:
+                    description: "The selected AIServiceBackend must match one of these, in the same format as `routes`. At most 256."
+                    items:
+                      maxLength: 256
+                      minLength: 1
+                      type: string
+                    maxItems: 256
+                    type: array
+                  consumer:
+                    description: "The Consumer, as `namespace/name`, or as a name in the Budget's namespace."
+                    maxLength: 256
+                    minLength: 1
+                    type: string
+                  endUser:
+                    description: "The end user named in a request from a Consumer with trustedForEndUsers. For other Consumers, the Consumer's name is used as the end user."
+                    maxLength: 256
+                    minLength: 1
+                    type: string
+                  headers:
+                    description: Request headers that must all match. At most 16.
+                    items:
+                      description: A header condition.
+                      properties:
+                        name:
+                          description: Name of the header.
+                          maxLength: 256
+                          minLength: 1
+                          pattern: "^[A-Za-z0-9!#$%&'*+\\-.^_\\x60|~]+$"
+                          type: string
+                        value:
+                          description: "The value to match. `*` matches any sequence of characters."
+                          maxLength: 256
+                          minLength: 1
+                          type: string
+                      required:
+                      - name
+                      - value
+                      type: object
+                    maxItems: 16
+                    type: array
+                    x-kubernetes-list-map-keys:
+                    - name
+                    x-kubernetes-list-type: map
+                  labels:
+                    additionalProperties:
+                      maxLength: 256
+                      minLength: 1
+                      type: string
+                    description: Labels that the consumer must have. At most 8.
+                    maxProperties: 8
+                    type: object
+                  models:
+                    description: The requested model must match one of these. At most 256.
+                    items:
+                      maxLength: 256
+                      minLength: 1
+                      type: string
+                    maxItems: 256
+                    type: array
+                  organization:
+                    description: "The consumer's organization."
+                    maxLength: 256
+                    minLength: 1
+                    type: string
+                  routes:
+                    description: "The selected AIGatewayRoute must match one of these, given as `namespace/name` or as a name in the Budget's namespace. At most 256."
+                    items:
+                      maxLength: 256
+                      minLength: 1
+                      type: string
+                    maxItems: 256
+                    type: array
+                  team:
+                    description: "The consumer's team."
+                    maxLength: 256
+                    minLength: 1
+                    type: string
+                  user:
+                    description: "The consumer's user."
+                    maxLength: 256
+                    minLength: 1
+                    type: string
+                type: object
+              maxSize:
+                description: A longer prompt or response is truncated. Up to 32Mi. Defaults to 4Mi.
+                x-kubernetes-int-or-string: true
+                x-kubernetes-validations:
+                - message: must be an integer with an optional unit such as Mi or M
+                  rule: "type(self) == string ? self.matches(r\"^[1-9][0-9]*([EPTGMK]i|[EPTGMk])?$\") : type(self) == int"
+              onFull:
+                description: What happens when content cannot be stored. Defaults to Drop.
+                enum:
+                - Drop
+                - Refuse
+                type: string
+              retention:
+                description: "How long content is kept, such as `12h` or `30d`. Defaults to 7d. A shorter time also applies to what is stored."
+                pattern: "^[1-9][0-9]{0,4}[dhms]$"
+                type: string
+              samplePercent:
+                description: The share of those requests that is stored. Defaults to 100.
+                format: int64
+                maximum: 100
+                minimum: 0
+                type: integer
+              spans:
+                description: "Also adds the content to a traced request's span, by these conventions."
+                items:
+                  description: "The names of a span's attributes for content."
+                  enum:
+                  - OpenTelemetry
+                  - OpenInference
+                  type: string
+                maxItems: 2
+                type: array
+                x-kubernetes-list-type: set
+            type: object
+          status:
+            description: "The status of the resource, set by the gateway."
+            properties:
+              conditions:
+                description: "The conditions of the resource, with the latest one last."
+                items:
+                  description: "One aspect of the resource's current state."
+                  properties:
+                    lastTransitionTime:
+                      description: When the status last changed.
+                      format: date-time
+                      type: string
+                    message:
+                      description: A human-readable explanation.
+                      maxLength: 32768
+                      type: string
+                    observedGeneration:
+                      description: The generation that the condition is based on.
+                      format: int64
+                      minimum: 0
+                      type: integer
+                    reason:
+                      description: A machine-readable reason.
+                      maxLength: 1024
+                      minLength: 1
+                      pattern: "^[A-Za-z]([A-Za-z0-9_,:]*[A-Za-z0-9_])?$"
+                      type: string
+                    status:
+                      description: Status of the condition.
+                      enum:
+                      - "True"
+                      - "False"
+                      - Unknown
+                      type: string
+                    type:
+                      description: "Type of the condition: Accepted or NotAccepted."
+                      maxLength: 316
+                      pattern: "^([a-z0-9]([-a-z0-9]*[a-z0-9])?(\\.[a-z0-9]([-a-z0-9]*[a-z0-9])?)*/)?(([A-Za-z0-9][-A-Za-z0-9_.]*)?[A-Za-z0-9])$"
+                      type: string
+                  required:
+                  - lastTransitionTime
+                  - message
+                  - reason
+                  - status
+                  - type
+                  type: object
+                type: array
+            type: object
+        required:
+        - spec
+        type: object
+    served: true
+    storage: true
+    subresources:
+      status: {}
+---
+apiVersion: apiextensions.k8s.io/v1
+kind: CustomResourceDefinition
+metadata:
   name: pricelists.tollgate.dev
 spec:
   group: tollgate.dev
@@ -2191,7 +2404,7 @@ spec:
     name: v1alpha1
     schema:
       openAPIV3Schema:
-        description: "Lets people sign in to the dashboard, the admin API and the CLI with OpenID Connect. A cluster has at most one."
+        description: "Lets people sign in to the console, the admin API and the CLI with OpenID Connect. A cluster has at most one."
         properties:
           apiVersion:
             description: API group and version of this object.
@@ -2202,7 +2415,7 @@ spec:
           metadata:
             type: object
           spec:
-            description: "Lets people sign in to the dashboard, the admin API and the CLI with OpenID Connect. A cluster has at most one."
+            description: "Lets people sign in to the console, the admin API and the CLI with OpenID Connect. A cluster has at most one."
             properties:
               claims:
                 description: The claims that describe a person.
@@ -2282,6 +2495,9 @@ spec:
                       maxLength: 256
                       minLength: 1
                       type: string
+                    readContent:
+                      description: "Lets these people read the prompts and responses that ContentLogs have stored, within this rule's role."
+                      type: boolean
                     role:
                       description: "The role: admin, read-only, team-admin or member."
                       enum:
@@ -2432,6 +2648,9 @@ spec:
                 maxLength: 128
                 minLength: 1
                 type: string
+              readContent:
+                description: "Lets the token read the prompts and responses that ContentLogs have stored, within its role."
+                type: boolean
               role:
                 description: "The role: admin, read-only, team-admin or member."
                 enum:

@@ -18,6 +18,7 @@ pub(crate) fn all() -> Vec<(&'static str, &'static str, Vec<Value>)> {
     all.push(("budgets", "v1alpha1", budgets()));
     all.push(("capacities", "v1alpha1", capacities()));
     all.push(("guardrails", "v1alpha1", guardrails()));
+    all.push(("contentlogs", "v1alpha1", content_logs()));
     all.push(("billingaccounts", "v1alpha1", billing_accounts()));
     all.push(("pricelists", "v1alpha1", prices()));
     all
@@ -256,6 +257,13 @@ fn guardrails() -> Vec<Value> {
     vec![
         json!({"match": {"team": "t"}, "rules": [own]}),
         json!({"rules": [{"name": "s", "service": service}]}),
+    ]
+}
+
+fn content_logs() -> Vec<Value> {
+    vec![
+        json!({"match": {"team": "t"}, "samplePercent": 10, "retention": "30d", "maxSize": "1Mi", "onFull": "Refuse",
+        "export": true, "spans": ["OpenTelemetry"]}),
     ]
 }
 

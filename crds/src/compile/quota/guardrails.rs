@@ -3,16 +3,15 @@
 use std::sync::Arc;
 
 use tollgate_guardrails::{Detector, InvalidRule, Phase, Rule, Scanner};
-use tollgate_ratelimit::selector::{BudgetSelector, Dimension, Matcher, matches};
 
-use super::{ConsumerCheck, Context, covers, guardrail_services};
+use super::{ConsumerCheck, Context, coverage, guardrail_services};
 use crate::compile::index::Entry;
 use crate::load::Loaded;
 use crate::problem::{FieldError, Problem, excerpt};
 use crate::resources::{
-    BudgetMatch, DetectorName, GuardrailAction, GuardrailRuleSpec, GuardrailSpec, Scanners, Unreadable,
+    DetectorName, GuardrailAction, GuardrailRuleSpec, GuardrailSpec, Scanners, Unreadable,
 };
-use crate::snapshot::{Condition, Guardrail, GuardrailRule, short_name};
+use crate::snapshot::{Coverage, Guardrail, GuardrailRule};
 
 /// The Guardrails by name.
 pub(super) fn compile(
@@ -22,9 +21,8 @@ pub(super) fn compile(
 ) -> Arc<[Arc<Guardrail>]> {
     let (index, mut all) = (context.index, Vec::new());
     for entry @ Entry { loaded, spec } in index.guardrails.iter() {
-        let empty = without_rules(context, loaded, &spec.covers);
-        checks.extend(ConsumerCheck::all(index, (loaded, "spec.match"), &empty.selector));
-        report_unmatched(context, loaded, &empty.selector, problems);
+        let empty =
+            without_rules(loaded, coverage::compile(context, (loaded, &spec.covers), checks, problems));
         let (rules, scanners) = read(context, entry, problems).unwrap_or_else(|(field, value, expected)| {
             let expected = format!("{expected} (until then, the requests that it matches are refused)");
             problems.push(loaded.problem(&format!("spec.rules{field}"), excerpt(&value), expected));
@@ -33,49 +31,18 @@ pub(super) fn compile(
         all.push(Arc::new(Guardrail { rules, scanners, ..empty }));
     }
     for loaded in index.all().filter(|loaded| loaded.kind == "Guardrail" && loaded.is_rejected()) {
-        let covers = serde_json::from_value(loaded.to_json()["spec"]["match"].clone());
-        all.push(Arc::new(without_rules(context, loaded, &covers.unwrap_or_default())));
+        all.push(Arc::new(without_rules(loaded, coverage::of_rejected(context, loaded))));
     }
     all.sort_by(|one, other| one.name.cmp(&other.name));
     all.into()
 }
 
-fn without_rules(context: &Context<'_, '_>, loaded: &Loaded, covers: &BudgetMatch) -> Guardrail {
-    let matchers = covers::matchers(context.index, loaded, covers);
-    let others = matchers.iter().filter(|matcher| matcher.dimension != Dimension::Model).cloned();
+fn without_rules(loaded: &Loaded, coverage: Coverage) -> Guardrail {
     Guardrail {
         name: loaded.name.to_string().into(),
         rules: Vec::new(),
         scanners: Scanners::default(),
-        any_model: BudgetSelector { matchers: others.collect() },
-        selector: BudgetSelector { matchers },
-        tenant: context.index.is_tenant(loaded).then(|| Condition::Namespace(loaded.name.namespace.clone())),
-    }
-}
-
-/// A typo would guard nothing.
-fn report_unmatched(
-    context: &Context<'_, '_>,
-    loaded: &Loaded,
-    selector: &BudgetSelector,
-    problems: &mut Vec<Problem>,
-) {
-    for Matcher { dimension, patterns } in selector.matchers.iter().filter(|_| !context.rules.is_empty()) {
-        let names: Vec<String> = if *dimension == Dimension::Route {
-            context.rules.iter().map(|rule| rule.route.to_string()).collect()
-        } else if *dimension == Dimension::Backend {
-            let all = context
-                .backends
-                .iter()
-                .flat_map(|one| short_name(&one.name).into_iter().chain([one.name.clone()]));
-            all.map(|name| name.to_string()).collect()
-        } else {
-            continue;
-        };
-        for pattern in patterns.iter().filter(|pattern| !names.iter().any(|name| matches(pattern, name))) {
-            let expected = format!("an existing {dimension} (none matches {})", excerpt(pattern));
-            problems.push(loaded.not_honoured("spec.match", expected));
-        }
+        coverage,
     }
 }
 

@@ -19,6 +19,8 @@ mod capacities;
 mod consumer_checks;
 mod consumer_set;
 mod consumers;
+mod content_logs;
+mod coverage;
 mod covers;
 mod guardrail_services;
 mod guardrails;
@@ -38,8 +40,11 @@ use std::sync::Arc;
 use super::index::Index;
 use crate::load::Loaded;
 use crate::problem::Problem;
-use crate::snapshot::{Backend, BudgetBuilder, Capacity, CompiledBudget, Guardrail, Rule, Snapshot, Tier};
+use crate::snapshot::{
+    Backend, BudgetBuilder, Capacity, CompiledBudget, ContentLog, Guardrail, Rule, Snapshot, Tier,
+};
 
+pub(crate) use amount::is_money;
 pub use amount::read as read_amount;
 pub(super) use billing_accounts::compile as billing_accounts;
 pub(super) use budget_set::BudgetSet;
@@ -67,10 +72,11 @@ pub(super) struct Policies {
     pub(super) budgets: Box<[Arc<CompiledBudget>]>,
     pub(super) capacities: Arc<[Arc<Capacity>]>,
     pub(super) guardrails: Arc<[Arc<Guardrail>]>,
+    pub(super) content_logs: Arc<[Arc<ContentLog>]>,
     pub(super) checks: Vec<ConsumerCheck>,
 }
 
-/// Compiles the limits of BackendTrafficPolicies, QuotaPolicies and Capacities, and the Guardrails.
+/// Compiles the limits of BackendTrafficPolicies, QuotaPolicies and Capacities, the Guardrails and the ContentLogs.
 pub(super) fn compile_policies(
     index: &Index<'_>,
     routing: &Snapshot,
@@ -82,5 +88,6 @@ pub(super) fn compile_policies(
     quota_policies::compile(&context, &mut budgets, problems);
     let capacities = capacities::compile(&context, (&mut budgets, &mut checks), problems);
     let guardrails = guardrails::compile(&context, &mut checks, problems);
-    Policies { budgets: budgets.build(&Tier::Policy), capacities, guardrails, checks }
+    let content_logs = content_logs::compile(&context, &mut checks, problems);
+    Policies { budgets: budgets.build(&Tier::Policy), capacities, guardrails, content_logs, checks }
 }

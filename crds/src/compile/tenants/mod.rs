@@ -6,6 +6,7 @@
 //! | Budget | covers only the tenant's Consumers and routes | `quota::budgets` |
 //! | BillingAccount | is refused | `quota::billing_accounts` |
 //! | Capacity | covers only the tenant's backends | `quota::capacities` |
+//! | ContentLog | is rejected | `quota::content_logs` |
 //! | Guardrail | covers only the tenant's Consumers and routes | `quota::guardrails` |
 //! | PriceList | prices only the tenant's backends | `quota::prices` |
 //! | Gateway | takes no port or hostname from another namespace | `listener_conflicts` |

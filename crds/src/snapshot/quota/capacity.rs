@@ -89,9 +89,15 @@ impl Quota {
 
     /// Whether the end user must be read from requests.
     pub fn uses_end_user(&self) -> bool {
-        let mut of_guardrails = self.guardrails.iter().flat_map(|guardrail| &guardrail.selector.matchers);
+        let coverages = self
+            .guardrails
+            .iter()
+            .map(|one| &one.coverage)
+            .chain(self.content_logs.iter().map(|one| &one.coverage));
         self.budgets.uses_end_user()
-            || of_guardrails.any(|matcher| matcher.dimension == Dimension::EndUser)
+            || coverages
+                .flat_map(|coverage| &coverage.selector.matchers)
+                .any(|matcher| matcher.dimension == Dimension::EndUser)
             || self.capacities.iter().any(|one| one.uses(&Dimension::EndUser))
     }
 

@@ -60,10 +60,7 @@ pub enum KeyRejection {
     /// No consumer has this key.
     Unknown,
     /// The key has expired.
-    Expired {
-        /// The key, as `namespace/consumer/key`.
-        key: String,
-    },
+    Expired(KeyRecord),
 }
 
 /// All consumers.
@@ -94,9 +91,7 @@ impl ConsumerTable {
     pub fn find(&self, presented: &[u8], now_s: u64) -> Result<&KeyRecord, KeyRejection> {
         let record = self.enabled(&Digest::of(presented)).ok_or(KeyRejection::Unknown)?;
         match record.not_after_s {
-            Some(not_after_s) if not_after_s <= now_s => {
-                Err(KeyRejection::Expired { key: record.key.to_string() })
-            }
+            Some(not_after_s) if not_after_s <= now_s => Err(KeyRejection::Expired(record.clone())),
             Some(_) | None => Ok(record),
         }
     }
@@ -329,7 +324,7 @@ mod tests {
         #[rustfmt::skip]
         let rows = [
             ("sk-1", 99,       Ok("one"),                                           "its last second"),
-            ("sk-1", 100,      Err(KeyRejection::Expired { key: "one".into() }),      "over"),
+            ("sk-1", 100,      Err(KeyRejection::Expired(record("one", Some(100)))), "over"),
             ("sk-2", u64::MAX, Ok("two"),                                           "for ever"),
             ("sk-3", 0,        Err(KeyRejection::Unknown),                            "nobody's"),
             ("",     0,        Err(KeyRejection::Unknown),                            "no key is nobody's"),

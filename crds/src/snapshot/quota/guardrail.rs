@@ -1,13 +1,12 @@
-//! Compiled Guardrails, and which of them cover a call.
+//! Compiled Guardrails.
 
 use std::sync::Arc;
 use std::time::Duration;
 
 use tollgate_guardrails::service::Protocol;
 use tollgate_guardrails::{Phase, Scanner};
-use tollgate_ratelimit::selector::BudgetSelector;
 
-use super::{BudgetRequest, Condition, Quota};
+use super::Coverage;
 use crate::resources::{ApplyTo, GuardrailAction, Scanners};
 use crate::snapshot::{Backend, Sensitive};
 
@@ -19,11 +18,8 @@ pub struct Guardrail {
     /// Empty if it is invalid, and so refuses what it covers.
     pub rules: Vec<Arc<GuardrailRule>>,
     pub(crate) scanners: Scanners,
-    pub(crate) selector: BudgetSelector,
-    /// The same for a call that names no model.
-    pub(crate) any_model: BudgetSelector,
-    /// Limits a tenant's Guardrail to its Consumers and routes.
-    pub(crate) tenant: Option<Condition>,
+    /// Its requests.
+    pub coverage: Coverage,
 }
 
 /// A rule of a Guardrail.
@@ -65,13 +61,6 @@ impl Guardrail {
     /// The scanner for the built-in rules of a phase. Its findings have the indexes of `rules`.
     pub const fn scanner(&self, phase: Phase) -> Option<&Arc<Scanner>> {
         self.scanners[phase as usize].as_ref()
-    }
-
-    /// Whether it covers a request. An empty model matches any.
-    pub fn covers(&self, quota: &Quota, request: &BudgetRequest<'_>) -> bool {
-        let selector = if request.model.is_empty() { &self.any_model } else { &self.selector };
-        self.tenant.as_ref().is_none_or(|tenant| tenant.matches(request))
-            && quota.budgets.with_attributes(request, |attributes| selector.matches(attributes))
     }
 }
 

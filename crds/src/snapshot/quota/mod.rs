@@ -17,7 +17,9 @@ mod budgets;
 mod capacity;
 mod condition;
 mod consumers;
+mod content_log;
 mod cors;
+mod coverage;
 mod describe;
 mod ext_auth;
 mod guardrail;
@@ -38,7 +40,9 @@ pub use budget_table::BudgetTable;
 pub use budgets::{CompiledBudget, ReservationMode};
 pub use capacity::{Capacity, Claim, Objective, is_pool};
 pub use consumers::{Consumer, ConsumerTable, KeyRecord, KeyRejection};
+pub use content_log::ContentLog;
 pub use cors::Cors;
+pub use coverage::Coverage;
 pub use ext_auth::{ExtAuth, ExtAuthProtocol};
 pub use guardrail::{Guardrail, GuardrailRule, GuardrailService};
 pub use model::ModelFacts;
@@ -70,5 +74,7 @@ pub struct Quota {
     pub capacities: Arc<[Arc<Capacity>]>,
     /// The Guardrails, including invalid ones.
     pub guardrails: Arc<[Arc<Guardrail>]>,
+    /// The ContentLogs, including invalid ones that refuse requests.
+    pub content_logs: Arc<[Arc<ContentLog>]>,
     pub(crate) objectives: Arc<[Objective]>,
 }
