@@ -46,7 +46,12 @@ const TEXTS: &[(&str, &str)] = &[
     ("IBAN", "«DE89 3704 0044 0532 0130 00» then «BE68 5390 0754 7034» and more, «GB82WEST12345698765432»"),
     ("", "DE88370400440532013000"),
     ("IBAN", "«DE89-3704-0044-0532-0130-00»"),
+    ("IBAN", "«DE89\u{a0}3704\u{a0}0044\u{a0}0532\u{a0}0130\u{a0}00»"),
     ("CARD", "«4111.1111.1111.1111»"),
+    ("CARD", "12/27 «4111111111111111», 2026-12-31 «4111 1111 1111 1111» 7, no 1234 «4111 1111 1111 1111»"),
+    ("", "1000 2000 4111 1111 1111 1111 3000"),
+    ("SSN", "row 17 «536-22-1234» 1980"),
+    ("PHONE", "order 12345 «415-555-2671» 2"),
     ("", "4111.1111 1111.1111, 10 11 12 13 14 15 16 17 18 19 20 21 22 23 24 25 26 27 28 29 30 31 32 33 020 7946 0958"),
     // The fewest hints that a value can have.
     ("SECRET", "a{«AKIAQWERTYUIOPASDFGH»};«-----BEGIN PRIVATE KEY-----\n§\n-----END PRIVATE KEY-----»"),
@@ -236,6 +241,8 @@ fn masks_are_stable_per_caller_and_restored_across_chunks() {
         assert_eq!(streamed(&chunks(&sent, &mut rng), TextKind::Plain, &mut own), text, "seed {seed}");
         let json = streamed(&chunks(&arguments(&sent, &mut rng), &mut rng), TextKind::Arguments, &mut own);
         assert_eq!(serde_json::from_str::<serde_json::Value>(&json).unwrap()["a"], text, "seed {seed}");
+        let hidden = String::from_utf8(own.hide(tollgate_api::spans::escaped(&json).as_bytes())).unwrap();
+        assert!(!hidden.contains("ann@") && !hidden.contains("RSA"), "seed {seed}: {hidden}");
     }
 }
 

@@ -10,8 +10,7 @@ pub(super) const EMAIL: &str =
 /// A whole run of digits and separators, so that no part of a longer number is taken for a value. Word processors and web
 /// pages have non-breaking ones. The bound keeps a stream of numbers moving.
 pub(super) const NUMBER: &str = r"(?:\+|\(\+?|\b)[0-9](?:(?:[ .-]|(?u:[\xa0\u202f\u2011])|\)(?:[ .-]|(?u:\xa0))?|[ .-]?\()?[0-9]){6,47}(?: ?(?:x|ext\.? ?)[0-9]{1,6})?\b";
-pub(super) const IBAN: &str =
-    r"\b[A-Za-z]{2}[0-9]{2}(?:[ -]?[A-Za-z0-9]{4}){2,7}(?:[ -]?[A-Za-z0-9]{1,3})?\b";
+pub(super) const IBAN: &str = r"\b[A-Za-z]{2}[0-9]{2}(?:(?u:[ \xa0\u202f-])?[A-Za-z0-9]{4}){2,7}(?:(?u:[ \xa0\u202f-])?[A-Za-z0-9]{1,3})?\b";
 pub(super) const IPV4: &str = r"\b[0-9]{1,3}(?:\.[0-9]{1,3}){3,}\b";
 pub(super) const IPV6: &str = r"\b[0-9A-Fa-f]{3,4}(?:::?[0-9A-Fa-f]{1,4}){2,}\b";
 
@@ -65,8 +64,42 @@ pub(super) fn email(candidate: Candidate<'_>) -> Option<Range<usize>> {
     )
 }
 
-/// ISO/IEC 7812. A card number may be followed by its expiry date or another number.
+/// Checks a run of numbers, and then each word of it that has hyphens, as in a table's row.
+fn whole_or_word(
+    candidate: Candidate<'_>,
+    check: fn(Candidate<'_>) -> Option<Range<usize>>,
+) -> Option<Range<usize>> {
+    let in_word = |(start, word): (usize, &str)| {
+        let part = check(Candidate { before: if start == 0 { candidate.before } else { "" }, text: word })?;
+        Some(start + part.start..start + part.end)
+    };
+    check(candidate).or_else(|| {
+        words(candidate.text)
+            .filter(|(_, word)| word.matches('-').count() == 2 && word.len() < candidate.text.len())
+            .find_map(in_word)
+    })
+}
+
+/// The parts between spaces, with their positions.
+fn words(text: &str) -> impl Iterator<Item = (usize, &str)> {
+    text.split(' ').scan(0, |start, word| Some((std::mem::replace(start, *start + word.len() + 1), word)))
+}
+
+/// A card number may follow another number, except within a longer row of four-digit ones.
 pub(super) fn card(candidate: Candidate<'_>) -> Option<Range<usize>> {
+    let after = |(start, word): (usize, &str)| {
+        let next = start + word.len() + 1;
+        let text = candidate.text.get(next..)?;
+        let is_row = start > 0 && word.len() == 4 && text.find(' ') == Some(4);
+        let part = (!is_row && text.starts_with(['2', '3', '4', '5', '6']))
+            .then(|| leading_card(Candidate { before: "", text }))??;
+        Some(next + part.start..next + part.end)
+    };
+    leading_card(candidate).or_else(|| words(candidate.text).find_map(after))
+}
+
+/// ISO/IEC 7812. A card number may be followed by its expiry date or another number.
+fn leading_card(candidate: Candidate<'_>) -> Option<Range<usize>> {
     let start = usize::from(candidate.text.starts_with('('));
     let text = &candidate.text[start..];
     let ends = text.match_indices(' ').map(|(at, _)| at).take(6).chain([text.len()]);
@@ -103,8 +136,12 @@ fn has_luhn_digit(digits: &str) -> bool {
     weighted.map(|value| value / 10 + value % 10).sum::<u32>() % 10 == 0
 }
 
-/// The Social Security Administration assigns no area 000, 666 or 9xx, no group 00 and no serial 0000.
 pub(super) fn ssn(candidate: Candidate<'_>) -> Option<Range<usize>> {
+    whole_or_word(candidate, whole_ssn)
+}
+
+/// The Social Security Administration assigns no area 000, 666 or 9xx, no group 00 and no serial 0000.
+fn whole_ssn(candidate: Candidate<'_>) -> Option<Range<usize>> {
     let start = usize::from(candidate.text.starts_with('('));
     let text = &candidate.text[start..];
     let (groups, is_named) = (groups(text), candidate.follows(&["ssn", "social"]));
@@ -122,8 +159,12 @@ pub(super) fn ssn(candidate: Candidate<'_>) -> Option<Range<usize>> {
     is_assigned.then_some(start..candidate.text.len())
 }
 
-/// E.164 numbers, those of the North American plan, national ones with a trunk prefix, and any after a word for a phone.
 pub(super) fn phone(candidate: Candidate<'_>) -> Option<Range<usize>> {
+    whole_or_word(candidate, whole_phone)
+}
+
+/// E.164 numbers, those of the North American plan, national ones with a trunk prefix, and any after a word for a phone.
+fn whole_phone(candidate: Candidate<'_>) -> Option<Range<usize>> {
     let start = usize::from(candidate.text.starts_with('(') && !candidate.text.contains(')'));
     let text = candidate.text[start..].split(['x', 'e']).next()?;
     let groups = groups(text);
@@ -159,9 +200,10 @@ pub(super) fn phone(candidate: Candidate<'_>) -> Option<Range<usize>> {
 
 /// ISO 13616. The pattern may have taken the next words for groups.
 pub(super) fn iban(Candidate { text, .. }: Candidate<'_>) -> Option<Range<usize>> {
-    let ends = text.match_indices([' ', '-']).map(|(at, _)| at).chain([text.len()]);
+    let is_separator = |c: char| !c.is_ascii_alphanumeric();
+    let ends = text.match_indices(is_separator).map(|(at, _)| at).chain([text.len()]);
     ends.filter(|end| *end >= 15 && hints::is_in(&text[..*end]))
-        .find(|end| text[..*end].replace([' ', '-'], "").to_ascii_uppercase().parse::<iban::Iban>().is_ok())
+        .find(|end| text[..*end].replace(is_separator, "").to_ascii_uppercase().parse::<iban::Iban>().is_ok())
         .map(|end| 0..end)
 }
 
