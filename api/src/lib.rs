@@ -30,6 +30,7 @@ pub mod providers;
 pub mod searches;
 pub mod spans;
 pub mod terms;
+pub mod transcript;
 pub mod usage_details;
 
 pub use framing::sse;

@@ -44,6 +44,15 @@ pub struct TokenPrices {
 }
 
 impl Mode {
+    /// LiteLLM's name for it.
+    pub const fn name(self) -> &'static str {
+        match self {
+            Self::Chat => "chat",
+            Self::Embedding => "embedding",
+            Self::ImageGeneration => "image_generation",
+        }
+    }
+
     /// The mode that a provider's model name implies.
     pub fn of(model: &str) -> Self {
         if model.contains("embed") {
@@ -75,11 +84,7 @@ impl ModelDetails {
         let cost = |price: fn(TokenPrices) -> Option<u64>| {
             usd_per_token(self.prices.and_then(price)?).parse::<f64>().ok()
         };
-        let mode = match self.mode {
-            Mode::Chat => "chat",
-            Mode::Embedding => "embedding",
-            Mode::ImageGeneration => "image_generation",
-        };
+        let mode = self.mode.name();
         without_nulls(json!({
             "id": id,
             "key": id,

@@ -6,7 +6,7 @@ use std::ops::Bound;
 
 use aho_corasick::{AhoCorasick, MatchKind};
 use ring::hmac;
-use tollgate_api::spans::Replacement;
+use tollgate_api::spans::{Replacement, escaped};
 
 use crate::scanner::Finding;
 
@@ -70,6 +70,16 @@ impl Masks {
             Some(Replacement { range: start..start + placeholder.len(), text: value.clone() })
         });
         known.collect()
+    }
+
+    /// Undoes [`Masks::restore`] in a body or a stream, where a value may be escaped once or twice.
+    pub fn hide(&self, body: &[u8]) -> Vec<u8> {
+        let forms = self.values.iter().flat_map(|(placeholder, value)| {
+            [value.clone(), escaped(value), escaped(&escaped(value))].map(|form| (form, placeholder))
+        });
+        let (forms, placeholders): (Vec<_>, Vec<_>) = forms.unzip();
+        let automaton = AhoCorasick::builder().match_kind(MatchKind::LeftmostLongest).build(forms);
+        automaton.map(|automaton| automaton.replace_all_bytes(body, &placeholders)).unwrap_or_default()
     }
 
     /// The start of a placeholder that more text could complete.

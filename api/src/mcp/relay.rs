@@ -126,6 +126,8 @@ pub struct Relay {
     pub progress: u64,
     /// The state of the request.
     pub outcome: Outcome,
+    /// Set if the response is an error. It has no text of a tool's result, which is content.
+    pub error: Option<String>,
 }
 
 impl Relay {
@@ -142,6 +144,7 @@ impl Relay {
             list_changed: false,
             progress: 0,
             outcome: Outcome::Pending,
+            error: None,
         }
     }
 
@@ -205,6 +208,15 @@ impl Relay {
     fn observe(&mut self, message: &Message) {
         self.list_changed |= message.method().ends_with("/list_changed");
         self.progress += u64::from(message.method() == "notifications/progress");
+        if let Some(error) = message.error() {
+            let code = message.error_code().unwrap_or_default();
+            self.error = Some(format!("{} ({code})", error.text("message").unwrap_or_default()));
+        } else if message
+            .result_fields()
+            .is_some_and(|result| result.get("isError").is_some_and(|flag| flag.get() == "true"))
+        {
+            self.error = Some("the tool's result has `isError`".to_owned());
+        }
         if *message.kind() != Kind::Response {
             if self.outcome == Outcome::Pending {
                 self.outcome = Outcome::Running;

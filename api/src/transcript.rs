@@ -1,0 +1,281 @@
+//! Turns a request or a response of any dialect into messages for people to read. It never fails: a body that is cut off
+//! or has unknown parts gives what can be read.
+//!
+//! The messages serialize as `gen_ai.input.messages` and `gen_ai.output.messages` of OpenTelemetry's GenAI conventions.
+
+use serde::Serialize;
+
+use crate::canonical::{Block, Content, Event, Role, Source, StopReason, Turn};
+use crate::dialects::Codec;
+use crate::endpoint::Endpoint;
+use crate::framing::sse::Splitter;
+use crate::scan;
+use crate::spans::deltas::Deltas;
+use crate::spans::{self, Format};
+use crate::wire::Wire;
+
+/// The members of a request that hold its conversation. A decoder refuses many of the others.
+const CONVERSATION: [&str; 9] = [
+    "model",
+    "max_tokens",
+    "messages",
+    "system",
+    "input",
+    "instructions",
+    "contents",
+    "systemInstruction",
+    "system_instruction",
+];
+
+/// One message.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize)]
+pub struct Message {
+    /// `system`, `user`, `assistant` or `tool`.
+    pub role: &'static str,
+    /// In order.
+    pub parts: Vec<Part>,
+    /// Set for a response.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub finish_reason: Option<&'static str>,
+}
+
+/// A part of a message.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize)]
+#[serde(tag = "type", rename_all = "snake_case")]
+#[expect(missing_docs, reason = "the conventions define the variants and fields")]
+pub enum Part {
+    Text { content: String },
+    Reasoning { content: String },
+    ToolCall { id: String, name: String, arguments: String },
+    ToolCallResponse { id: String, response: String },
+}
+
+/// The messages of a request. Without an endpoint, its texts become one message.
+pub fn of_request(endpoint: Option<Endpoint>, body: &[u8]) -> Vec<Message> {
+    let members = scan::members(body).filter(|member| CONVERSATION.iter().any(|name| member.is(name)));
+    let conversation =
+        [b"{", &members.map(|member| member.json).collect::<Vec<_>>().join(&b',')[..], b"}"].concat();
+    let request = codec(endpoint).and_then(|codec| (codec.decode_request)(&conversation).ok());
+    match request.filter(|request| !request.turns.is_empty()) {
+        Some(request) => request.turns.into_iter().flat_map(messages_of).collect(),
+        None => vec![Message { role: "user", parts: texts(body), finish_reason: None }],
+    }
+}
+
+/// The message of a response, which may be a stream.
+pub fn of_response(endpoint: Option<Endpoint>, body: &[u8]) -> Message {
+    let mut message = Message { role: "assistant", parts: Vec::new(), finish_reason: Some("error") };
+    if !body.trim_ascii_start().starts_with(b"{") {
+        read_stream(codec(endpoint), body, &mut message);
+    } else if let Some(reply) = codec(endpoint).and_then(|codec| (codec.decode_reply)(body).ok()) {
+        message.finish_reason = Some(finish_reason(reply.stop.reason));
+        message.parts.extend(reply.blocks.into_iter().filter_map(|block| match block {
+            Block::Text(content) => Some(Part::Text { content }),
+            Block::Image(_) => Some(text("[image]")),
+            Block::Thinking { text, .. } => Some(Part::Reasoning { content: text }),
+            Block::RedactedThinking { .. } => None,
+            Block::ToolCall { id, name, arguments } => Some(Part::ToolCall { id, name, arguments }),
+        }));
+    } else {
+        let has_failed = scan::member(body, "error").is_some_and(|error| error != b"null");
+        (message.parts, message.finish_reason) =
+            (texts(body), Some(if has_failed { "error" } else { "stop" }));
+    }
+    message
+}
+
+impl Part {
+    /// Its longest field.
+    pub const fn text_mut(&mut self) -> &mut String {
+        match self {
+            Self::Text { content: text }
+            | Self::Reasoning { content: text }
+            | Self::ToolCall { arguments: text, .. }
+            | Self::ToolCallResponse { response: text, .. } => text,
+        }
+    }
+}
+
+fn codec(endpoint: Option<Endpoint>) -> Option<&'static Codec> {
+    Wire::of(endpoint?).codec()
+}
+
+/// A tool's result is a message of its own.
+fn messages_of(Turn { role, parts }: Turn) -> Vec<Message> {
+    let role = match role {
+        Role::System => "system",
+        Role::User => "user",
+        Role::Assistant => "assistant",
+    };
+    let mut messages: Vec<Message> = Vec::new();
+    for part in parts.into_iter().filter_map(|part| part_of(part.content)) {
+        let role = if matches!(part, Part::ToolCallResponse { .. }) { "tool" } else { role };
+        match messages.last_mut().filter(|last| last.role == role && role != "tool") {
+            Some(last) => last.parts.push(part),
+            None => messages.push(Message { role, parts: vec![part], finish_reason: None }),
+        }
+    }
+    messages
+}
+
+fn part_of(content: Content) -> Option<Part> {
+    Some(match content {
+        Content::Text(content) => Part::Text { content },
+        Content::Image(_) => text("[image]"),
+        Content::Audio(_) => text("[audio]"),
+        Content::Document(document) => match document.source {
+            Source::Text(content) => Part::Text { content },
+            Source::Base64 { .. } | Source::Url(_) => text("[document]"),
+        },
+        Content::Thinking { text, .. } => Part::Reasoning { content: text },
+        Content::RedactedThinking { .. } => return None,
+        Content::ToolCall { id, name, arguments } => Part::ToolCall { id, name, arguments },
+        Content::ToolResult { call_id, parts, .. } => {
+            let texts =
+                parts.into_iter().filter_map(|part| Some(std::mem::take(part_of(part.content)?.text_mut())));
+            Part::ToolCallResponse { id: call_id, response: texts.collect::<Vec<_>>().join("\n") }
+        }
+    })
+}
+
+/// Reads server-sent events, or Gemini's list of events.
+fn read_stream(codec: Option<&Codec>, body: &[u8], message: &mut Message) {
+    let (mut decoder, mut events) = (codec.map(|codec| (codec.decoder)()), Vec::new());
+    let mut decode = |name: Option<&str>, data: &[u8]| {
+        if decoder.as_mut().is_none_or(|decoder| decoder.decode(name, data, &mut events).is_err()) {
+            let fragments = Deltas::read(data).fragments;
+            if fragments.is_empty() && scan::member(data, "jsonrpc").is_some() {
+                events
+                    .extend(texts(data).iter_mut().map(|part| Event::Text(std::mem::take(part.text_mut()))));
+            }
+            events.extend(fragments.into_iter().map(|fragment| Event::Text(fragment.text)));
+        }
+    };
+    scan::elements(body).for_each(|data| decode(None, data));
+    let (mut splitter, mut at) = (Splitter::new(), 0);
+    while let Ok(Some(event)) = splitter.next(body, &mut at) {
+        decode(event.name, &event.data);
+    }
+    let mut calls = std::collections::BTreeMap::new();
+    for event in events {
+        match (event, message.parts.last_mut()) {
+            (Event::Text(more), Some(Part::Text { content }))
+            | (Event::Thinking(more), Some(Part::Reasoning { content })) => {
+                content.push_str(&more);
+            }
+            (Event::Text(content), _) => message.parts.push(Part::Text { content }),
+            (Event::Thinking(content), _) => message.parts.push(Part::Reasoning { content }),
+            (Event::Image(_), _) => message.parts.push(text("[image]")),
+            (Event::ToolCallStarted { index, id, name }, _) => {
+                calls.insert(index, message.parts.len());
+                message.parts.push(Part::ToolCall { id, name, arguments: String::new() });
+            }
+            (Event::ToolCallArguments { index, text }, _) => {
+                calls.get(&index).into_iter().for_each(|at| message.parts[*at].text_mut().push_str(&text));
+            }
+            (Event::Stopped(stop), _) => message.finish_reason = Some(finish_reason(stop.reason)),
+            _ => {}
+        }
+    }
+}
+
+/// The prose of any body. That of JSON which is cut off is the text as it stands.
+fn texts(body: &[u8]) -> Vec<Part> {
+    let (mut parts, is_json) = (Vec::new(), serde_json::from_slice::<serde::de::IgnoredAny>(body).is_ok());
+    spans::visit(body, if is_json { Format::API } else { Format::File }, &mut |span| {
+        parts.extend((!span.is_keyword && !span.text.is_empty()).then(|| text(span.text)));
+        Vec::new()
+    });
+    parts
+}
+
+fn text(content: &str) -> Part {
+    Part::Text { content: content.to_owned() }
+}
+
+const fn finish_reason(reason: StopReason) -> &'static str {
+    match reason {
+        StopReason::EndTurn | StopReason::StopSequence | StopReason::Pause | StopReason::Unknown => "stop",
+        StopReason::MaxTokens | StopReason::ContextWindow => "length",
+        StopReason::ToolUse => "tool_call",
+        StopReason::Refusal => "content_filter",
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use serde_json::{Value, json};
+
+    use super::*;
+
+    #[test]
+    fn every_dialect_gives_the_same_messages() {
+        let call = json!({"type": "tool_call", "id": "c", "name": "f", "arguments": "{}"});
+        let expected = json!([
+            {"role": "system", "parts": [{"type": "text", "content": "S"}]},
+            {"role": "user", "parts": [{"type": "text", "content": "U"}]},
+            {"role": "assistant", "parts": [call]},
+            {"role": "tool", "parts": [{"type": "tool_call_response", "id": "c", "response": "R"}]},
+        ]);
+        let user = json!({"role": "user", "content": "U"});
+        // Each has a member that cannot be translated.
+        let chat = json!({"model": "m", "n": 2, "messages": [{"role": "system", "content": "S"}, user,
+            {"role": "assistant", "tool_calls": [{"id": "c", "type": "function", "function": {"name": "f", "arguments": "{}"}}]},
+            {"role": "tool", "tool_call_id": "c", "content": "R"}]});
+        let messages = json!({"model": "m", "max_tokens": 1, "container": "x", "system": "S", "messages": [user,
+            {"role": "assistant", "content": [{"type": "tool_use", "id": "c", "name": "f", "input": {}}]},
+            {"role": "user", "content": [{"type": "tool_result", "tool_use_id": "c", "content": "R"}]}]});
+        let responses = json!({"model": "m", "previous_response_id": "x", "instructions": "S", "input": [user,
+            {"type": "function_call", "call_id": "c", "name": "f", "arguments": "{}"},
+            {"type": "function_call_output", "call_id": "c", "output": "R"}]});
+        for (endpoint, body) in [
+            (Endpoint::ChatCompletions, chat),
+            (Endpoint::Messages, messages),
+            (Endpoint::Responses, responses),
+        ] {
+            assert_eq!(
+                json!(of_request(Some(endpoint), body.to_string().as_bytes())),
+                expected,
+                "{endpoint:?}"
+            );
+        }
+        let embedded = of_request(Some(Endpoint::Embeddings), br#"{"model": "m", "input": ["a", "b"]}"#);
+        assert_eq!(embedded[0].parts, [text("a"), text("b")]);
+    }
+
+    #[test]
+    fn a_body_that_is_cut_anywhere_gives_its_start() {
+        let event = |delta: Value, end: Value| {
+            format!(
+                "data: {}\n\n",
+                json!({"id": "1", "model": "m", "choices": [{"index": 0, "delta": delta, "finish_reason": end}]})
+            )
+        };
+        let stream = event(json!({"content": "Hel"}), Value::Null)
+            + &event(json!({"content": "lo"}), Value::Null)
+            + &event(json!({}), json!("stop"));
+        let mut seen = Vec::new();
+        for end in 0..=stream.len() {
+            let Message { parts, finish_reason, .. } =
+                of_response(Some(Endpoint::ChatCompletions), &stream.as_bytes()[..end]);
+            seen.push((parts, finish_reason.unwrap()));
+        }
+        seen.dedup();
+        assert_eq!(
+            seen,
+            [
+                (vec![], "error"),
+                (vec![text("Hel")], "error"),
+                (vec![text("Hello")], "error"),
+                (vec![text("Hello")], "stop")
+            ]
+        );
+        let request = br#"{"model": "m", "messages": [{"role": "user", "content": "a\u00e9b"}]}"#;
+        for end in 1..request.len() {
+            assert!(
+                !of_request(Some(Endpoint::ChatCompletions), &request[..end])[0].parts.is_empty(),
+                "{end}"
+            );
+        }
+    }
+}
