@@ -14,6 +14,7 @@ use tollgate_cluster::state::{Applied, Proposal, State};
 
 use crate::incidents::Search;
 use crate::pseudonym::Person;
+use crate::requests;
 use crate::spikes::Subject;
 
 /// The timeout of one call.
@@ -46,6 +47,17 @@ pub enum LedgerRequest {
     /// Pseudonymizes the peer's incidents, and waits until it has deleted replaced volumes. The response is the number
     /// of changed incidents, or an error.
     Pseudonymize(Person),
+    /// Pseudonymizes the peer's request log, and erases the person's content. The response is the numbers of both, or an
+    /// error.
+    PseudonymizeLogs(Person),
+    /// Searches the peer's request log.
+    Requests(requests::Search),
+    /// Asks whether the peer has content of the request with this ID.
+    HasContent(String),
+    /// Asks for a chunk of a request's encrypted content, starting at an offset. A chunk that is not full is the last.
+    Content(String, usize),
+    /// Asks for the peer's daily comparisons with providers' reports, without their lines.
+    Checks,
     /// Asks for the sessions that have spent the most in this hour.
     Sessions(Subject),
     /// Tells that the alert of this hour has been delivered.
@@ -111,7 +123,11 @@ impl Cluster {
         request: &LedgerRequest,
     ) -> Result<Vec<PeerResponse<T>>, String> {
         let timeout =
-            if matches!(request, LedgerRequest::Pseudonymize(_)) { REWRITE_TIMEOUT } else { CALL_TIMEOUT };
+            if matches!(request, LedgerRequest::Pseudonymize(_) | LedgerRequest::PseudonymizeLogs(_)) {
+                REWRITE_TIMEOUT
+            } else {
+                CALL_TIMEOUT
+            };
         let responses = self.block_on(self.node().inquiry().clone().query_all(request.encode(), timeout))?;
         let decode = |bytes: Bytes| {
             serde_json::from_slice(&bytes).map_err(|_| "the node runs another version".to_owned())
@@ -124,7 +140,8 @@ impl Cluster {
         Ok(decoded.collect())
     }
 
-    pub(crate) fn fetch(&self, from: (u64, String), request: &LedgerRequest) -> Option<Bytes> {
+    /// Asks one peer, given by its ID and address, for a large response.
+    pub fn fetch(&self, from: (u64, String), request: &LedgerRequest) -> Option<Bytes> {
         let (inquiry, request) = (self.node().inquiry().clone(), request.encode());
         self.block_on(async move { inquiry.fetch(from, request, 2 * CALL_TIMEOUT).await }).ok()?.ok()
     }

@@ -7,7 +7,8 @@
 //!    ├────────────────────────────────────┴▶ query       usage and cost
 //!    │                                         └▶ reconcile ◀─ providers' reports, focus
 //!    └────▶ survey ─▶ warn                               forecasts, webhooks
-//!  requests ─▶ incidents                                 refused, truncated, failed over
+//!  requests ─┬▶ incidents                                refused, truncated, failed over
+//!            └▶ content                                  prompts and responses, if a policy says so
 //! ```
 //!
 //! This crate uses blocking calls on dedicated threads. Client requests never wait for it.
@@ -15,7 +16,9 @@
 pub mod archiver;
 pub mod backup;
 pub mod cluster;
+pub mod content;
 pub mod counters;
+mod disk;
 pub mod exhausted;
 pub mod export;
 pub mod focus;
@@ -25,6 +28,7 @@ pub mod outbound;
 pub mod pseudonym;
 pub mod query;
 pub mod reconcile;
+pub mod requests;
 mod rollup;
 pub mod spikes;
 pub mod spreadsheet;

@@ -10,8 +10,11 @@ use serde::{Deserialize, Serialize};
 use tollgate_ratelimit::ledger::rows::Rows;
 
 use crate::incidents::Incident;
+use crate::requests::Request;
 
 const PREFIX: &str = "pseudonym-";
+/// Replaces the message of a request that has reached a backend, whose error may quote the prompt.
+const ERASED: &str = "(erased)";
 const HASH_BYTES: usize = 8;
 /// The namespace of a consumer that is named without one.
 const DEFAULT_NAMESPACE: &str = "default";
@@ -96,7 +99,11 @@ impl Pseudonymizer {
         let new = [
             is_own.then(|| self.consumer_pseudonym(&incident.consumer)),
             is_key.then(|| self.pseudonym(&incident.key)),
-            Some(self.text(&incident.message)),
+            Some(if is_key && !incident.backend.is_empty() {
+                ERASED.to_owned()
+            } else {
+                self.text(&incident.message)
+            }),
             Some(self.text(&incident.budget)),
         ];
         let Incident { consumer, key, message, budget, .. } = incident;
@@ -107,6 +114,58 @@ impl Pseudonymizer {
             }
         }
         is_changed
+    }
+
+    /// Whether a consumer, key, user or end user with this name could be the person's.
+    pub(crate) fn may_be_named_by(&self, value: &str) -> bool {
+        self.owns(value)
+            || self.person.names.iter().any(|name| name == value || name.rsplit('/').next() == Some(value))
+    }
+
+    /// Whether the person is the caller with these names, owns its key, or is its end user.
+    pub(crate) fn roles(&self, [consumer, key, user, end_user]: [&str; 4]) -> [bool; 3] {
+        let is_own = self.person.names.contains(user) || self.owns(consumer);
+        [is_own, is_own || self.is_named_key(consumer, key), self.person.names.contains(end_user)]
+    }
+
+    /// Changes a record of the request log. Returns whether it named the person.
+    pub(crate) fn request(&self, request: &mut Request<'_>) -> bool {
+        let [is_own, is_key, is_end_user] =
+            self.roles([&request.consumer, &request.key, &request.user, &request.end_user]);
+        if !is_key && !is_end_user {
+            return false;
+        }
+        let old = request.clone();
+        let Request {
+            consumer,
+            key,
+            user,
+            end_user,
+            session,
+            client,
+            message,
+            budget,
+            backend,
+            failed_attempts,
+            ..
+        } = request;
+        for (name, is_personal) in [(key, is_key), (user, is_own), (end_user, is_end_user), (session, true)] {
+            if is_personal {
+                *name = self.pseudonym(name).into();
+            }
+        }
+        if is_own {
+            *consumer = self.consumer_pseudonym(consumer).into();
+        }
+        *budget = self.text(budget).into();
+        *message =
+            if backend.is_empty() || message.is_empty() { self.text(message) } else { ERASED.to_owned() }
+                .into();
+        for attempt in failed_attempts {
+            ERASED.clone_into(&mut attempt.message);
+        }
+        (*client, request.has_content) = (None, false);
+        *request != old
     }
 
     /// Replaces the full names of the person's consumers and keys in a message.

@@ -1,4 +1,5 @@
-//! Records requests that were refused, truncated or failed over. Each node stores its own incidents on disk, outside
+//! The view of the request log that has the requests which were refused, truncated or failed over. It has files of its own,
+//! so that other traffic does not evict it. Each node stores its own incidents, outside
 //! Raft. A flood of refusals therefore adds no cluster load, and a node without a quorum still records why it refuses
 //! requests.
 
@@ -17,14 +18,15 @@ use tollgate_runtime::clock;
 use self::files::IncidentFiles;
 use crate::pseudonym::Pseudonymizer;
 use crate::query::matches_name;
+use crate::requests::Request;
 use crate::threads;
 
 /// The maximum number of search results. This many fit into one response between nodes.
 pub const MAX_RESULTS: usize = 100;
-/// The number of incidents per minute with the same consumer, reason and budget that are stored individually. The rest
+/// The number of incidents per minute with the same consumer, reason, budget and status that are stored individually. The rest
 /// are counted in one record.
 const MAX_SIMILAR: u64 = 20;
-/// The limit on unwritten records, and on distinct (consumer, reason, budget) groups per minute.
+/// The limit on unwritten records, and on distinct (consumer, reason, budget, status) groups per minute.
 const MAX_PENDING: usize = 20_000;
 const MINUTE_MS: u64 = 60_000;
 const WRITE_INTERVAL: Duration = Duration::from_secs(1);
@@ -98,10 +100,39 @@ pub struct Incidents {
 struct Pending {
     records: Vec<Incident>,
     minute: u64,
-    /// Per (consumer, reason, budget): the count in this minute, and the record that aggregates incidents above
+    /// Per (consumer, reason, budget, status): the count in this minute, and the record that aggregates incidents above
     /// `MAX_SIMILAR`.
-    similar: HashMap<[String; 3], (u64, Option<Incident>)>,
+    similar: HashMap<([String; 3], u16), (u64, Option<Incident>)>,
     dropped: u64,
+}
+
+impl Incident {
+    /// The incident of a request that has a `kind`. After a failover, the reason is that of the first failure.
+    pub fn of(request: &Request<'_>) -> Option<Self> {
+        let reason = match &*request.kind {
+            "" => return None,
+            "flagged" => "guardrail",
+            "waited" => "capacity",
+            "failed_over" => request.failed_attempts.first().map_or("unhealthy", |first| &first.reason),
+            _ => &request.reason,
+        };
+        Some(Self {
+            time_ms: request.time_ms,
+            kind: request.kind.to_string(),
+            reason: reason.to_owned(),
+            message: request.message.to_string(),
+            status: request.status,
+            request_id: request.request_id.to_string(),
+            consumer: request.consumer.to_string(),
+            team: request.team.to_string(),
+            key: request.key.to_string(),
+            model: request.model.to_string(),
+            route: request.route.to_string(),
+            backend: request.backend.to_string(),
+            budget: request.budget.to_string(),
+            count: 1,
+        })
+    }
 }
 
 impl Search {
@@ -147,7 +178,8 @@ impl Incidents {
 
     /// Queues an incident for writing. Never blocks on disk I/O.
     pub fn record(&self, incident: Incident) {
-        let group = [&incident.consumer, &incident.reason, &incident.budget].map(String::clone);
+        let group =
+            ([&incident.consumer, &incident.reason, &incident.budget].map(String::clone), incident.status);
         let mut pending = self.pending();
         pending.advance_to(incident.time_ms / MINUTE_MS);
         if pending.similar.len() < MAX_PENDING || pending.similar.contains_key(&group) {

@@ -12,7 +12,7 @@ use tollgate_crds::{BillingAccount, Snapshot, Threshold};
 use tollgate_runtime::clock;
 
 use super::invoice::{Day, date_of, format_dollars, today};
-use super::report::{AccountReport, Amounts, Causes, ReportLine};
+use super::report::{AccountReport, Amounts, Causes, Comparison, ReportLine};
 use super::{Reconciler, fetch};
 use crate::archiver::Archiver;
 use crate::webhook::Webhook;
@@ -61,6 +61,26 @@ impl Checks {
     /// All of them.
     pub fn all(&self) -> Vec<Arc<Check>> {
         self.lock().values().cloned().collect()
+    }
+
+    /// The time and the totals of each.
+    pub fn summaries(&self) -> Vec<(u64, AccountReport)> {
+        let summary = |check: &Arc<Check>| {
+            let totals = |all: &Comparison| Comparison {
+                amounts: all.amounts,
+                open_from: all.open_from.clone(),
+                notes: all.notes.clone(),
+                ..Comparison::default()
+            };
+            (
+                check.at_ms,
+                AccountReport {
+                    comparison: check.report.comparison.as_ref().map(totals),
+                    ..check.report.clone()
+                },
+            )
+        };
+        self.all().iter().map(summary).collect()
     }
 
     fn lock(&self) -> MutexGuard<'_, BTreeMap<String, Arc<Check>>> {

@@ -1,0 +1,135 @@
+//! One prompt or response, and its encrypted form: two lengths, the header, and the compressed body.
+//!
+//! The header is encrypted by itself, so that finding a person's entries needs no body.
+
+use ring::aead::{Aad, CHACHA20_POLY1305, LessSafeKey, NONCE_LEN, Nonce, UnboundKey};
+use ring::hmac;
+use schemars::JsonSchema;
+use serde::{Deserialize, Serialize};
+
+pub(super) const PREFIX_BYTES: usize = 2 * size_of::<u32>();
+
+/// Which way content travels.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+#[serde(rename_all = "snake_case")]
+pub enum Direction {
+    /// From the client.
+    #[default]
+    Request,
+    /// To the client.
+    Response,
+}
+
+/// How much of a body is stored.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+#[serde(rename_all = "snake_case")]
+pub enum Extent {
+    /// All that was sent.
+    #[default]
+    Whole,
+    /// Its start.
+    Truncated,
+    /// Nothing, because it is no text.
+    Omitted,
+}
+
+/// What an entry belongs to. Unknown texts are empty.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+#[serde(default)]
+pub struct Header {
+    /// The request's `x-tollgate-request-id`.
+    pub request_id: String,
+    /// When the content was recorded, in Unix milliseconds.
+    pub time_ms: u64,
+    /// Whether it is a prompt or a response.
+    pub direction: Direction,
+    /// How much of it is stored.
+    pub extent: Extent,
+    /// The consumer.
+    pub consumer: String,
+    /// The consumer's team.
+    pub team: String,
+    /// The consumer's user.
+    pub user: String,
+    /// The user that a trusted application acted for.
+    pub end_user: String,
+    /// The name of the API key.
+    pub key: String,
+    /// The requested model or tool.
+    pub model: String,
+    /// The path of the model API whose format the body has.
+    pub endpoint: String,
+}
+
+/// Encrypts and decrypts entries.
+pub struct Cipher(LessSafeKey);
+
+impl Cipher {
+    /// `secret` is the same on all nodes.
+    #[expect(clippy::missing_panics_doc, reason = "a digest has the length of a key")]
+    pub fn new(secret: &[u8]) -> Self {
+        let key = hmac::sign(&hmac::Key::new(hmac::HMAC_SHA256, secret), b"tollgate content v1");
+        Self(LessSafeKey::new(
+            UnboundKey::new(&CHACHA20_POLY1305, key.as_ref()).expect("a digest has 32 bytes"),
+        ))
+    }
+
+    pub(super) fn seal(&self, header: &Header, body: &[u8]) -> std::io::Result<Vec<u8>> {
+        let header = self.encrypt(serde_json::to_vec(header)?, &[]);
+        // The header's nonce ties the body to it.
+        let body = self.encrypt(zstd::bulk::compress(body, 1)?, &header[..NONCE_LEN]);
+        let length =
+            |part: &[u8]| u32::try_from(part.len()).map(u32::to_le_bytes).map_err(std::io::Error::other);
+        Ok([&length(&header)?[..], &length(&body)?, &header, &body].concat())
+    }
+
+    /// Reads the header from the start of an entry. `None` if it is damaged or erased.
+    pub fn header(&self, entry: &[u8]) -> Option<Header> {
+        serde_json::from_slice(&self.decrypt(entry.get(PREFIX_BYTES..)?.get(..lengths(entry)?.0)?, &[])?).ok()
+    }
+
+    /// Reads the body of an entry.
+    pub fn body(&self, entry: &[u8]) -> Option<Vec<u8>> {
+        let (header, body) = entry.get(PREFIX_BYTES..)?.split_at_checked(lengths(entry)?.0)?;
+        zstd::decode_all(&self.decrypt(body, header.get(..NONCE_LEN)?)?[..]).ok()
+    }
+
+    fn encrypt(&self, mut plain: Vec<u8>, bound_to: &[u8]) -> Vec<u8> {
+        let nonce: [u8; NONCE_LEN] = rand::random();
+        let sealed = self.0.seal_in_place_append_tag(
+            Nonce::assume_unique_for_key(nonce),
+            Aad::from(bound_to),
+            &mut plain,
+        );
+        sealed.expect("the data is far below the limit of 256 GiB per nonce");
+        [&nonce[..], &plain].concat()
+    }
+
+    fn decrypt(&self, encrypted: &[u8], bound_to: &[u8]) -> Option<Vec<u8>> {
+        let (nonce, rest) = encrypted.split_first_chunk()?;
+        let mut plain = rest.to_vec();
+        let length = self
+            .0
+            .open_in_place(Nonce::assume_unique_for_key(*nonce), Aad::from(bound_to), &mut plain)
+            .ok()?
+            .len();
+        plain.truncate(length);
+        Some(plain)
+    }
+}
+
+/// The lengths of an entry's encrypted header and body.
+pub(super) fn lengths(entry: &[u8]) -> Option<(usize, usize)> {
+    let (header, rest) = entry.split_first_chunk()?;
+    Some((u32::from_le_bytes(*header) as usize, u32::from_le_bytes(*rest.first_chunk()?) as usize))
+}
+
+/// Splits entries that follow each other. An incomplete last one is left out.
+pub fn split(mut entries: &[u8]) -> impl Iterator<Item = &[u8]> {
+    std::iter::from_fn(move || {
+        let (header, body) = lengths(entries)?;
+        let entry;
+        (entry, entries) = entries.split_at_checked(PREFIX_BYTES + header + body)?;
+        Some(entry)
+    })
+}

@@ -1,0 +1,250 @@
+//! The prompts and responses that ContentLogs select, encrypted, in bounded local files.
+//!
+//! ```text
+//! worker ─ push ─▶ queue ─ writer ─▶ segments ─┬─ read ─▶ any node, which decrypts them for an audited reader
+//!                                              └─ export ─▶ a folder, or S3
+//! ```
+//!
+//! An entry that cannot be written is dropped, unless its ContentLog has `onFull: Refuse`. Then it may exceed the size
+//! limit or wait in the queue for a working disk, and such ContentLogs refuse their requests meanwhile.
+
+mod entry;
+mod export;
+mod queue;
+mod segment;
+mod writer;
+
+use std::collections::VecDeque;
+use std::io;
+use std::os::unix::fs::FileExt as _;
+use std::path::PathBuf;
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
+use std::sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError};
+use std::time::Duration;
+
+use bytes::Bytes;
+use tollgate_crds::ContentLog;
+use tollgate_runtime::clock;
+
+pub use self::entry::{Cipher, Direction, Extent, Header, split};
+pub use self::export::ContentExport;
+pub use self::queue::{Allowance, Share};
+use self::segment::{Segment, Slot};
+use self::writer::Writer;
+use crate::pseudonym::Pseudonymizer;
+use crate::{disk, threads};
+
+const QUEUE_BYTES: usize = 128 << 20;
+/// What an entry takes in the queue besides its body.
+const ENTRY_BYTES: usize = 512;
+const WRITE_INTERVAL: Duration = Duration::from_millis(100);
+const EXPORT_INTERVAL: Duration = Duration::from_secs(10);
+/// More than any encrypted header.
+const MAX_HEADER_BYTES: usize = 8 << 10;
+
+/// Where the content is stored, and what the store needs to know about the cluster.
+pub struct Setup {
+    /// Its folder.
+    pub folder: PathBuf,
+    /// The size of all entries.
+    pub max_bytes: u64,
+    /// The secret that the key is derived from. It is asked for once, at the first use.
+    pub secret: Box<dyn Fn() -> [u8; 32] + Send + Sync>,
+    /// The current ContentLogs.
+    pub policies: Box<dyn Fn() -> Arc<[Arc<ContentLog>]> + Send + Sync>,
+    /// Where exported content goes.
+    pub export: Option<ContentExport>,
+}
+
+/// This node's content.
+pub struct ContentStore {
+    /// For the queue, and for the responses that are still being collected.
+    pub memory: Allowance,
+    setup: Setup,
+    cipher: OnceLock<Cipher>,
+    queue: Mutex<VecDeque<Queued>>,
+    writer: Mutex<Writer>,
+    /// Whether an entry that must not be lost exceeds the limit, or waits for a working disk.
+    is_stalled: AtomicBool,
+    dropped: AtomicU64,
+}
+
+struct Queued {
+    policy: Arc<ContentLog>,
+    header: Header,
+    body: Bytes,
+    _memory: Share,
+}
+
+impl Setup {
+    fn policy_of(&self, segment: &Segment) -> Option<Arc<ContentLog>> {
+        (self.policies)().iter().find(|policy| *policy.name == segment.policy).cloned()
+    }
+
+    /// That of the segment, unless its ContentLog has a shorter one by now.
+    fn retention_ms(&self, segment: &Segment) -> u64 {
+        let current = self.policy_of(segment).and_then(|policy| policy.retention);
+        current.map_or(u64::MAX, segment::millis).min(segment.retention_ms)
+    }
+
+    /// Whether the segment was written with `onFull: Refuse`, and its ContentLog has not been changed to `Drop`.
+    fn is_required(&self, segment: &Segment) -> bool {
+        segment.is_required && self.policy_of(segment).is_none_or(|policy| policy.is_required)
+    }
+}
+
+impl ContentStore {
+    /// Touches no file yet.
+    pub fn new(setup: Setup) -> Self {
+        let (cipher, queue, writer, is_stalled, dropped) = Default::default();
+        Self { memory: Allowance::new(QUEUE_BYTES), setup, cipher, queue, writer, is_stalled, dropped }
+    }
+
+    /// Starts the threads that write and export.
+    pub fn start(self) -> Result<Arc<Self>, threads::SpawnError> {
+        let store = Arc::new(self);
+        let (writing, exporting) = (Arc::clone(&store), Arc::clone(&store));
+        let text = |error: io::Error| error.to_string();
+        threads::spawn_periodic("content log", WRITE_INTERVAL, move || {
+            writing.write(clock::unix_ms()).map_err(text)
+        })?;
+        threads::spawn_periodic("content export", EXPORT_INTERVAL, move || exporting.export().map_err(text))?;
+        Ok(store)
+    }
+
+    /// Whether a new request with a body of this size can be stored.
+    pub fn has_room(&self, policy: &ContentLog, bytes: usize) -> bool {
+        policy.retention.is_some()
+            && self.memory.has_room(ENTRY_BYTES + bytes.min(policy.max_bytes))
+            && !(policy.is_required && self.is_stalled.load(Ordering::Relaxed))
+    }
+
+    /// Queues an entry. Returns false if it is dropped, which never happens with `onFull: Refuse`.
+    pub fn push(&self, policy: &Arc<ContentLog>, mut header: Header, mut body: Bytes) -> bool {
+        if !policy.is_required && !self.has_room(policy, body.len()) {
+            self.dropped.fetch_add(1, Ordering::Relaxed);
+            return false;
+        } else if body.len() > policy.max_bytes {
+            (header.extent, body) = (Extent::Truncated, Bytes::copy_from_slice(&body[..policy.max_bytes]));
+        }
+        let memory = self.memory.take(ENTRY_BYTES + body.len());
+        lock(&self.queue).push_back(Queued { policy: Arc::clone(policy), header, body, _memory: memory });
+        true
+    }
+
+    /// The number of entries that could not be stored.
+    pub fn dropped(&self) -> u64 {
+        self.dropped.load(Ordering::Relaxed)
+    }
+
+    /// The same on all nodes.
+    pub fn cipher(&self) -> &Cipher {
+        self.cipher.get_or_init(|| Cipher::new(&(self.setup.secret)()))
+    }
+
+    /// Writes the queue, and applies the limits.
+    pub fn write(&self, now_ms: u64) -> io::Result<()> {
+        let (mut writer, mut waiting) = (lock(&self.writer), VecDeque::new());
+        let (all, mut result) =
+            (std::mem::take(&mut *lock(&self.queue)), writer.maintain(&self.setup, now_ms));
+        let mut failure = None;
+        for queued in all {
+            if failure.is_none() {
+                let entry = self.cipher().seal(&queued.header, &queued.body);
+                failure = entry.and_then(|entry| writer.append(&self.setup, &queued, &entry)).err();
+            }
+            match &failure {
+                None => {}
+                Some(_) if queued.policy.is_required => waiting.push_back(queued),
+                Some(_) => _ = self.dropped.fetch_add(1, Ordering::Relaxed),
+            }
+        }
+        let is_waiting = !waiting.is_empty();
+        let mut queue = lock(&self.queue);
+        waiting.append(&mut queue);
+        *queue = waiting;
+        drop(queue);
+        result = result.and(writer.maintain(&self.setup, now_ms));
+        self.is_stalled.store(is_waiting || writer.is_full, Ordering::Relaxed);
+        failure.or_else(|| writer.is_full.then(writer::full)).map_or(result, Err)
+    }
+
+    /// Uploads what has not been exported yet.
+    pub fn export(&self) -> io::Result<()> {
+        for (segment, _) in Segment::list(&self.setup.folder) {
+            if segment.is_exported && segment.exported().1 {
+                let missing = || {
+                    io::Error::other(format!(
+                        "ContentLog {} has `export`, but this node has no --content-export",
+                        segment.policy
+                    ))
+                };
+                disk::unless_deleted(self.setup.export.as_ref().ok_or_else(missing)?.copy(&segment, self))?;
+            }
+        }
+        Ok(())
+    }
+
+    /// Up to `max_bytes` of a request's encrypted entries, from `offset` on. If several ContentLogs have them, they are
+    /// those of the one that keeps them longest.
+    pub fn read(
+        &self,
+        request_id: &str,
+        (mut offset, max_bytes): (usize, usize),
+        now_ms: u64,
+    ) -> io::Result<Vec<u8>> {
+        let _reported_by_the_writer = self.write(now_ms);
+        let (hash, mut segments) = (Slot::hash_of(request_id), Segment::list(&self.setup.folder));
+        segments.sort_by_cached_key(|(segment, _)| std::cmp::Reverse(self.setup.retention_ms(segment)));
+        let (mut policy, mut found) = (None, Vec::new());
+        for (segment, _) in &segments {
+            for slot in segment.slots(0)?.filter(|slot| slot.hash == hash) {
+                if found.len() == max_bytes || *policy.get_or_insert(&segment.policy) != &segment.policy {
+                    break;
+                }
+                let file = segment.open()?;
+                let header = self.cipher().header(&slot.read(&file, MAX_HEADER_BYTES)?);
+                let is_kept =
+                    |header: Header| header.time_ms.saturating_add(self.setup.retention_ms(segment)) > now_ms;
+                let length = if header.is_some_and(is_kept) { slot.length } else { 0 };
+                let skipped = offset.min(length);
+                offset -= skipped;
+                let rest = Slot { offset: slot.offset + skipped as u64, length: length - skipped, ..slot };
+                found.extend(rest.read(&file, max_bytes - found.len())?);
+            }
+        }
+        Ok(found)
+    }
+
+    /// Overwrites a person's entries with zeros, and drops those in the queue. Returns their number.
+    pub fn erase(&self, names: &Pseudonymizer) -> io::Result<u64> {
+        let is_named = |Header { consumer, key, user, end_user, .. }: &Header| {
+            names.roles([consumer, key, user, end_user]).contains(&true)
+        };
+        let mut count = {
+            let (_nothing_is_written, mut queue) = (lock(&self.writer), lock(&self.queue));
+            let before = queue.len();
+            queue.retain(|queued| !is_named(&queued.header));
+            (before - queue.len()) as u64
+        };
+        for (segment, _) in Segment::list(&self.setup.folder) {
+            let Some(file) = disk::unless_deleted(segment.open().map(Some))? else { continue };
+            for slot in segment.slots(0)? {
+                if self
+                    .cipher()
+                    .header(&slot.read(&file, MAX_HEADER_BYTES)?)
+                    .is_some_and(|header| is_named(&header))
+                {
+                    file.write_all_at(&vec![0; slot.length], slot.offset)?;
+                    count += 1;
+                }
+            }
+            file.sync_data()?;
+        }
+        Ok(count)
+    }
+}
+
+fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
+    mutex.lock().unwrap_or_else(PoisonError::into_inner)
+}

@@ -1,0 +1,102 @@
+//! Appends entries to the segments of their ContentLogs, and deletes segments that are too old or take too much room.
+
+use std::collections::BTreeMap;
+use std::io;
+use std::sync::Arc;
+
+use super::segment::{Appender, Segment};
+use super::{Queued, Setup};
+use crate::disk;
+
+/// The oldest entries are deleted in steps of at most this size, and of at most an eighth of the limit.
+const MAX_SEGMENT_BYTES: u64 = 256 << 20;
+const PRUNE_INTERVAL_MS: u64 = 2_000;
+
+/// The only writer of the segments.
+#[derive(Default)]
+pub(super) struct Writer {
+    /// By ContentLog.
+    open: BTreeMap<Arc<str>, Appender>,
+    /// What may be written before the next look at the disk.
+    room: u64,
+    pruned_ms: u64,
+    /// The start of the newest segment. No two have the same.
+    started_ms: u64,
+    has_unsynced: bool,
+    /// Whether entries that must not be lost take more than the limit.
+    pub(super) is_full: bool,
+}
+
+impl Writer {
+    pub(super) fn append(
+        &mut self,
+        setup: &Setup,
+        Queued { policy, header, .. }: &Queued,
+        entry: &[u8],
+    ) -> io::Result<()> {
+        let (bytes, now_ms) = (entry.len() as u64, header.time_ms);
+        if self.room < bytes {
+            self.prune(setup, bytes, now_ms)?;
+        }
+        // Its request has been served, so it is stored beyond the limit, and later requests are refused.
+        self.is_full |= self.room < bytes && policy.is_required;
+        if self.room < bytes && !policy.is_required {
+            return Err(full());
+        }
+        self.room = self.room.saturating_sub(bytes);
+        let is_current = |Appender { segment, bytes, .. }: &Appender| {
+            *segment == Segment::new(&setup.folder, policy, segment.start_ms)
+                && now_ms < segment.end_ms()
+                && *bytes < MAX_SEGMENT_BYTES.min(setup.max_bytes / 8)
+        };
+        let mut appender = match self.open.remove(&policy.name) {
+            Some(open) if is_current(&open) => open,
+            done => {
+                done.as_ref().map_or(Ok(()), Appender::sync)?;
+                self.started_ms = now_ms.max(self.started_ms + 1);
+                Segment::new(&setup.folder, policy, self.started_ms).create()?
+            }
+        };
+        appender.append(&header.request_id, entry)?;
+        self.has_unsynced |= policy.is_required;
+        self.open.insert(Arc::clone(&policy.name), appender);
+        Ok(())
+    }
+
+    /// Makes the entries of the ContentLogs that must lose nothing durable, and deletes what has expired.
+    pub(super) fn maintain(&mut self, setup: &Setup, now_ms: u64) -> io::Result<()> {
+        if std::mem::take(&mut self.has_unsynced) {
+            self.open.values().filter(|open| open.segment.is_required).try_for_each(Appender::sync)?;
+        }
+        if now_ms.abs_diff(self.pruned_ms) < PRUNE_INTERVAL_MS {
+            Ok(())
+        } else {
+            self.prune(setup, 0, now_ms)
+        }
+    }
+
+    /// Deletes expired segments, and then the oldest that may be lost until `needed` bytes are free.
+    fn prune(&mut self, setup: &Setup, needed: u64, now_ms: u64) -> io::Result<()> {
+        self.pruned_ms = now_ms;
+        let mut all = Segment::list(&setup.folder);
+        let mut used: u64 = all.iter().map(|(_, bytes)| bytes).sum();
+        let allowed = disk::allowance(&setup.folder, used, setup.max_bytes);
+        let has_expired =
+            |segment: &Segment| segment.end_ms().saturating_add(setup.retention_ms(segment)) <= now_ms;
+        all.sort_by_cached_key(|(segment, _)| !has_expired(segment));
+        for (segment, bytes) in all {
+            let may_be_lost = !setup.is_required(&segment) && needed <= allowed;
+            if has_expired(&segment) || used + needed > allowed && may_be_lost {
+                self.open.retain(|_, open| open.segment != segment);
+                segment.delete()?;
+                used -= bytes;
+            }
+        }
+        (self.room, self.is_full) = (allowed.saturating_sub(used), used > allowed);
+        Ok(())
+    }
+}
+
+pub(super) fn full() -> io::Error {
+    io::Error::other("there is no room: see --content-log-size, and the disk's free space")
+}

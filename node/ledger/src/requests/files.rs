@@ -1,0 +1,122 @@
+//! The log's folder: one open file that batches of rows are appended to, and the segments that earlier ones became.
+
+use std::fs::{self, File};
+use std::io::{self, Write as _};
+use std::path::{Path, PathBuf};
+
+use tollgate_ratelimit::time::HOUR_MS;
+
+use super::Limits;
+use super::record::{self, FORMAT};
+use super::segment::{self, Name};
+use crate::disk;
+
+const OPEN_EXTENSION: &str = ".open";
+/// A search reads the whole open file, so it is sealed at this size.
+const MAX_OPEN_BYTES: u64 = 8 << 20;
+/// The oldest rows are deleted in steps of at most this fraction of a limit.
+const STEPS: u64 = 8;
+const PRUNE_INTERVAL_MS: u64 = 10_000;
+
+/// The only writer of the folder.
+pub(super) struct Files {
+    folder: PathBuf,
+    limits: Limits,
+    open: Option<OpenFile>,
+    pruned_ms: u64,
+    /// False while the disk is nearly full, and no segment is left to delete.
+    has_room: bool,
+}
+
+struct OpenFile {
+    file: File,
+    started_ms: u64,
+    bytes: u64,
+}
+
+impl Files {
+    pub(super) const fn new(folder: PathBuf, limits: Limits) -> Self {
+        Self { folder, limits, open: None, pruned_ms: 0, has_room: true }
+    }
+
+    /// Appends rows as one batch: its length, the format, a checksum and the rows.
+    pub(super) fn append(&mut self, rows: &[u8], now_ms: u64) -> io::Result<()> {
+        if !self.has_room {
+            return Err(io::Error::other("the disk is nearly full"));
+        }
+        // After an error, the file may end within a batch, so the next one goes to a new file.
+        let mut open = self.open.take().map_or_else(|| self.create(now_ms), Ok)?;
+        let length = u32::try_from(1 + size_of::<u32>() + rows.len()).map_err(io::Error::other)?;
+        open.file.write_all(
+            &[&length.to_le_bytes()[..], &[FORMAT], &crc32fast::hash(rows).to_le_bytes()].concat(),
+        )?;
+        open.file.write_all(rows)?;
+        open.bytes += u64::from(length);
+        self.open = Some(open);
+        Ok(())
+    }
+
+    /// Seals the open file if it is large or old enough, and deletes what is beyond the limits.
+    pub(super) fn maintain(&mut self, now_ms: u64) -> io::Result<()> {
+        let Limits { retention_ms, max_bytes } = self.limits;
+        let is_done = |open: &mut OpenFile| {
+            open.bytes >= MAX_OPEN_BYTES.min(max_bytes / STEPS)
+                || now_ms.abs_diff(open.started_ms) >= HOUR_MS.min(retention_ms / STEPS)
+        };
+        if self.open.take_if(is_done).is_none() && now_ms.abs_diff(self.pruned_ms) < PRUNE_INTERVAL_MS {
+            return Ok(());
+        }
+        self.pruned_ms = now_ms;
+        let sealed = if self.open.is_none() { self.seal() } else { Ok(()) };
+        let mut used: u64 = disk::entries(&self.folder).map(|(_, bytes)| bytes).sum();
+        let allowed = disk::allowance(&self.folder, used, max_bytes - MAX_OPEN_BYTES.min(max_bytes / STEPS));
+        for (name, bytes) in segments(&self.folder).into_iter().rev() {
+            if used > allowed || name.last_ms < now_ms.saturating_sub(retention_ms) {
+                disk::unless_deleted(fs::remove_file(name.within(&self.folder)))?;
+                used -= bytes.min(used);
+            }
+        }
+        self.has_room = used <= allowed && allowed > 0;
+        sealed
+    }
+
+    /// Turns the open file, and those that a crash or an error has left, into segments.
+    pub(super) fn seal(&mut self) -> io::Result<()> {
+        self.open = None;
+        for (number, path) in open_files(&self.folder) {
+            segment::write(&self.folder, number, rows(&fs::read(&path)?))?;
+            fs::remove_file(path)?;
+        }
+        Ok(())
+    }
+
+    fn create(&self, now_ms: u64) -> io::Result<OpenFile> {
+        disk::create_folder(&self.folder)?;
+        let file = File::create_new(self.folder.join(format!("{}{OPEN_EXTENSION}", rand::random::<u64>())))?;
+        Ok(OpenFile { file, started_ms: now_ms, bytes: 0 })
+    }
+}
+
+/// The segments and their sizes, newest first.
+pub(super) fn segments(folder: &Path) -> Vec<(Name, u64)> {
+    let mut all: Vec<_> =
+        disk::entries(folder).filter_map(|(file, bytes)| Some((Name::parse(&file)?, bytes))).collect();
+    all.sort_unstable_by(|one, other| other.cmp(one));
+    all
+}
+
+pub(super) fn open_files(folder: &Path) -> Vec<(u64, PathBuf)> {
+    let numbered = |(file, _): (String, u64)| {
+        Some((file.strip_suffix(OPEN_EXTENSION)?.parse().ok()?, folder.join(file)))
+    };
+    disk::entries(folder).filter_map(numbered).collect()
+}
+
+/// The rows of an open file's intact batches.
+pub(super) fn rows(file: &[u8]) -> impl Iterator<Item = &[u8]> {
+    let intact = record::split(file).filter_map(|batch| {
+        let (checksum, rows) = batch.strip_prefix(&[FORMAT])?.split_first_chunk()?;
+        (crc32fast::hash(rows).to_le_bytes() == *checksum).then_some(rows)
+    });
+    intact.flat_map(record::split)
+}

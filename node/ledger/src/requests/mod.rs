@@ -1,0 +1,187 @@
+//! The request log: one record for each request that this node has served, in bounded local files.
+//!
+//! ```text
+//! worker ─ record ─▶ buffer ─ 4 times a second ─▶ open file ─ when large or old ─▶ segment ─ when beyond a limit ─▶ deleted
+//! ```
+//!
+//! A request never waits for the disk. If the buffers are full, its record is dropped and counted.
+
+mod files;
+mod record;
+mod search;
+mod segment;
+
+use std::fs::File;
+use std::io::{self, Read as _};
+use std::path::{Path, PathBuf};
+use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::time::{Duration, Instant};
+
+use tollgate_runtime::{clock, workers};
+
+use self::files::Files;
+pub use self::record::{COLUMNS, FailedAttempt, GuardrailResult, Request, Tokens};
+use self::search::Page;
+pub use self::search::{Found, MAX_RESULTS, Position, Search};
+use self::segment::{Name, Segment};
+use crate::pseudonym::Pseudonymizer;
+use crate::{disk, threads};
+
+const SHARDS: usize = 8;
+/// About 20,000 records.
+const MAX_SHARD_BYTES: usize = 4 << 20;
+/// The capacity that a buffer keeps after it was written.
+const MAX_SPARE_BYTES: usize = 512 << 10;
+const WRITE_INTERVAL: Duration = Duration::from_millis(250);
+/// Shorter than the timeout of a peer that waits for the result.
+const SEARCH_TIMEOUT: Duration = Duration::from_secs(4);
+
+/// The bounds of one node's log.
+#[derive(Clone, Copy, Debug)]
+pub struct Limits {
+    /// Older records are not found.
+    pub retention_ms: u64,
+    /// The size of all files.
+    pub max_bytes: u64,
+}
+
+/// This node's request log.
+pub struct RequestLog {
+    /// If false, nothing is recorded. Earlier records can still be found and pseudonymized, and expire.
+    pub is_on: bool,
+    folder: PathBuf,
+    limits: Limits,
+    shards: [Mutex<Vec<u8>>; SHARDS],
+    /// With an empty buffer that replaces a shard's.
+    files: Mutex<(Files, Vec<u8>)>,
+    dropped: AtomicU64,
+}
+
+impl RequestLog {
+    /// Opens the log in a node's data folder.
+    pub fn new(data: &Path, limits: Limits) -> Self {
+        let folder = data.join("requests");
+        let files = Mutex::new((Files::new(folder.clone(), limits), Vec::new()));
+        Self { is_on: true, folder, limits, shards: Default::default(), files, dropped: AtomicU64::new(0) }
+    }
+
+    /// Starts its writer thread.
+    pub fn start(self) -> Result<Arc<Self>, threads::SpawnError> {
+        let log = Arc::new(self);
+        let shared = Arc::clone(&log);
+        let write = move || shared.write(clock::unix_ms()).map_err(|error| error.to_string());
+        threads::spawn_periodic("request log", WRITE_INTERVAL, write).map(|()| log)
+    }
+
+    /// Buffers a record.
+    pub fn record(&self, request: &Request<'_>) {
+        let mut shard = lock(&self.shards[workers::index() % SHARDS]);
+        if shard.len() < MAX_SHARD_BYTES {
+            request.write(&mut shard);
+        } else {
+            self.dropped.fetch_add(1, Ordering::Relaxed);
+        }
+    }
+
+    /// The number of records that could not be stored.
+    pub fn dropped(&self) -> u64 {
+        self.dropped.load(Ordering::Relaxed)
+    }
+
+    /// Writes the buffered records, and applies the limits.
+    pub fn write(&self, now_ms: u64) -> io::Result<()> {
+        let ((files, spare), mut result) = (&mut *lock(&self.files), Ok(()));
+        for shard in &self.shards {
+            std::mem::swap(&mut *lock(shard), spare);
+            if let Some(Err(error)) = (!spare.is_empty()).then(|| files.append(spare, now_ms)) {
+                self.dropped.fetch_add(record::split(spare).count() as u64, Ordering::Relaxed);
+                result = Err(error);
+            }
+            spare.clear();
+            spare.shrink_to(MAX_SPARE_BYTES);
+        }
+        result.and(files.maintain(now_ms))
+    }
+
+    /// Finds the newest matches, including requests that have just ended.
+    pub fn search(&self, search: &Search, now_ms: u64) -> Found {
+        let since_ms = search.since_ms.max(now_ms.saturating_sub(self.limits.retention_ms));
+        let search = Search { since_ms, limit: search.limit.min(MAX_RESULTS), ..search.clone() };
+        let (mut page, started) = (Page::new(&search), Instant::now());
+        let mut incomplete = self.write(now_ms).err().map(|error| format!("cannot write the log: {error}"));
+        let (open, segments): (Vec<_>, _) = {
+            let _nothing_is_sealed = lock(&self.files);
+            let open = files::open_files(&self.folder).into_iter().map(|(_, path)| File::open(path));
+            (open.collect(), files::segments(&self.folder))
+        };
+        let mut note = |result: io::Result<()>| {
+            if let Err(error) = disk::unless_deleted(result) {
+                incomplete = Some(format!("cannot read a file of the log: {error}"));
+            }
+        };
+        for file in open {
+            note(file.and_then(|file| search_open(file, &mut page)));
+        }
+        for (name, _) in segments {
+            if started.elapsed() > SEARCH_TIMEOUT {
+                return page.finish(Some("the search timed out: use a shorter time range".to_owned()));
+            } else if page.wants(name.first_ms, name.last_ms) {
+                note(Segment::open(&name.within(&self.folder)).and_then(|segment| segment.search(&mut page)));
+            }
+        }
+        let incomplete =
+            incomplete.or_else(|| (!self.is_on).then(|| "it runs with --request-log off".to_owned()));
+        page.finish(incomplete)
+    }
+
+    /// Replaces a person's names. Returns the number of records that named them.
+    pub fn pseudonymize(&self, names: &Pseudonymizer) -> io::Result<u64> {
+        self.write(clock::unix_ms())?;
+        lock(&self.files).0.seal()?;
+        let mut changed = 0;
+        for (name, _) in files::segments(&self.folder) {
+            let _nothing_is_deleted = lock(&self.files);
+            changed += match self.rewrite(name, names) {
+                // It is unknown whom a damaged segment names.
+                Err(error)
+                    if matches!(error.kind(), io::ErrorKind::InvalidData | io::ErrorKind::UnexpectedEof) =>
+                {
+                    std::fs::remove_file(name.within(&self.folder)).map(|()| 0)?
+                }
+                result => disk::unless_deleted(result)?,
+            };
+        }
+        Ok(changed)
+    }
+
+    fn rewrite(&self, name: Name, names: &Pseudonymizer) -> io::Result<u64> {
+        let (segment, mut is_named) = (Segment::open(&name.within(&self.folder))?, false);
+        for column in ["consumer", "key", "user", "end_user"] {
+            is_named = is_named || segment.has(column, |value| names.may_be_named_by(value))?;
+        }
+        if !is_named {
+            return Ok(0);
+        }
+        let (mut rows, mut changed) = (Vec::new(), 0);
+        for row in record::split(&segment.rows()?) {
+            let mut request = Request::read(row)?;
+            changed += u64::from(names.request(&mut request));
+            request.write(&mut rows);
+        }
+        segment::write(&self.folder, name.number, record::split(&rows)).map(|()| changed)
+    }
+}
+
+fn search_open(mut file: File, page: &mut Page<'_>) -> io::Result<()> {
+    let mut bytes = Vec::new();
+    file.read_to_end(&mut bytes)?;
+    files::rows(&bytes).collect::<Vec<_>>().into_iter().rev().try_for_each(|row| page.offer(row))
+}
+
+fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
+    mutex.lock().unwrap_or_else(PoisonError::into_inner)
+}
+
+#[cfg(test)]
+mod requests_test;

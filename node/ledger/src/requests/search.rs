@@ -1,0 +1,111 @@
+//! The criteria of a search, and the page that collects its results.
+
+use std::collections::BTreeMap;
+use std::io;
+
+use serde::{Deserialize, Serialize};
+use tollgate_ratelimit::selector::matches;
+
+use super::record::{COLUMNS, Keys, Request};
+use crate::query::matches_name;
+
+/// The max size of a page.
+pub const MAX_RESULTS: usize = 1_000;
+/// A page must fit into one response between nodes.
+const MAX_JSON_BYTES: usize = 900 << 10;
+
+/// The time at which a request ended, and its ID.
+pub type Position = (u64, String);
+
+/// Which requests to find. All criteria must match.
+#[derive(Clone, Debug, Default, Serialize, Deserialize)]
+pub struct Search {
+    /// The gateway's or the provider's ID.
+    pub id: Option<String>,
+    /// The earliest end.
+    pub since_ms: u64,
+    /// Only requests before this position.
+    pub before: Option<Position>,
+    /// Pairs of one of [`COLUMNS`] and a pattern.
+    pub filters: Vec<(String, String)>,
+    /// Only incidents.
+    pub is_incident: bool,
+    /// The size of the page.
+    pub limit: usize,
+}
+
+/// One node's newest matches.
+#[derive(Debug, Default, Serialize, Deserialize)]
+pub struct Found {
+    /// Newest first.
+    pub requests: Vec<Request<'static>>,
+    /// Whether older ones match too.
+    pub more: bool,
+    /// Why some may be missing.
+    pub incomplete: Option<String>,
+}
+
+/// The newest matches so far, and one more than the page needs.
+pub(super) struct Page<'s> {
+    pub(super) search: &'s Search,
+    requests: BTreeMap<Position, Request<'static>>,
+}
+
+impl Search {
+    /// Whether any criterion is about this column.
+    pub(super) fn filters(&self, column: &str) -> bool {
+        self.filters.iter().any(|(name, _)| name == column) || self.is_incident && column == "kind"
+    }
+
+    pub(super) fn allows(&self, column: &str, value: &str) -> bool {
+        let is_match =
+            if matches!(column, "consumer" | "route" | "backend") { matches_name } else { matches };
+        self.filters.iter().filter(|(name, _)| name == column).all(|(_, pattern)| is_match(pattern, value))
+            && !(self.is_incident && column == "kind" && value.is_empty())
+    }
+
+    fn matches(&self, keys: &Keys<'_>) -> bool {
+        self.id.as_deref().is_none_or(|id| [keys.request_id, keys.upstream_request_id].contains(&id))
+            && keys.time_ms >= self.since_ms
+            && self.before.as_ref().is_none_or(|(time_ms, id)| keys.position() < (*time_ms, id))
+            && COLUMNS.into_iter().zip(keys.columns()).all(|(column, value)| self.allows(column, value))
+            // A newer node may know more columns, and ignoring one would show too much.
+            && self.filters.iter().all(|(name, _)| COLUMNS.contains(&&**name))
+    }
+}
+
+impl<'s> Page<'s> {
+    pub(super) const fn new(search: &'s Search) -> Self {
+        Self { search, requests: BTreeMap::new() }
+    }
+
+    /// Whether a request between these times could get onto the page.
+    pub(super) fn wants(&self, first_ms: u64, last_ms: u64) -> bool {
+        let oldest = self.requests.first_key_value().filter(|_| self.requests.len() > self.search.limit);
+        last_ms >= oldest.map_or(self.search.since_ms, |((time_ms, _), _)| *time_ms)
+            && self.search.before.as_ref().is_none_or(|(time_ms, _)| first_ms <= *time_ms)
+    }
+
+    /// Adds a row if it matches.
+    pub(super) fn offer(&mut self, row: &[u8]) -> io::Result<()> {
+        let keys = Keys::read(row)?;
+        if self.wants(keys.time_ms, keys.time_ms) && self.search.matches(&keys) {
+            self.requests.insert((keys.time_ms, keys.request_id.to_owned()), Request::read(row)?);
+            if self.requests.len() > self.search.limit + 1 {
+                self.requests.pop_first();
+            }
+        }
+        Ok(())
+    }
+
+    pub(super) fn finish(self, incomplete: Option<String>) -> Found {
+        let (count, mut bytes) = (self.requests.len(), 0);
+        let fits = |request: &Request<'_>| {
+            bytes += serde_json::to_vec(request).map_or(0, |json| json.len());
+            bytes <= MAX_JSON_BYTES
+        };
+        let requests: Vec<_> =
+            self.requests.into_values().rev().take(self.search.limit).take_while(fits).collect();
+        Found { more: requests.len() < count, requests, incomplete }
+    }
+}
