@@ -11,6 +11,7 @@ use std::time::{Duration, Instant};
 use http::{HeaderMap, HeaderName, HeaderValue, Request, Response, StatusCode};
 use hyper::body::Body;
 use tollgate_api::endpoint::Dialect;
+use tollgate_api::error::ApiError;
 use tollgate_crds::{Backend, Rule};
 use tollgate_identity::consumer::Consumer;
 use tollgate_ratelimit::unit::Amount;
@@ -21,7 +22,7 @@ use super::capacity::CapacityWait;
 use super::guardrails::{PendingCheck, Results};
 use super::mcp::McpMessageInfo;
 use super::timing::OutputTiming;
-use super::{SpanIds, Telemetry};
+use super::{SpanContent, SpanIds, Telemetry};
 
 /// Set on every response, in all dialects.
 const TOLLGATE_REQUEST_ID: HeaderName = HeaderName::from_static("x-tollgate-request-id");
@@ -81,6 +82,7 @@ pub struct FailedAttempt {
     pub candidate: usize,
     pub reason: &'static str,
     pub message: String,
+    pub provider_error: Option<String>,
     pub budget: Option<String>,
 }
 
@@ -100,9 +102,13 @@ pub struct RequestContext {
     pub api_key: Option<Arc<str>>,
     /// The consumer and its agent session, if anything depends on sessions.
     pub session: Option<Arc<str>>,
+    /// The same for the request log alone, if nothing else depends on sessions.
+    pub named_session: Option<Arc<str>>,
+    /// The user that a trusted application acts for, if it was read.
+    pub end_user: Option<String>,
     pub capacity_wait: Option<Box<CapacityWait>>,
     pub guardrails: Results,
-    /// Set if Guardrails read the response.
+    /// Set if Guardrails read the response, or the span gets content.
     pub pending_check: Option<Arc<PendingCheck>>,
     pub original_model: String,
     request_model: Option<String>,
@@ -124,6 +130,11 @@ pub struct RequestContext {
     pub end: EndReason,
     /// The message that the client received, if this node refused the request or truncated the response.
     pub client_message: String,
+    /// The error of the last backend, in its own words.
+    pub provider_error: Option<String>,
+    /// Whether a ContentLog has taken any of the request's content.
+    pub has_content: bool,
+    pub(crate) span_content: Option<Arc<SpanContent>>,
     pub request_bytes: usize,
     /// The client has disconnected, and the response is read only for its usage.
     pub is_abandoned: bool,
@@ -169,6 +180,7 @@ impl RequestContext {
         let mut part = Self::empty(new_request_id(), Instant::now(), self.dialect, self.peer);
         part.telemetry.clone_from(&self.telemetry);
         (part.client, part.session) = (self.client, self.session.clone());
+        part.named_session.clone_from(&self.named_session);
         (part.path, part.rule) = (self.path.clone(), self.rule.clone());
         (part.consumer, part.api_key) = (self.consumer.clone(), self.api_key.clone());
         part
@@ -283,6 +295,11 @@ impl RequestContext {
             consumer: None,
             api_key: None,
             session: None,
+            named_session: None,
+            end_user: None,
+            provider_error: None,
+            has_content: false,
+            span_content: None,
             capacity_wait: None,
             guardrails: Results::default(),
             pending_check: None,
@@ -312,6 +329,12 @@ impl RequestContext {
             mcp: None,
         }
     }
+}
+
+/// A provider's error in one line.
+pub fn provider_error(ApiError { message, code, .. }: &ApiError) -> String {
+    let line = super::requests::truncate(message).split_whitespace().collect::<Vec<_>>().join(" ");
+    code.as_ref().map_or_else(|| line.clone(), |code| format!("{line} ({})", super::requests::truncate(code)))
 }
 
 /// Returns the upstream's request ID from its response headers.

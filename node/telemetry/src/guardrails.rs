@@ -5,6 +5,7 @@ use std::sync::{Arc, Mutex, PoisonError};
 use http::StatusCode;
 use serde::Serialize;
 
+use super::SpanContent;
 use super::context::{EndReason, RequestContext};
 
 /// What a rule has done.
@@ -36,7 +37,7 @@ pub struct RuleResult {
 #[derive(Debug, Default)]
 pub struct Results(Vec<RuleResult>);
 
-/// Delays a request's record until its response has been checked, which can be after it is settled.
+/// Delays a request's record until its response has been checked and collected, which can be after it is settled.
 #[derive(Default)]
 pub struct PendingCheck(Mutex<Pending>);
 
@@ -45,6 +46,7 @@ struct Pending {
     context: Option<Box<RequestContext>>,
     results: Results,
     refusal: Option<Refused>,
+    content: Option<SpanContent>,
 }
 
 /// How a Guardrail has ended a response.
@@ -87,6 +89,15 @@ impl Results {
         &self.0
     }
 
+    /// Whether a value that a rule has found may have reached the provider, or has come from it.
+    pub(crate) fn has_exposed_finding(&self) -> bool {
+        self.0.iter().any(|RuleResult { phase, result, .. }| {
+            let is_any = |outcomes: &[Outcome]| outcomes.iter().any(|outcome| outcome.name() == *result);
+            is_any(&[Outcome::Flagged, Outcome::Unmasked])
+                || *phase == "response" && is_any(&[Outcome::Masked, Outcome::Blocked])
+        })
+    }
+
     /// A sentence about the rules that only monitor and have found something, if there are any.
     pub(crate) fn flagged(&self) -> Option<String> {
         let flagged = self.0.iter().filter(|one| one.result == Outcome::Flagged.name());
@@ -105,6 +116,11 @@ impl PendingCheck {
         self.0.lock().unwrap_or_else(PoisonError::into_inner).refusal = Some(refusal);
     }
 
+    /// Changes the content of the request's span.
+    pub fn with_content(&self, change: impl FnOnce(&mut SpanContent)) {
+        change(self.0.lock().unwrap_or_else(PoisonError::into_inner).content.get_or_insert_default());
+    }
+
     pub(crate) fn keep(&self, context: RequestContext) {
         self.0.lock().unwrap_or_else(PoisonError::into_inner).context = Some(Box::new(context));
     }
@@ -114,6 +130,7 @@ impl Drop for Pending {
     fn drop(&mut self) {
         let Some(context) = &mut self.context else { return };
         context.guardrails.extend(&self.results);
+        context.span_content = self.content.take().map(Arc::new);
         if let Some(Refused { reason, message, status }) = self.refusal.take() {
             (context.end, context.client_message) = (EndReason::Refused(reason), message);
             context.status = status.unwrap_or(context.status);

@@ -1,4 +1,4 @@
-//! Request telemetry: access log, metrics, incidents and traces, recorded when a request ends.
+//! Request telemetry: access log, request log, metrics, incidents and traces, recorded when a request ends.
 
 #![allow(missing_docs, reason = "the crate is internal, and a field whose name says enough has no comment")]
 #![allow(clippy::missing_panics_doc, reason = "each `expect` says why it cannot fail")]
@@ -9,12 +9,12 @@ pub mod capacity;
 pub mod context;
 pub mod dropped_fields;
 pub mod guardrails;
-mod incidents;
 pub mod kubernetes;
 mod log_line;
 pub mod mcp;
 pub mod metrics;
 mod model_names;
+mod requests;
 mod seen_names;
 pub mod timing;
 mod traces;
@@ -23,7 +23,8 @@ use std::sync::Arc;
 
 use http::HeaderMap;
 use tollgate_identity::consumer::Consumer;
-use tollgate_ledger::incidents::Incidents;
+use tollgate_ledger::incidents::{Incident, Incidents};
+use tollgate_ledger::requests::RequestLog;
 use tollgate_ledger::spikes::{SessionSpend, Spender};
 use tollgate_ledger::threads::SpawnError;
 
@@ -31,12 +32,14 @@ use crate::context::RequestContext;
 
 pub use access_log::{AccessLog, Sink};
 
+pub use traces::SpanContent;
 pub(crate) use traces::SpanIds;
 
 /// The telemetry sinks for finished requests.
 pub struct Telemetry {
     metrics: metrics::Metrics,
     access_log: AccessLog,
+    requests: Arc<RequestLog>,
     incidents: Arc<Incidents>,
     /// Set if spend alerts are on.
     sessions: Option<Arc<SessionSpend>>,
@@ -47,12 +50,12 @@ impl Telemetry {
     pub fn new(
         metrics: metrics::Metrics,
         access_log: AccessLog,
-        incidents: Arc<Incidents>,
+        (requests, incidents): (Arc<RequestLog>, Arc<Incidents>),
         sessions: Option<Arc<SessionSpend>>,
     ) -> Result<Arc<Self>, SpawnError> {
         let traces =
             traces::TraceExporter::start(&|name| std::env::var(name).ok().filter(|value| !value.is_empty()))?;
-        Ok(Arc::new(Self { metrics, access_log, incidents, sessions, traces }))
+        Ok(Arc::new(Self { metrics, access_log, requests, incidents, sessions, traces }))
     }
 
     /// Starts a span if the request is traced, and propagates it in the upstream request headers.
@@ -64,8 +67,16 @@ impl Telemetry {
     pub fn record(&self, context: &RequestContext) {
         self.metrics.record(context);
         self.access_log.record(context);
-        if let Some(incident) = incidents::from_request(context) {
-            self.incidents.record(incident);
+        let incident = requests::Incident::of(context);
+        if self.requests.is_on || incident.is_some() {
+            requests::with_record(context, incident.as_ref(), |request| {
+                if self.requests.is_on {
+                    self.requests.record(request);
+                }
+                if let Some(incident) = Incident::of(request) {
+                    self.incidents.record(incident);
+                }
+            });
         }
         if let (Some(table), Some(session), Some(cost)) =
             (&self.sessions, &context.session, context.cost_nano_usd)
@@ -86,6 +97,9 @@ impl Telemetry {
     pub fn flush(&self) {
         self.access_log.flush();
         self.incidents.flush();
+        if let Err(error) = self.requests.write(tollgate_runtime::clock::unix_ms()) {
+            tracing::warn!("request log: {error}");
+        }
         if let Some(traces) = &self.traces {
             traces.flush();
         }

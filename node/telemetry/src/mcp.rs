@@ -59,6 +59,8 @@ pub struct McpMessageInfo {
     pub id: Option<Box<RawValue>>,
     /// The number of progress notifications that were relayed to the client.
     pub progress: u64,
+    /// The server's error, for the request log.
+    pub error: Option<String>,
     /// The capabilities declared in `initialize`, each with its side: `client` or `server`.
     pub capabilities: Vec<(&'static str, String)>,
 }

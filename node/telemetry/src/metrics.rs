@@ -81,6 +81,14 @@ pub const FILES_DAMAGED: (&str, &str) = (
     "tollgate.ledger.files_damaged",
     "Volumes, summaries and rollups that failed verification on this node.",
 );
+pub const REQUESTS_DROPPED: (&str, &str) = (
+    "tollgate.request_log.dropped",
+    "Records of the request log that were dropped because they could not be stored.",
+);
+pub const CONTENT_DROPPED: (&str, &str) = (
+    "tollgate.content_log.dropped",
+    "Prompts and responses that were dropped because they could not be stored.",
+);
 pub const INCIDENTS_DROPPED: (&str, &str) =
     ("tollgate.incidents.dropped", "Incidents that were dropped because they could not be stored.");
 

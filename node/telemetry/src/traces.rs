@@ -2,6 +2,7 @@
 //! environment variables. W3C Trace Context links the span to those of the client and the provider.
 
 mod collector;
+mod content;
 mod span;
 
 use std::sync::{Arc, Mutex, PoisonError, mpsc};
@@ -11,6 +12,7 @@ use http::{HeaderMap, HeaderName, HeaderValue};
 use tollgate_ledger::threads::{self, SpawnError};
 
 use self::collector::{Collector, CollectorError, ExportError, Settings, SettingsError};
+pub use self::content::SpanContent;
 use self::span::Span;
 use super::context::RequestContext;
 use super::metrics::SPANS_DROPPED;
@@ -21,6 +23,8 @@ const EXPORT_INTERVAL: Duration = Duration::from_millis(500);
 const FLUSH_TIMEOUT: Duration = Duration::from_secs(3);
 const MAX_QUEUED_SPANS: usize = 16_384;
 const BATCH_SIZE: usize = 1_024;
+/// This many fit into the 4 MiB that collectors accept by default.
+const BATCH_SIZE_WITH_CONTENT: usize = 8;
 
 type EnvLookup<'a> = &'a dyn Fn(&str) -> Option<String>;
 
@@ -134,7 +138,11 @@ impl TraceExporter {
         let mut spans =
             std::mem::take(&mut *self.queue.lock().unwrap_or_else(PoisonError::into_inner)).into_iter();
         while let unsent @ 1.. = spans.len() {
-            let batch = spans.by_ref().take(BATCH_SIZE).map(Span::into_data).collect();
+            let (mut batch, mut weight) = (Vec::new(), 0);
+            while let Some(span) = (weight < BATCH_SIZE).then(|| spans.next()).flatten() {
+                weight += span.weight();
+                batch.push(span.into_data());
+            }
             self.collector
                 .export(batch)
                 .inspect_err(|_| metrics::counter!(SPANS_DROPPED).increment(unsent as u64))?;

@@ -1,6 +1,7 @@
-//! Converts a request into a span with OpenTelemetry's GenAI attributes. A span never
-//! contains a prompt, a response, or an error message that could quote either.
+//! Converts a request into a span with OpenTelemetry's GenAI attributes. A span has no error
+//! message, which could quote a prompt, and has content only if a ContentLog says so.
 
+use std::sync::Arc;
 use std::time::{Instant, SystemTime};
 
 use opentelemetry::trace::{Event, SpanContext, SpanId, SpanKind, Status, TraceFlags, TraceState};
@@ -9,9 +10,9 @@ use opentelemetry_sdk::trace::{SpanData, SpanEvents, SpanLinks};
 use tollgate_api::providers::provider;
 use tollgate_identity::consumer::Consumer;
 
-use super::SpanIds;
+use super::{SpanContent, SpanIds};
 use crate::context::{EndReason, RequestContext};
-use crate::incidents::truncate;
+use crate::requests::truncate;
 
 /// A finished span. The request's worker copies it from the request context, and the exporter thread encodes it.
 pub(super) struct Span {
@@ -24,6 +25,7 @@ pub(super) struct Span {
     /// The time, backend and reason of each failed attempt.
     failed_attempts: Vec<(SystemTime, String, &'static str)>,
     has_failed: bool,
+    content: Option<Arc<SpanContent>>,
 }
 
 impl Span {
@@ -74,7 +76,13 @@ impl Span {
             int_attributes: numbers.into_iter().filter_map(|(name, number)| Some((name, number?))).collect(),
             failed_attempts: failed_attempts.collect(),
             has_failed,
+            content: context.span_content.clone(),
         }
+    }
+
+    /// The part of a batch that it takes.
+    pub(super) const fn weight(&self) -> usize {
+        if self.content.is_some() { super::BATCH_SIZE / super::BATCH_SIZE_WITH_CONTENT } else { 1 }
     }
 
     pub(super) fn into_data(self) -> SpanData {
@@ -86,11 +94,14 @@ impl Span {
             int_attributes,
             failed_attempts,
             has_failed,
+            content,
         } = self;
         let strings = string_attributes.into_iter().map(|(name, text)| KeyValue::new(name, text));
         let numbers = int_attributes
             .into_iter()
             .map(|(name, number)| KeyValue::new(name, i64::try_from(number).unwrap_or(i64::MAX)));
+        let mut attributes: Vec<_> = strings.chain(numbers).collect();
+        content.inspect(|content| content.add_to(&mut attributes));
         let mut events = SpanEvents::default();
         events.events.extend(failed_attempts.into_iter().map(|(time, backend, reason)| {
             let attributes =
@@ -111,7 +122,7 @@ impl Span {
             name: name.into(),
             start_time,
             end_time,
-            attributes: strings.chain(numbers).collect(),
+            attributes,
             dropped_attributes_count: 0,
             events,
             links: SpanLinks::default(),

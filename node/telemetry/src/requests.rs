@@ -1,0 +1,211 @@
+//! Builds a request's record for the request log, and decides whether it is an incident.
+
+use std::borrow::Cow;
+use std::cell::RefCell;
+use std::time::Duration;
+
+use tollgate_crds::NO_SESSION;
+use tollgate_identity::consumer::{Consumer, key_name};
+use tollgate_ledger::requests::{self, GuardrailResult, Request, Tokens};
+use tollgate_ratelimit::Certainty;
+use tollgate_runtime::clock;
+
+use super::capacity::CapacityWait;
+use super::context::{EndReason, FailedAttempt, RequestContext};
+
+/// Messages repeat names that clients choose, so longer texts are truncated.
+const MAX_TEXT_BYTES: usize = 500;
+/// A shorter wait for capacity is no incident.
+const MIN_WAIT: Duration = Duration::from_secs(1);
+/// Of more failed attempts, the first ones and the last are kept.
+const MAX_ATTEMPTS: usize = 8;
+
+/// The kind of an incident, and what explains it first.
+pub(super) struct Incident<'a> {
+    kind: &'static str,
+    summary: Cow<'a, str>,
+}
+
+/// Passes the request's record to `receive`. For most requests, this allocates nothing.
+pub(super) fn with_record(
+    context: &RequestContext,
+    incident: Option<&Incident<'_>>,
+    receive: impl FnOnce(&Request<'_>),
+) {
+    thread_local! {
+        static NAMES: RefCell<[String; 2]> = RefCell::default();
+    }
+    NAMES.with_borrow_mut(|texts| {
+        let names =
+            [context.rule.as_ref().map(|rule| &rule.route), context.backend().map(|backend| &backend.name)];
+        for (text, name) in texts.iter_mut().zip(names) {
+            text.clear();
+            text.extend(name.into_iter().flat_map(|name| [&*name.namespace, "/", &name.name]));
+        }
+        receive(&record(context, incident, texts));
+    });
+}
+
+fn record<'a>(
+    context: &'a RequestContext,
+    incident: Option<&Incident<'_>>,
+    [route, backend]: &'a [String; 2],
+) -> Request<'a> {
+    let text = |text: Option<&'a str>| Cow::Borrowed(truncate(text.unwrap_or_default()));
+    let (consumer, attempts) =
+        (context.consumer.as_ref().map_or("", Consumer::name), &context.failed_attempts);
+    let known = context.consumer.as_ref().and_then(Consumer::authenticated);
+    let session = context
+        .session
+        .as_ref()
+        .or(context.named_session.as_ref())
+        .and_then(|name| Some(name.rsplit_once('/')?.1));
+    let budget =
+        context.budget.as_deref().or_else(|| attempts.iter().find_map(|attempt| attempt.budget.as_deref()));
+    let kept = attempts
+        .iter()
+        .enumerate()
+        .filter(|(index, _)| index + 1 < MAX_ATTEMPTS || index + 1 == attempts.len());
+    let results = context.guardrails.all().iter().map(|one| GuardrailResult {
+        rule: one.rule.to_string(),
+        phase: one.phase.to_owned(),
+        result: one.result.to_owned(),
+    });
+    let tool_error = context
+        .mcp
+        .as_ref()
+        .and_then(|message| message.error.as_deref())
+        .filter(|_| context.end == EndReason::Complete);
+    let explain =
+        |error| with_provider_error(context, "the MCP server reported an error", Some(truncate(error)));
+    let message =
+        incident.map(|incident| incident.message(context).into()).or_else(|| tool_error.map(explain));
+    Request {
+        time_ms: clock::unix_ms(),
+        request_id: context.request_id().into(),
+        upstream_request_id: text(context.upstream_request_id.as_deref()),
+        consumer: text(Some(consumer)),
+        team: text(known.and_then(|known| known.team.as_deref())),
+        user: text(known.and_then(|known| known.user.as_deref())),
+        end_user: text(context.end_user.as_deref()),
+        key: text(key_name(consumer, context.api_key.as_deref())),
+        session: text(session.filter(|id| *id != NO_SESSION)),
+        model: text(Some(&context.original_model)),
+        route: route.into(),
+        backend: backend.into(),
+        reason: if tool_error.is_some() { "mcp_error" } else { context.end.name() }.into(),
+        kind: text(incident.map(|incident| incident.kind)),
+        status: context.status.as_u16(),
+        message: message.unwrap_or_default(),
+        method: text(Some(context.method.as_str())),
+        path: text(Some(&context.path)),
+        client: Some(context.client.to_canonical()),
+        served_model: text((context.attempts > 0).then(|| context.request_model())),
+        budget: text(budget),
+        streamed: context.streamed,
+        has_content: context.has_content,
+        duration_us: micros(context.started.elapsed()),
+        first_token_us: context.timing.time_to_first(context.started).map(micros),
+        admission_us: context.admission_duration.map(micros),
+        queue_us: context.capacity_wait.as_ref().map(|wait| micros(wait.duration())),
+        usage: context.usage.map(|(usage, certainty)| Tokens {
+            input: usage.input,
+            cached_input: usage.cached_input,
+            cache_creation_input: usage.cache_creation_input,
+            output: usage.output,
+            reasoning: usage.reasoning,
+            is_reported: certainty == Certainty::Reported,
+        }),
+        cost_nano_usd: context.cost_nano_usd,
+        attempts: context.attempts,
+        failed_attempts: kept.map(|(_, attempt)| failed_attempt(context, attempt)).collect(),
+        guardrails: results.collect(),
+    }
+}
+
+fn failed_attempt(context: &RequestContext, attempt: &FailedAttempt) -> requests::FailedAttempt {
+    let message = with_provider_error(context, &attempt.message, attempt.provider_error.as_deref());
+    requests::FailedAttempt {
+        backend: context
+            .backend_of(attempt.candidate)
+            .map(|backend| backend.name.to_string())
+            .unwrap_or_default(),
+        after_us: micros(attempt.at.saturating_duration_since(context.started)),
+        reason: attempt.reason.to_owned(),
+        message: truncate(&message).to_owned(),
+    }
+}
+
+impl<'a> Incident<'a> {
+    /// Returns `None` if the first backend served the request without delay or finding, to the end or until the client
+    /// disconnected.
+    pub(super) fn of(context: &'a RequestContext) -> Option<Self> {
+        let explained = |summary| with_provider_error(context, summary, context.provider_error.as_deref());
+        let (kind, summary) = match context.end {
+            EndReason::Complete | EndReason::ClientGone => {
+                if !context.failed_attempts.is_empty() {
+                    ("failed_over", "".into())
+                } else if context.guardrails.flagged().is_some() {
+                    ("flagged", "".into())
+                } else if let Some(text) = skipped_backend_message(context) {
+                    ("failed_over", text.into())
+                } else {
+                    long_wait(context).map(|_| ("waited", "".into()))?
+                }
+            }
+            EndReason::Refused(_) => ("refused", explained(&context.client_message)),
+            EndReason::Truncated => ("cut", context.client_message.as_str().into()),
+            EndReason::UpstreamClosed => ("cut", explained("the backend's response was cut off")),
+            EndReason::UpstreamMalformed => ("cut", "the backend sent a malformed response".into()),
+            EndReason::TimedOut => ("cut", "a route timeout expired".into()),
+        };
+        Some(Self { kind, summary })
+    }
+
+    fn message(&self, context: &RequestContext) -> String {
+        let attempts = context.failed_attempts.iter().map(|attempt| failed_attempt(context, attempt));
+        let earlier = attempts
+            .filter(|attempt| attempt.message != truncate(&self.summary))
+            .map(|attempt| format!("{} did not serve: {}", attempt.backend, attempt.message));
+        let parts: Vec<String> = (!self.summary.is_empty())
+            .then(|| self.summary.to_string())
+            .into_iter()
+            .chain(long_wait(context).map(CapacityWait::describe))
+            .chain(context.guardrails.flagged())
+            .chain(earlier)
+            .collect();
+        truncate(&parts.join("; ")).to_owned()
+    }
+}
+
+/// A provider may quote the prompt or the output, so its error is left out if that could log what a Guardrail has found.
+fn with_provider_error<'a>(context: &RequestContext, message: &'a str, error: Option<&str>) -> Cow<'a, str> {
+    match error {
+        Some(_) if context.guardrails.has_exposed_finding() => {
+            format!("{message} (its error is not kept, because it may quote what a guardrail has found)")
+                .into()
+        }
+        Some(error) => format!("{message}: {error}").into(),
+        None => message.into(),
+    }
+}
+
+fn long_wait(context: &RequestContext) -> Option<&CapacityWait> {
+    context.capacity_wait.as_deref().filter(|wait| wait.duration() >= MIN_WAIT)
+}
+
+/// Returns a message if a lower-priority backend served the request and the first backend was not tried.
+fn skipped_backend_message(context: &RequestContext) -> Option<String> {
+    let candidates = &context.rule.as_ref()?.candidates;
+    let (first, served) = (candidates.first()?, candidates.get(context.candidate)?);
+    (served.priority > first.priority)
+        .then(|| format!("{} did not serve: it recently failed or was overloaded", first.backend.name))
+}
+
+pub(super) fn truncate(text: &str) -> &str {
+    &text[..text.floor_char_boundary(MAX_TEXT_BYTES)]
+}
+
+fn micros(duration: Duration) -> u64 {
+    u64::try_from(duration.as_micros()).unwrap_or(u64::MAX)
+}
