@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, HashSet, btree_map};
 use std::sync::Arc;
 
 use tollgate_cluster::state::resources::{Expected, ResourceKey};
-use tollgate_crds::{Loaded, Problem, Severity};
+use tollgate_crds::{BudgetTable, Loaded, Problem, Severity};
 
 use super::defaults::{is_provider_copy, outdated_copies, unused_copies};
 use super::entry::{Entry, MAX_ENTRY_BYTES, ResourceMap, Source, StoredResource, key_of, name_of, rejection};
@@ -72,6 +72,8 @@ pub struct Edits {
     pub actions: BTreeMap<String, EditAction>,
     /// Fields that are recognized but have no effect.
     pub warnings: Vec<Problem>,
+    /// All budgets after an apply request.
+    pub budgets: BudgetTable,
 }
 
 /// The effect of a request on one resource.
@@ -134,7 +136,7 @@ pub fn apply(
             .filter(|item| edits.actions.contains_key(&item.resource) || !known.contains(item)),
     );
     if rejected(&problems).is_empty() {
-        edits.warnings = problems;
+        (edits.warnings, edits.budgets) = (problems, next.snapshot.quota.budgets);
         Ok(edits)
     } else {
         problems.retain(|problem| problem.severity == Severity::Rejected);

@@ -22,12 +22,13 @@ use super::{ActiveConfig, Config, environment, read_files, revoked_keys};
 use crate::revocation::Revocation;
 
 /// Kinds that do not define model routing, and so do not replace the routes generated from the environment.
-const NON_ROUTING_KINDS: [&str; 13] = [
+const NON_ROUTING_KINDS: [&str; 14] = [
     "BillingAccount",
     "Consumer",
     "Budget",
     "Capacity",
     "Guardrail",
+    "ContentLog",
     "PriceList",
     "SignIn",
     "AdminToken",

@@ -11,7 +11,7 @@ use tollgate_telemetry::context::RequestContext;
 
 use super::connection::{self, Action, Event, Events, Operation, Placement};
 use super::link::Link;
-use super::relayed::Relayed;
+use super::relayed::{Relayed, ServerError};
 use super::response::{json_response, set_sse_headers};
 use super::response_stream::McpStream;
 use super::session::BackendSession;
@@ -120,6 +120,7 @@ impl ServerCall {
         let (head, body) = response.into_parts();
         let mut headers = headers_for_client(&head.headers);
         let mut relayed = Relayed::new(&self.link, Some(&self.message));
+        let mut error = ServerError(None);
         let is_too_large = body.size_hint().lower() > MAX_RESPONSE_BYTES as u64;
         let body = if is_event_stream(&head.headers) {
             set_sse_headers(&mut headers);
@@ -129,6 +130,7 @@ impl ServerCall {
         } else {
             let body = read_body(body).await?;
             let body = relayed.relay.message(body.into()).unwrap_or_default();
+            error.0 = relayed.relay.error.take();
             let failure = Failure::Status(head.status.as_u16());
             let has_run = head.status.is_success() || failure.may_have_run();
             // An HTTP error would make the client give up on the other servers too.
@@ -144,6 +146,7 @@ impl ServerCall {
         };
         let mut response = Response::new(body);
         (*response.status_mut(), *response.headers_mut()) = (head.status, headers);
+        response.extensions_mut().insert(error);
         Ok(response)
     }
 
@@ -172,6 +175,7 @@ impl ServerCall {
                     let mut response =
                         json_response(relayed.relay.message(message.to_json()).unwrap_or_default());
                     *response.status_mut() = status.unwrap_or(StatusCode::OK);
+                    response.extensions_mut().insert(ServerError(relayed.relay.error.take()));
                     if let Some(Charge::Waived(state)) = relayed.charge() {
                         admitted.fail_attempt(state);
                     }

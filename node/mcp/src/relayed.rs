@@ -18,6 +18,10 @@ use tollgate_pipeline::call::response::PermitBody;
 use tollgate_pipeline::driver::Watched;
 use tollgate_pipeline::{AttemptState, Charge};
 
+/// The extension of a complete response that is an error.
+#[derive(Clone)]
+pub(crate) struct ServerError(pub(crate) Option<String>);
+
 /// A response on its way to the client.
 pub(crate) struct Relayed {
     link: Link,
@@ -119,7 +123,12 @@ impl Relayed {
         if std::mem::take(&mut self.relay.list_changed) {
             self.link.context.gateway.mcp.list_cache.invalidate(&self.link.server_key());
         }
-        Chunk { charge: self.charge(), progress: std::mem::take(&mut self.relay.progress), ..bytes.into() }
+        Chunk {
+            charge: self.charge(),
+            error: self.relay.error.take(),
+            progress: std::mem::take(&mut self.relay.progress),
+            ..bytes.into()
+        }
     }
 
     /// Ends the stream with a response, so that the client does not wait for one.

@@ -20,6 +20,7 @@ use super::batch::Batch;
 use super::call::ServerCall;
 use super::connection::QuestionId;
 use super::context::{McpClient, McpContext, check_audience};
+use super::relayed::ServerError;
 use super::session::random_id;
 use super::state::McpGateway;
 use super::transport::{METHOD_HEADER, NAME_HEADER, VERSION_HEADER, decode_header_value, header_str};
@@ -110,8 +111,16 @@ impl McpContext {
         {
             request = self.resolve(Message::read(&masked)?).await?;
         }
+        if let Content::Call(ServerCall { message, .. }) = &request {
+            authorized.record(|| message.to_json(), context)?;
+        }
         let mut admitted = authorized.admit(context).await?;
-        let response = self.forward(request, &mut admitted, context).await;
+        let mut response = self.forward(request, &mut admitted, context).await;
+        let error =
+            response.as_mut().ok().and_then(|response| response.extensions_mut().remove::<ServerError>()?.0);
+        if let Some(message) = &mut context.mcp {
+            message.error = error;
+        }
         admitted.respond(response, context).await
     }
 

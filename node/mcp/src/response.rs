@@ -37,10 +37,7 @@ impl ErrorFormat {
         let is_call = context.mcp.as_ref().is_some_and(|message| message.method == "tools/call");
         let is_invalid = matches!(
             refusal,
-            Refusal::BadToken { .. }
-                | Refusal::UnknownKey
-                | Refusal::ExpiredKey { .. }
-                | Refusal::Inactive(_)
+            Refusal::BadToken { .. } | Refusal::UnknownKey | Refusal::ExpiredKey(_) | Refusal::Inactive(..)
         );
         let of_server = if let Refusal::McpChallenge { challenge, .. } = &refusal {
             HeaderValue::from_str(challenge).ok()

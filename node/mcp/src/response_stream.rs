@@ -32,6 +32,8 @@ pub(crate) struct Chunk {
     pub(super) progress: u64,
     /// Set if the server has failed.
     pub(super) end: Option<EndReason>,
+    /// Set if the response is an error.
+    pub(super) error: Option<String>,
 }
 
 impl From<Vec<u8>> for Chunk {
@@ -51,6 +53,7 @@ pub(crate) struct McpStream {
     pub(crate) progress: u64,
     /// How the response ended, once it has.
     pub end: EndReason,
+    error: Option<String>,
 }
 
 impl McpStream {
@@ -67,6 +70,7 @@ impl McpStream {
             due: None,
             progress: 0,
             end: EndReason::Complete,
+            error: None,
         }
     }
 
@@ -106,7 +110,8 @@ impl McpStream {
 impl ToolStream for McpStream {
     fn poll(&mut self, cx: &mut Context<'_>) -> NextFrame {
         while let Poll::Ready(chunk) = self.chunks.poll_next_unpin(cx) {
-            let Some(Chunk { bytes, charge, progress, end }) = chunk else { return Poll::Ready(None) };
+            let Some(Chunk { bytes, charge, progress, end, error }) = chunk else { return Poll::Ready(None) };
+            self.error = error.or(self.error.take());
             (self.progress, self.end) = (self.progress + progress, end.unwrap_or(self.end));
             match charge {
                 Some(Charge::DueSoon) => _ = self.due.get_or_insert_with(|| Box::pin(sleep(REJECTION_TIME))),
@@ -133,7 +138,9 @@ impl ToolStream for McpStream {
 
     fn record_end(&self, context: &mut RequestContext) {
         context.end = self.end;
-        context.mcp.iter_mut().for_each(|message| message.progress = self.progress);
+        if let Some(message) = &mut context.mcp {
+            (message.progress, message.error) = (self.progress, self.error.clone());
+        }
     }
 }
 

@@ -6,6 +6,7 @@ use std::time::{Duration, Instant};
 use tollgate_config::Config;
 use tollgate_crds::AddressDetection;
 use tollgate_identity::key_sets::KeySetCache;
+use tollgate_ledger::content::Allowance;
 use tollgate_member::Member;
 use tollgate_telemetry::Telemetry;
 use tollgate_upstream::retry::RetryBudget;
@@ -76,12 +77,16 @@ pub struct Gateway {
     pub queues: Arc<Queues>,
     pub lineage: Lineage,
     pub(crate) verdicts: VerdictCache,
+    /// For the prompts and responses of spans that are not exported yet.
+    pub(crate) span_memory: Allowance,
     pub key_sets: KeySetCache,
     /// Created at its first use, because its key may be in the replicated state.
     objects: OnceLock<Arc<ObjectCipher>>,
     pub(crate) items: Arc<ItemStore>,
     pub started: Instant,
 }
+
+const SPAN_CONTENT_BYTES: usize = 64 << 20;
 
 /// One in this many in-flight requests may wait a long time for quota.
 const LONG_WAIT_DIVISOR: usize = 4;
@@ -113,6 +118,7 @@ impl Gateway {
             retries: RetryBudget::default(),
             lineage: Lineage::default(),
             verdicts: VerdictCache::default(),
+            span_memory: Allowance::new(SPAN_CONTENT_BYTES),
             key_sets: KeySetCache::default(),
             objects: OnceLock::new(),
             items: Arc::default(),

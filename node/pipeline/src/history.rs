@@ -8,23 +8,31 @@ use tollgate_cluster::state::State;
 use tollgate_config::Config;
 use tollgate_ledger::archiver::{Archiver, ArchiverSetup};
 use tollgate_ledger::cluster::{Cluster, LedgerRequest};
+use tollgate_ledger::content::{self, ContentExport, ContentStore};
 use tollgate_ledger::exhausted::ExhaustedBuckets;
 use tollgate_ledger::export::Export;
 use tollgate_ledger::folder::Folder;
 use tollgate_ledger::incidents::Incidents;
 use tollgate_ledger::pseudonym::{Person, Pseudonymizer};
 use tollgate_ledger::reconcile::daily::{self, Checks};
+use tollgate_ledger::requests::{self, RequestLog};
 use tollgate_ledger::spikes::{self, SessionSpend, SpikeRule};
 use tollgate_ledger::volume::Consumers;
 use tollgate_ledger::warn;
 use tollgate_ledger::webhook::Webhook;
 use tollgate_member::Member;
+use tollgate_runtime::clock;
 
-/// This node's ledger archive and incident records.
+/// The size of a chunk of content. It fits into one response between nodes.
+pub const CONTENT_CHUNK_BYTES: usize = 1 << 20;
+
+/// This node's ledger archive, and its records of requests.
 pub struct History {
     pub cluster: Cluster,
     pub archiver: Arc<Archiver>,
+    pub requests: Arc<RequestLog>,
     pub incidents: Arc<Incidents>,
+    pub content: Arc<ContentStore>,
     /// The leader's daily comparisons with providers' reports.
     pub checks: Arc<Checks>,
     /// Set if spend alerts are on.
@@ -44,6 +52,16 @@ pub struct HistorySetup {
     pub webhook: Option<Webhook>,
     pub spike_rule: Option<SpikeRule>,
     pub is_learner: bool,
+    pub logs: LogSetup,
+}
+
+/// The settings of the request log and the content log.
+pub struct LogSetup {
+    pub records_requests: bool,
+    pub request_limits: requests::Limits,
+    pub content_bytes: u64,
+    /// A folder or an S3 address.
+    pub content_export: Option<String>,
 }
 
 /// The part of the history that failed, with its own message.
@@ -53,12 +71,14 @@ pub enum HistoryError {
     Archive(String),
     Export(String),
     Incidents(String),
+    Logs(String),
     Warnings(String),
 }
 
 impl History {
     pub fn start(setup: HistorySetup, member: &Arc<Member>, config: Config) -> Result<Self, HistoryError> {
-        let HistorySetup { data, export, webhook, spike_rule, is_learner } = setup;
+        let HistorySetup { data, export, webhook, spike_rule, is_learner, logs } = setup;
+        let (requests, content) = logs.start(&data, member, config.clone())?;
         let webhook = webhook.map(Arc::new);
         let cluster = Cluster { member: member.clone(), runtime: member.runtime().clone() };
         let latest = config.clone();
@@ -93,6 +113,8 @@ impl History {
             is_detailed: follow_format(member),
             archiver,
             cluster,
+            requests,
+            content,
         })
     }
 
@@ -112,10 +134,36 @@ impl History {
         self.archiver.wait_for_deletion().map(|()| changed).map_err(HistoryError::Archive)
     }
 
+    /// Removes a person from this node's request log and content. Returns the numbers of their records in both.
+    pub fn pseudonymize_logs(&self, names: &Pseudonymizer) -> Result<[u64; 2], HistoryError> {
+        let (content, requests) = (self.content.erase(names), self.requests.pseudonymize(names));
+        requests
+            .and_then(|requests| Ok([requests, content?]))
+            .map_err(|error| HistoryError::Logs(error.to_string()))
+    }
+
+    /// A chunk of a request's encrypted content. One that is not full is the last.
+    pub fn content_chunk(&self, request_id: &str, offset: usize) -> std::io::Result<Vec<u8>> {
+        self.content.read(request_id, (offset, CONTENT_CHUNK_BYTES), clock::unix_ms())
+    }
+
     /// Responds to another node's ledger query.
     pub fn respond(&self, query: LedgerRequest) -> Vec<u8> {
         let response = match query {
             LedgerRequest::Piece(digest, offset) => return self.archiver.read_chunk(digest, offset),
+            LedgerRequest::Content(id, offset) => return self.content_chunk(&id, offset).unwrap_or_default(),
+            LedgerRequest::HasContent(id) => {
+                json!(
+                    self.content_chunk(&id, 0)
+                        .map(|chunk| !chunk.is_empty())
+                        .map_err(|error| error.to_string())
+                )
+            }
+            LedgerRequest::Requests(search) => json!(self.requests.search(&search, clock::unix_ms())),
+            LedgerRequest::Checks => json!(self.checks.summaries()),
+            LedgerRequest::PseudonymizeLogs(person) => {
+                json!(self.pseudonymize_logs(&self.pseudonymizer(person)).map_err(|error| error.to_string()))
+            }
             LedgerRequest::Has(digest) => json!(self.archiver.has_intact(digest)),
             LedgerRequest::Sessions(subject) => json!(self.sessions.as_ref().map(|table| table.of(&subject))),
             LedgerRequest::Alerted(subject) => {
@@ -128,6 +176,32 @@ impl History {
             }
         };
         response.to_string().into_bytes()
+    }
+}
+
+impl LogSetup {
+    fn start(
+        self,
+        data: &std::path::Path,
+        member: &Arc<Member>,
+        config: Config,
+    ) -> Result<(Arc<RequestLog>, Arc<ContentStore>), HistoryError> {
+        let mut requests = RequestLog::new(data, self.request_limits);
+        requests.is_on = self.records_requests;
+        let export = self
+            .content_export
+            .map(|destination| ContentExport::open(&destination, member.node.id()))
+            .transpose();
+        let member = Arc::clone(member);
+        let content = ContentStore::new(content::Setup {
+            folder: data.join("content"),
+            max_bytes: self.content_bytes,
+            secret: Box::new(move || member.node.object_key()),
+            policies: Box::new(move || Arc::clone(&config.latest().snapshot.quota.content_logs)),
+            export: export.map_err(|error| HistoryError::Logs(format!("--content-export: {error}")))?,
+        });
+        let both = requests.start().and_then(|requests| Ok((requests, content.start()?)));
+        both.map_err(|error| HistoryError::Logs(error.to_string()))
     }
 }
 

@@ -18,6 +18,7 @@ mod authorize;
 mod billing;
 pub mod call;
 pub mod capacity;
+mod content;
 mod detach;
 pub mod driver;
 pub mod gateway;
@@ -46,7 +47,6 @@ mod verdict_cache;
 
 pub use billing::AttemptState;
 pub use queue::Preview as CapacityPreview;
-pub use relay::guarded::ResponseGuard;
 pub use relay::unmetered::{NextFrame, Source, ToolStream, Unmetered};
 pub use relay::{ResponseBody, disable_proxy_buffering, filter};
 pub use route::placement::{RuleApi, in_rule};

@@ -40,6 +40,9 @@ pub enum PeerRequest {
     /// Fetches the reports about these queues for provider capacity.
     #[serde(rename = "capacity")]
     Capacity(Vec<u64>),
+    /// Asks for the state of all queues for provider capacity.
+    #[serde(rename = "queues")]
+    Queues,
     /// Asks for the agent run that a subagent belongs to.
     #[serde(rename = "session")]
     Session(String),
@@ -77,6 +80,7 @@ impl PeerRequest {
             | Self::McpNotice(_)
             | Self::Items(_)
             | Self::Capacity(_)
+            | Self::Queues
             | Self::Session(_)
             | Self::Refusals(_)
             | Self::Revocation(_)

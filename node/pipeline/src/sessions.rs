@@ -60,10 +60,7 @@ pub(crate) async fn resolve(
     consumer: &str,
     headers: &HeaderMap,
 ) -> Arc<str> {
-    let find = |names: &[&str]| {
-        let value = names.iter().find_map(|name| headers.get(*name).filter(|value| !value.is_empty()))?;
-        Some(scoped(consumer, value.as_bytes()))
-    };
+    let find = |names: &[&str]| find(consumer, headers, names);
     if let Some(run) = find(&RUN_HEADERS) {
         return run;
     }
@@ -76,6 +73,23 @@ pub(crate) async fn resolve(
         lineage.record(agent, &run);
     }
     run
+}
+
+/// Like [`resolve`], without asking other nodes. `None` if the request names no session.
+pub(crate) fn named(lineage: &Lineage, consumer: &str, headers: &HeaderMap) -> Option<Arc<str>> {
+    // This is cheaper than a look-up of each name.
+    let is_known = |name: &str| {
+        RUN_HEADERS.iter().chain(&SESSION_HEADERS).chain(&PARENT_HEADERS).any(|known| *known == name)
+    };
+    headers.keys().find(|name| is_known(name.as_str()))?;
+    let find = |names: &[&str]| find(consumer, headers, names);
+    let of_parent = || find(&PARENT_HEADERS).map(|parent| lineage.run_of(&parent).unwrap_or(parent));
+    find(&RUN_HEADERS).or_else(of_parent).or_else(|| find(&SESSION_HEADERS))
+}
+
+fn find(consumer: &str, headers: &HeaderMap, names: &[&str]) -> Option<Arc<str>> {
+    let value = names.iter().find_map(|name| headers.get(*name).filter(|value| !value.is_empty()))?;
+    Some(scoped(consumer, value.as_bytes()))
 }
 
 /// A parent has sent a request before its subagent does. If no node knows it as a subagent, it is the run.

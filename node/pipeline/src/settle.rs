@@ -111,6 +111,8 @@ impl SettlementGuard {
         if stats.failed && self.context.end == EndReason::Complete {
             self.context.end = EndReason::UpstreamClosed;
         }
+        self.context.provider_error =
+            stats.failure.as_deref().map(tollgate_telemetry::context::provider_error);
         if self.context.is_abandoned {
             self.context.end = EndReason::ClientGone;
         }

@@ -4,6 +4,7 @@
 #![allow(missing_docs, reason = "the crate is internal, and a field whose name says enough has no comment")]
 #![allow(clippy::missing_panics_doc, reason = "each `expect` says why it cannot fail")]
 
+pub mod console;
 pub mod http_route;
 pub mod key_info;
 pub mod model;

@@ -39,17 +39,29 @@ pub async fn serve(
 ) -> Result<Response<ResponseBody>, Refusal> {
     context.operation = target.endpoint.operation();
     let mut call = Call::new(ingress, incoming, Kind::Model(target.endpoint));
-    ingress.read_body(&mut call).await?;
-    context.request_bytes = call.body.len();
-    let peek = match &target.adapter {
-        Some(adapter) => Box::pin(adapt(ingress, &mut call, target, adapter)).await?,
-        None => parse(&call, target)?,
-    };
-    call.set_peek(peek)?;
+    if let Err(refusal) = read(ingress, &mut call, target, context).await {
+        Box::pin(ingress.attribute(&call, context)).await;
+        return Err(refusal);
+    }
     context.original_model.clone_from(&call.peek.model);
     context.streamed = call.peek.stream;
     let authorized = ingress.authorize(call, context).await?;
     authorized.admit(context).await?.call_model(context).await
+}
+
+async fn read(
+    ingress: Ingress<'_>,
+    call: &mut Call,
+    target: &ModelTarget,
+    context: &mut RequestContext,
+) -> Result<(), Refusal> {
+    ingress.read_body(call).await?;
+    context.request_bytes = call.body.len();
+    let peek = match &target.adapter {
+        Some(adapter) => Box::pin(adapt(ingress, call, target, adapter)).await?,
+        None => parse(call, target)?,
+    };
+    call.set_peek(peek)
 }
 
 /// Converts the request of a cloud SDK to one of the dialects.

@@ -54,6 +54,15 @@ pub async fn serve(
     }))
 }
 
+/// The models that the client of `call` would be shown.
+pub(crate) async fn list(
+    ingress: Ingress<'_>,
+    mut call: Call,
+    context: &mut RequestContext,
+) -> Result<Vec<ListedModel>, Refusal> {
+    Ok(View::authenticate(ingress, &mut call, context).await?.list())
+}
+
 impl<'a> View<'a> {
     async fn authenticate(
         ingress: Ingress<'a>,

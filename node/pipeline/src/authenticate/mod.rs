@@ -67,17 +67,20 @@ impl Authentication {
 /// a budget distinguishes end users.
 pub(crate) fn with_end_user(config: &ActiveConfig, call: &Call, consumer: Consumer) -> Consumer {
     if let Consumer::Authenticated(known) = &consumer
-        && call.kind.endpoint().is_some()
         && known.trusted_for_end_users
         && config.snapshot.quota.uses_end_user()
-        && let Some(name) = call.peek.end_user(&call.body)
+        && let Some(name) = end_user(known, call)
     {
-        let name =
-            if known.is_tenant { format!("{}/{name}", known.name.namespace) } else { name.into_owned() };
         let known = tollgate_crds::Consumer { end_user: Some(name), ..(**known).clone() };
         return Consumer::Authenticated(Arc::new(known));
     }
     consumer
+}
+
+/// The end user that the body names. A tenant's starts with its namespace.
+pub(crate) fn end_user(consumer: &tollgate_crds::Consumer, call: &Call) -> Option<String> {
+    let name = call.kind.endpoint().and_then(|_| call.peek.end_user(&call.body))?;
+    Some(if consumer.is_tenant { format!("{}/{name}", consumer.name.namespace) } else { name.into_owned() })
 }
 
 /// Removes any other Tollgate API keys that the client sent, so that they do not reach an upstream.
@@ -161,7 +164,8 @@ pub(crate) fn check_identity(
     identity: &KeyRecord,
     call: &Call,
 ) -> Result<(), Refusal> {
-    config.check_user(identity, person::is_own_consumer)?;
+    let inactive = |reason| Refusal::Inactive(reason, Some(Box::new(identity.clone())));
+    config.check_user(identity, person::is_own_consumer).map_err(inactive)?;
     network::check_address(identity, call)
 }
 
@@ -260,7 +264,7 @@ fn find_consumer_key(
         let Some(key) = finder.find(source) else { continue };
         match consumers.find(key.as_bytes(), now_s) {
             Ok(identity) => return Ok((identity.clone(), source.clone())),
-            Err(error) if !matches!(refusal, Refusal::ExpiredKey { .. }) => refusal = key_refusal(error),
+            Err(error) if !matches!(refusal, Refusal::ExpiredKey(_)) => refusal = key_refusal(error),
             Err(_) => {}
         }
     }
@@ -278,6 +282,6 @@ fn token_refusal(error: TokenError) -> Refusal {
 fn key_refusal(error: KeyRejection) -> Refusal {
     match error {
         KeyRejection::Unknown => Refusal::UnknownKey,
-        KeyRejection::Expired { key } => Refusal::ExpiredKey { key },
+        KeyRejection::Expired(key) => Refusal::ExpiredKey(Box::new(key)),
     }
 }

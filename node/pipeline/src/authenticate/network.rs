@@ -78,7 +78,10 @@ pub(crate) fn check_rules(access: &Access, call: &Call, auth: &Authentication) -
         return Ok(());
     }
     let address = request.address.to_canonical();
-    Err(Refusal::Denied { reason: format!("a SecurityPolicy denies this request from {address}") })
+    Err(Refusal::Denied {
+        reason: format!("a SecurityPolicy denies this request from {address}"),
+        client: None,
+    })
 }
 
 /// Applies `limitedTo.addresses` of a consumer and of its key.
@@ -90,5 +93,8 @@ pub(super) fn check_address(identity: &KeyRecord, call: &Call) -> Result<(), Ref
         return Ok(());
     }
     let caller = if key.is_empty() { &*consumer.full_name } else { key };
-    Err(Refusal::Denied { reason: format!("{caller} is not allowed to call from {address}") })
+    Err(Refusal::Denied {
+        reason: format!("{caller} is not allowed to call from {address}"),
+        client: Some(Box::new(identity.clone())),
+    })
 }

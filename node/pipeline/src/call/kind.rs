@@ -47,6 +47,8 @@ pub enum Step {
     ObjectIds,
     /// The call's content passes its Guardrails.
     Guardrails,
+    /// The call's content is stored by its ContentLogs.
+    ContentLog,
     /// The call counts toward `--max-running`.
     Slot,
     /// The call reserves from its budgets, and gets a ledger row.
@@ -109,6 +111,12 @@ impl Kind {
                 Model(_) | BatchLine(_) | Realtime | Http | McpMessage | ToolCall | ObjectWrite | ObjectRead | NewBatch
                 | UploadPart => return None,
                 Lookup => "it reaches no backend",
+            },
+            Step::ContentLog => match self {
+                Model(_) | BatchLine(_) | Realtime | ToolCall | ObjectRead => return None,
+                NewBatch => "each of its lines is a call",
+                ObjectWrite | UploadPart => "a file is no prompt until a call names it",
+                Http | McpMessage | Lookup => "it has no prompt",
             },
             Step::Slot => match self {
                 Model(_) | Realtime | Http | ToolCall | ObjectWrite | ObjectRead | NewBatch | UploadPart => return None,

@@ -2,6 +2,7 @@
 //! the other nodes. A queue is created by its first request, and dropped when it is idle.
 
 mod headers;
+pub mod overview;
 pub mod reports;
 mod shared_queue;
 mod turn;
@@ -50,7 +51,14 @@ impl Queues {
         if by_id.len() >= MAX_QUEUES && !by_id.contains_key(&id) {
             id = queue_id(&self.member, claim, candidate, "");
         }
-        let queue = by_id.entry(id).or_insert_with(|| SharedQueue::start(id, claim.capacity, self));
+        let subject = || {
+            let ((per_backend, per_model), backend) =
+                (claim.capacity.per, candidate.backend.name.to_string());
+            [(per_backend, &*backend), (per_model, model)]
+                .map(|(is_own, name)| if is_own { name.to_owned() } else { String::new() })
+        };
+        let queue =
+            by_id.entry(id).or_insert_with(|| SharedQueue::start(id, (claim.capacity, subject()), self));
         self.used.notify_one();
         Arc::clone(queue)
     }

@@ -28,6 +28,8 @@ const UNREACHABLE: Refused = Refused { part: 0, reason: RefusalReason::NoBucket 
 /// A queue and its waiting requests.
 pub(crate) struct SharedQueue {
     id: QueueId,
+    /// Its backend and its model. Each is empty unless the Capacity has a queue for each.
+    pub(super) subject: [String; 2],
     member: Arc<Member>,
     config: Config,
     state: Mutex<State>,
@@ -54,7 +56,11 @@ pub(crate) struct Waiting {
 }
 
 impl SharedQueue {
-    pub(super) fn start(id: QueueId, capacity: &Arc<Capacity>, queues: &Arc<Queues>) -> Arc<Self> {
+    pub(super) fn start(
+        id: QueueId,
+        (capacity, subject): (&Arc<Capacity>, [String; 2]),
+        queues: &Arc<Queues>,
+    ) -> Arc<Self> {
         let state = State {
             queue: Queue::new(Arc::clone(&capacity.settings), clock::now()),
             capacity: Arc::clone(capacity),
@@ -65,7 +71,8 @@ impl SharedQueue {
             used_at: Instant::now(),
         };
         let (member, config) = (Arc::clone(&queues.member), queues.config.clone());
-        let queue = Arc::new(Self { id, member, config, state: Mutex::new(state), is_busy: Notify::new() });
+        let queue =
+            Arc::new(Self { id, subject, member, config, state: Mutex::new(state), is_busy: Notify::new() });
         tokio::spawn(Arc::clone(&queue).run(Arc::clone(queues)));
         queue
     }
@@ -91,6 +98,12 @@ impl SharedQueue {
     /// Runs something that cannot let a request go.
     pub(crate) fn with<T>(&self, run: impl FnOnce(&mut Queue) -> T) -> T {
         run(&mut self.lock().queue)
+    }
+
+    /// Its Capacity, and the number of requests that wait on this node.
+    pub(super) fn load(&self) -> (Arc<Capacity>, usize) {
+        let state = self.lock();
+        (Arc::clone(&state.capacity), state.waiting.len())
     }
 
     /// The time since a request last entered the queue or waited in it.

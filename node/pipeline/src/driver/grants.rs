@@ -115,6 +115,7 @@ impl Ingress<'_> {
             http: None,
             granted,
             guarding: Guarding::Unselected,
+            recorder: None,
         }))))
     }
 
@@ -158,7 +159,8 @@ impl Ingress<'_> {
         let plan = Plan { pinned, ..Plan::new(Arc::clone(self.config), rule, Caller::new(None)) };
         let call = Call { kind: Kind::UploadPart, headers, ..call.without_body() };
         let (gateway, guarding) = (Arc::clone(self.gateway), Guarding::Unselected);
-        let mut state = State { gateway, call, plan, http: None, granted: Vec::new(), guarding };
+        let mut state =
+            State { gateway, call, plan, http: None, granted: Vec::new(), guarding, recorder: None };
         let (query, named) = query.split_once(UPLOAD_PARAMETER).unwrap_or((&query, ""));
         state.guarding = Guarding::Selected(
             state.select_guard(&named.split(',').collect::<Vec<_>>(), context)?.map(Arc::new),

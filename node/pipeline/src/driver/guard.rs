@@ -8,7 +8,7 @@ use hyper::body::Body as _;
 use tollgate_api::endpoint::Endpoint;
 use tollgate_api::exchange::ClientStream;
 use tollgate_api::spans::Format;
-use tollgate_crds::{BudgetRequest, Guardrail, McpEndpoint};
+use tollgate_crds::{BudgetRequest, Coverage, Guardrail, McpEndpoint};
 use tollgate_guardrails::{Masks, Phase};
 use tollgate_telemetry::context::RequestContext;
 
@@ -17,6 +17,7 @@ use crate::call::kind::{Kind, Step};
 use crate::guardrails::{self, Guard, Services};
 use crate::refusal::Refusal;
 use crate::relay::guarded::{Protocol, ResponseGuard};
+use crate::relay::steps::ResponseSteps;
 
 /// The parameter in the ID of a resumable upload that names the Guardrails of the request that started it.
 pub(super) const UPLOAD_PARAMETER: &str = "&tollgate_guardrails=";
@@ -36,30 +37,37 @@ impl State {
             && matches!(self.guarding, Guarding::Unselected)
     }
 
-    /// The Guardrails that cover the call at any backend that could serve it, and those that are `named`.
+    /// Whether the call is covered at any backend that could serve it.
+    pub(super) fn is_within(&self, coverage: &Coverage) -> bool {
+        let Self { call, plan, http, .. } = self;
+        let rules = match http.as_ref().and_then(|http| http.rule.mcp.as_ref()) {
+            Some(McpEndpoint::Servers(route)) if call.kind == Kind::McpMessage => &route.rules[..],
+            _ => std::slice::from_ref(&plan.rule),
+        };
+        rules.iter().any(|rule| {
+            let candidates = rule.candidates.iter().enumerate();
+            candidates.filter(|(index, _)| plan.pinned.is_none_or(|pinned| pinned == *index)).any(
+                |(_, candidate)| {
+                    let request = BudgetRequest { rule, candidate, ..self.routed().budget_request(0) };
+                    coverage.includes(&plan.config.snapshot.quota, &request)
+                },
+            )
+        })
+    }
+
+    /// The Guardrails that cover the call, and those that are `named`.
     pub(super) fn select_guard(
         &self,
         named: &[&str],
         context: &RequestContext,
     ) -> Result<Option<Guard>, Refusal> {
-        let Self { gateway, call, plan, http, .. } = self;
+        let Self { gateway, call, plan, .. } = self;
         let quota = &plan.config.snapshot.quota;
         if plan.rule.candidates.is_empty() || !call.kind.passes(Step::Guardrails) {
             return Ok(None);
         }
-        let rules = match http.as_ref().and_then(|http| http.rule.mcp.as_ref()) {
-            Some(McpEndpoint::Servers(route)) if call.kind == Kind::McpMessage => &route.rules[..],
-            _ => std::slice::from_ref(&plan.rule),
-        };
-        let request = self.routed().budget_request(0);
-        let requests = rules.iter().flat_map(|rule| {
-            let candidates = rule.candidates.iter().enumerate();
-            let possible = candidates.filter(|(index, _)| plan.pinned.is_none_or(|pinned| pinned == *index));
-            possible.map(move |(_, candidate)| BudgetRequest { rule, candidate, ..request })
-        });
         let covers = |guardrail: &&Arc<Guardrail>| {
-            named.contains(&&*guardrail.name)
-                || requests.clone().any(|request| guardrail.covers(quota, &request))
+            named.contains(&&*guardrail.name) || self.is_within(&guardrail.coverage)
         };
         let covering: Vec<_> = quota.guardrails.iter().filter(covers).cloned().collect();
         if covering.is_empty() {
@@ -148,11 +156,7 @@ impl State {
     }
 
     /// What the response has to pass, if anything reads it.
-    pub(super) fn response_guard(
-        &self,
-        protocol: Protocol,
-        context: &mut RequestContext,
-    ) -> Option<ResponseGuard> {
+    fn response_guard(&self, protocol: Protocol, context: &mut RequestContext) -> Option<ResponseGuard> {
         let guard = self.guard().filter(|guard| guard.reads(Phase::Response))?;
         Some(ResponseGuard::new(Arc::clone(guard), protocol, self.call.memory.sibling(), context))
     }
@@ -193,11 +197,19 @@ impl Authorized {
 
 impl Admitted {
     /// What a response that the protocol builds itself has to pass.
-    pub fn response_guard(&self, context: &mut RequestContext) -> Option<ResponseGuard> {
-        let call = &self.state.call;
-        self.state.guard()?;
-        let is_download =
-            ["/content", "/results", ":download"].iter().any(|end| call.uri.path().ends_with(end));
+    pub fn response_steps(&self, context: &mut RequestContext) -> ResponseSteps {
+        let (state, call) = (&self.state, &self.state.call);
+        if state.guard().is_none() && !state.has_content_logs() {
+            return ResponseSteps::default();
+        }
+        let is_download = call.kind == Kind::ObjectRead
+            && ["/content", "/results", ":download"].iter().any(|end| call.uri.path().ends_with(end));
+        // The responses of a batch arrive as a download.
+        let of_download =
+            is_download.then(|| state.select_recorder(context.request_id())).flatten().map(Arc::new);
+        context.has_content |= of_download.is_some();
+        let recorder = of_download.as_ref().or(state.recorder.as_ref());
+        let recorder = recorder.map(|recorder| Box::new(recorder.response(state.guard().cloned())));
         let protocol = match call.kind {
             Kind::Http => Protocol::Http,
             Kind::McpMessage | Kind::ToolCall => Protocol::Mcp,
@@ -215,7 +227,7 @@ impl Admitted {
                 &call.peek,
             )),
         };
-        self.state.response_guard(protocol, context)
+        ResponseSteps { guard: state.response_guard(protocol, context), recorder }
     }
 
     /// What the ID of a resumable upload must add to the provider's query, because its parts name no caller.

@@ -60,6 +60,11 @@ pub(super) async fn caller(
         (authenticate::with_end_user(config, call, caller.consumer), original);
     find_session(ingress, &mut caller, call).await;
     context.session.clone_from(&caller.session);
+    context.end_user = caller.consumer.authenticated().and_then(|known| known.end_user.clone());
+    if caller.session.is_none() && ingress.gateway.history.requests.is_on {
+        context.named_session =
+            sessions::named(&ingress.gateway.lineage, caller.consumer.name(), &call.headers);
+    }
     Ok(Identified { caller, matched })
 }
 
@@ -138,6 +143,16 @@ impl Ingress<'_> {
         match refusal {
             Some(refusal) => Err(refusal),
             None => authenticate::verify(self, None, scope, call).await.map(|auth| auth.identity),
+        }
+    }
+
+    /// Names the client of a call that is refused before its rule is known, so that the client can find the record.
+    pub async fn attribute(self, call: &Call, context: &mut RequestContext) {
+        if let Ok(Some(KeyRecord { consumer, key, .. })) =
+            self.authenticate(call, ExternalCheck::Skipped).await
+        {
+            context.consumer = Some(Consumer::Authenticated(consumer));
+            context.api_key = Some(key).filter(|key| !key.is_empty());
         }
     }
 

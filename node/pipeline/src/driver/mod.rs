@@ -11,6 +11,7 @@
 
 mod attempts;
 mod batch;
+mod content;
 mod dry_run;
 mod grants;
 mod guard;
@@ -40,9 +41,9 @@ use crate::call::kind::Kind;
 use crate::call::plan::{Matched, Plan, Routed};
 use crate::call::{Call, CallContent, Ingress};
 use crate::capacity::PickerHeaders;
+use crate::content::Recorder;
 use crate::gateway::Gateway;
 use crate::refusal::Refusal;
-use crate::relay::guarded::ResponseGuard;
 use crate::relay::unmetered::Unmetered;
 use crate::relay::{ResponseBody, respond};
 use crate::{accept, admit, authorize, inspect, queue, route};
@@ -77,6 +78,8 @@ struct State {
     /// For a call that names no model, all rules that it may use, in order of precedence.
     granted: Vec<Arc<Rule>>,
     guarding: Guarding,
+    /// Set once the prompt is recorded.
+    recorder: Option<Arc<Recorder>>,
 }
 
 impl Ingress<'_> {
@@ -90,7 +93,7 @@ impl Ingress<'_> {
     }
 
     /// Runs the steps that can refuse a call for what it is: authenticate, inspect, authorize and route. A model call
-    /// also passes its Guardrails here, and any other call before it is admitted.
+    /// also passes its Guardrails and ContentLogs here, and any other call before it is admitted.
     pub async fn authorize(
         self,
         mut call: Call,
@@ -98,9 +101,11 @@ impl Ingress<'_> {
     ) -> Result<Authorized, Refusal> {
         let identified = identify::caller(self, &mut call, context).await?;
         let mut authorized = self.plan(identified, call, context).await?;
-        if authorized.0.needs_guard() && matches!(authorized.0.call.kind, Kind::Model(_) | Kind::BatchLine(_))
+        let state = &mut *authorized.0;
+        if (state.needs_guard() || state.has_content_logs())
+            && matches!(state.call.kind, Kind::Model(_) | Kind::BatchLine(_))
         {
-            Box::pin(authorized.0.guard_body(context)).await?;
+            Box::pin(state.pass_prompt(context)).await?;
         }
         Ok(authorized)
     }
@@ -123,6 +128,7 @@ impl Ingress<'_> {
             http,
             granted: Vec::new(),
             guarding: Guarding::Unselected,
+            recorder: None,
         })))
     }
 }
@@ -156,7 +162,7 @@ impl Authorized {
             return if call.kind == Kind::Realtime {
                 Ok(())
             } else {
-                Box::pin(self.0.guard_body(context)).await
+                Box::pin(self.0.pass_prompt(context)).await
             };
         }
         let mut next = head.without_body().of_kind(call.kind);
@@ -169,7 +175,7 @@ impl Authorized {
     /// A copy without the body, for one of several messages or turns.
     #[must_use]
     pub fn fork(&self) -> Self {
-        let State { gateway, call, plan, http, granted, guarding: _ } = &*self.0;
+        let State { gateway, call, plan, http, granted, guarding: _, recorder: _ } = &*self.0;
         let call = Call { peek: call.peek.clone(), ..call.without_body() };
         Self(Box::new(State {
             gateway: Arc::clone(gateway),
@@ -178,6 +184,7 @@ impl Authorized {
             http: http.clone(),
             granted: granted.clone(),
             guarding: Guarding::Unselected,
+            recorder: None,
         }))
     }
 
@@ -210,8 +217,7 @@ impl Admitted {
         response: Result<Response<Unmetered>, Refusal>,
         context: &mut RequestContext,
     ) -> Result<Response<ResponseBody>, Refusal> {
-        let guard = self.response_guard(context);
-        ResponseGuard::apply(guard, respond::unmetered(response, self.admission, context)).await
+        self.response_steps(context).apply(respond::unmetered(response, self.admission, context)).await
     }
 
     /// Records that the call is being sent, for a protocol that sends it in several requests.
@@ -249,6 +255,12 @@ async fn take_turn(
 impl State {
     fn routed(&self) -> Routed<'_> {
         Routed { gateway: &self.gateway, plan: &self.plan, call: &self.call }
+    }
+
+    /// Masks the call's own body, and records the result.
+    async fn pass_prompt(&mut self, context: &mut RequestContext) -> Result<(), Refusal> {
+        self.guard_body(context).await?;
+        self.record_request(&self.call.body.clone(), context)
     }
 
     async fn read_body(&mut self) -> Result<(), Refusal> {

@@ -28,7 +28,6 @@ use crate::quota::Delivery;
 use crate::refusal::Refusal;
 use crate::refusal::capacity::Reason;
 use crate::relay::forwarding::Forwarding;
-use crate::relay::guarded::ResponseGuard;
 use crate::relay::respond::Relayed;
 use crate::relay::{ResponseBody, filter, respond, waiting};
 use crate::retry::{Cause, Next};
@@ -56,10 +55,10 @@ impl Admitted {
         mut self,
         context: &mut RequestContext,
     ) -> Result<Response<ResponseBody>, Refusal> {
-        let guard = self.response_guard(context);
+        let steps = self.response_steps(context);
         // Guardrails read events, and make the list afterwards.
-        self.state.call.peek.as_list &= guard.is_none();
-        ResponseGuard::apply(guard, self.forward(context).await).await
+        self.state.call.peek.as_list &= steps.guard.is_none();
+        steps.apply(self.forward(context).await).await
     }
 
     async fn forward(self, context: &mut RequestContext) -> Result<Response<ResponseBody>, Refusal> {

@@ -78,7 +78,7 @@ fn check_key(
         return Err(Refusal::UnknownKey);
     }
     if clients.is_none() && key.not_after_s.is_some_and(|end_s| end_s <= clock::unix_ms() / 1_000) {
-        return Err(Refusal::ExpiredKey { key: key.key.to_string() });
+        return Err(Refusal::ExpiredKey(Box::new(key.clone())));
     }
     Ok(())
 }

@@ -122,6 +122,7 @@ impl Authorized {
         let backend_model = candidate.model(&state.call.peek.model).into_owned();
         let mut guarding = SessionGuard::default();
         guarding.update(&state, context)?;
+        context.has_content = guarding.recorder.is_some();
         Ok(RealtimeLink {
             guarding,
             backend: candidate.backend.name.clone(),

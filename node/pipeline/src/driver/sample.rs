@@ -1,4 +1,4 @@
-//! Accepts the short chat request that a dry run stands for. No client has sent it.
+//! Accepts the short chat request of a dry run, or of the console. It has not arrived at a listener.
 
 use std::net::IpAddr;
 
@@ -16,6 +16,8 @@ use crate::refusal::Refusal;
 /// What distinguishes one sample request from another.
 pub struct Sample {
     pub model: String,
+    /// The user's message.
+    pub prompt: String,
     /// In lower case and without a port.
     pub host: String,
     pub headers: HeaderMap,
@@ -24,8 +26,8 @@ pub struct Sample {
 
 impl Sample {
     /// Returns the request as if it had arrived at `inbound_port`.
-    pub(super) fn accept(&self, ingress: Ingress<'_>, inbound_port: InboundPort) -> Result<Call, Refusal> {
-        let body = json!({"model": self.model, "messages": [{"role": "user", "content": "Hello!"}]});
+    pub fn accept(&self, ingress: Ingress<'_>, inbound_port: InboundPort) -> Result<Call, Refusal> {
+        let body = json!({"model": self.model, "messages": [{"role": "user", "content": self.prompt}]});
         let body = Bytes::from(body.to_string());
         let peek = tollgate_api::peek::peek(Endpoint::ChatCompletions, &body).map_err(Refusal::Malformed)?;
         let (mut parts, ()) = Request::new(()).into_parts();

@@ -1,15 +1,17 @@
-//! Passes the events of a Realtime session through its Guardrails, which follow the configuration.
+//! Passes the events of a Realtime session through its Guardrails and ContentLogs, which follow the configuration.
 
 use std::sync::Arc;
 
 use bytes::Bytes;
 use tokio_tungstenite::tungstenite::Utf8Bytes;
 use tollgate_api::spans::Format;
+use tollgate_api::spans::deltas::{Deltas, Ending};
 use tollgate_guardrails::Phase;
 use tollgate_telemetry::context::RequestContext;
 
 use super::{RealtimeLink, State};
 use crate::call::{Call, Ingress};
+use crate::content::{Recorder, ResponseRecorder};
 use crate::guardrails::{EventFilter, Guard};
 use crate::refusal::Refusal;
 
@@ -21,6 +23,16 @@ pub(super) struct SessionGuard {
     pub(super) guard: Option<Arc<Guard>>,
     /// Keeps an earlier `guard` until no text is open.
     output: Option<EventFilter<Utf8Bytes>>,
+    /// The handshake's ID, under which all of the session's content is recorded.
+    request_id: Option<String>,
+    pub(super) recorder: Option<Arc<Recorder>>,
+    /// The provider's events since the last response ended.
+    response: Option<ResponseRecorder>,
+}
+
+#[derive(serde::Deserialize)]
+struct Typed<'a> {
+    r#type: &'a str,
 }
 
 impl SessionGuard {
@@ -32,8 +44,38 @@ impl SessionGuard {
                 next.masks = Arc::clone(&last.masks);
             }
             (self.revision, self.guard) = (state.plan.config.revision, next.map(Arc::new));
+            let request_id = self.request_id.get_or_insert_with(|| context.request_id().to_owned());
+            self.recorder = state.select_recorder(request_id).map(Arc::new);
         }
         Ok(())
+    }
+
+    /// Records a client's event, unless it is audio.
+    fn record_input(&self, event: Utf8Bytes) -> Result<Utf8Bytes, Refusal> {
+        let is_audio = || {
+            serde_json::from_str::<Typed<'_>>(&event)
+                .is_ok_and(|typed| typed.r#type == "input_audio_buffer.append")
+        };
+        self.recorder
+            .as_ref()
+            .filter(|_| !is_audio())
+            .map(|recorder| recorder.request(event.as_bytes()))
+            .transpose()?;
+        Ok(event)
+    }
+
+    /// Records the provider's events without audio, in the format of server-sent events.
+    fn record_output(&mut self, events: &[Utf8Bytes]) {
+        let Some(recorder) = &self.recorder else { return };
+        for event in events {
+            let deltas = Deltas::read(event.as_bytes());
+            if deltas.audio.is_none() {
+                let response = self.response.get_or_insert_with(|| recorder.response(None));
+                response.guard.clone_from(&self.guard);
+                response.push(format!("data: {}\n\n", event.replace(['\n', '\r'], " ")).as_bytes());
+            }
+            self.response.take_if(|_| deltas.ends.iter().any(|end| matches!(end, Ending::All)));
+        }
     }
 }
 
@@ -46,16 +88,20 @@ impl RealtimeLink {
         event: Utf8Bytes,
         context: &mut RequestContext,
     ) -> Result<Utf8Bytes, Refusal> {
-        let has_any = self.guarding.guard.is_some() || !ingress.config.snapshot.quota.guardrails.is_empty();
+        let (SessionGuard { guard, recorder, .. }, quota) = (&self.guarding, &ingress.config.snapshot.quota);
+        let has_any = guard.is_some()
+            || recorder.is_some()
+            || !quota.guardrails.is_empty()
+            || !quota.content_logs.is_empty();
         if has_any && self.guarding.revision != ingress.config.revision {
             self.authorize(ingress, handshake, Bytes::new(), context).await?;
         }
         let Some(guard) = self.guarding.guard.as_ref().filter(|guard| guard.reads(Phase::Request)) else {
-            return Ok(event);
+            return self.guarding.record_input(event);
         };
         let masked = guard.inspect(Phase::Request, event.as_bytes(), Format::API).await;
         let masked = masked.inspect_err(|_| context.guardrails.extend(&guard.take_results()))?;
-        Ok(masked.map_or(event, |masked| text(&masked)))
+        self.guarding.record_input(masked.map_or(event, |masked| text(&masked)))
     }
 
     /// Takes a provider's event, and adds those that the client may now get to `ready`, also before a refusal.
@@ -68,14 +114,16 @@ impl RealtimeLink {
         if output.as_ref().is_none_or(EventFilter::is_idle) {
             *output = guard.clone().filter(|guard| guard.reads(Phase::Response)).map(EventFilter::new);
         }
-        let Some(filter) = output else {
+        let (before, mut result) = (ready.len(), Ok(()));
+        if let Some(filter) = output {
+            result = filter.push(event.clone(), event.into()).await;
+            ready.extend(
+                std::iter::from_fn(|| filter.pop()).map(|(event, new)| new.map_or(event, |new| text(&new))),
+            );
+        } else {
             ready.push(event);
-            return Ok(());
-        };
-        let result = filter.push(event.clone(), event.into()).await;
-        ready.extend(
-            std::iter::from_fn(|| filter.pop()).map(|(event, new)| new.map_or(event, |new| text(&new))),
-        );
+        }
+        self.guarding.record_output(&ready[before..]);
         result
     }
 

@@ -72,7 +72,7 @@ impl Watch {
             Err(Refusal::BadToken { reason }) if !is_listener && reason == TokenError::Expired.reason() => {
                 Verdict::Unchanged
             }
-            Err(Refusal::ExpiredKey { .. } | Refusal::Inactive(Inactive::Lapsed)) if !is_listener => {
+            Err(Refusal::ExpiredKey(_) | Refusal::Inactive(Inactive::Lapsed, _)) if !is_listener => {
                 Verdict::Unchanged
             }
             Ok(None) => Verdict::Unrouted,

@@ -115,6 +115,11 @@ impl Guard {
         Ok(())
     }
 
+    /// A response with placeholders in place of the values that were restored, if there are any.
+    pub(crate) fn without_restored(&self, body: &[u8]) -> Option<Vec<u8>> {
+        Some(self.masks()).filter(|masks| !masks.is_empty()).map(|masks| masks.hide(body))
+    }
+
     /// The results since the last call.
     pub(crate) fn take_results(&self) -> Results {
         std::mem::take(&mut self.results.lock().unwrap_or_else(PoisonError::into_inner))

@@ -8,8 +8,9 @@ pub mod budget;
 pub(crate) mod budget_state;
 pub mod capacity;
 pub mod guardrail;
+mod record;
 
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use bytes::Bytes;
 use http::{HeaderMap, HeaderName, HeaderValue, Method, Response, StatusCode, header};
@@ -18,9 +19,9 @@ use tollgate_api::error::{ApiError, ErrorKind, Malformed, Untranslatable};
 use tollgate_api::limit_refusal::LimitRefusal;
 use tollgate_api::mcp::JsonRpcError;
 use tollgate_config::people::Inactive;
-use tollgate_crds::Forbidden;
+use tollgate_crds::{Forbidden, KeyRecord};
 use tollgate_runtime::clock;
-use tollgate_telemetry::context::{EndReason, FailedAttempt, RequestContext};
+use tollgate_telemetry::context::RequestContext;
 
 use crate::pools::{Full, Resource, Shortage};
 use budget::{BudgetRefusal, Unavailable};
@@ -82,16 +83,17 @@ pub enum Refusal {
     NoKey,
     #[error("invalid API key")]
     UnknownKey,
-    #[error("the API key {key} has expired")]
-    ExpiredKey { key: String },
-    #[error(transparent)]
-    Inactive(#[from] Inactive),
+    #[error("the API key {} has expired", .0.key)]
+    ExpiredKey(Box<KeyRecord>),
+    /// With the client, if it is known.
+    #[error("{0}")]
+    Inactive(Inactive, Option<Box<KeyRecord>>),
     /// The client is authenticated, but not allowed to use this model, route or Gateway.
     #[error("{}", forbidden_message(.caller, *.scope, .model))]
     Forbidden { caller: String, scope: Forbidden, model: String },
     /// The request's address or a SecurityPolicy's `authorization` forbids it.
     #[error("{reason}")]
-    Denied { reason: String },
+    Denied { reason: String, client: Option<Box<KeyRecord>> },
     /// The client gets the response of the external authorization service.
     #[error("the authorization service denied the request")]
     ExternalAuthDenied { status: StatusCode, headers: Box<HeaderMap>, body: Bytes },
@@ -113,6 +115,8 @@ pub enum Refusal {
     Guardrail(Box<guardrail::GuardrailRefusal>),
     #[error("{0}")]
     NoCapacity(Box<capacity::NoCapacity>),
+    #[error("ContentLog {policy} must store this request, and cannot now; try again")]
+    NotRecorded { policy: String },
     #[error("backend {backend} could not be reached: {reason}")]
     Unreachable { backend: String, reason: &'static str },
     #[error("backend {backend} could not be reached: {reason}")]
@@ -148,6 +152,12 @@ pub enum Refusal {
 impl From<JsonRpcError> for Refusal {
     fn from(rpc_error: JsonRpcError) -> Self {
         Self::Mcp(Box::new(rpc_error))
+    }
+}
+
+impl From<Inactive> for Refusal {
+    fn from(reason: Inactive) -> Self {
+        Self::Inactive(reason, None)
     }
 }
 
@@ -221,24 +231,6 @@ impl Refusal {
         response
     }
 
-    /// Records this refusal as the request's outcome.
-    pub fn record(&self, context: &mut RequestContext) {
-        context.end = EndReason::Refused(self.name());
-        context.budget = self.budget().or(context.budget.take());
-        context.client_message = self.to_string();
-    }
-
-    /// Records that this refusal made the request skip `candidate`.
-    pub(crate) fn record_failover(&self, candidate: usize, context: &mut RequestContext) {
-        let (reason, message, budget) = (self.name(), self.to_string(), self.budget());
-        let attempt = FailedAttempt { at: Instant::now(), candidate, reason, message, budget };
-        context.failed_attempts.push(attempt);
-    }
-
-    fn budget(&self) -> Option<String> {
-        if let Self::Budget(refusal) = self { refusal.budget().map(str::to_owned) } else { None }
-    }
-
     /// A fixed label for logs and metrics. It contains no client input.
     pub const fn name(&self) -> &'static str {
         match self {
@@ -260,9 +252,9 @@ impl Refusal {
             Self::MissingCredential { .. } => "missing_credential",
             Self::NoKey => "no_key",
             Self::UnknownKey => "unknown_key",
-            Self::ExpiredKey { .. } => "expired_key",
-            Self::Inactive(Inactive::Lapsed) => "lapsed_key",
-            Self::Inactive(Inactive::Offboarded | Inactive::Ended) => "offboarded",
+            Self::ExpiredKey(_) => "expired_key",
+            Self::Inactive(Inactive::Lapsed, _) => "lapsed_key",
+            Self::Inactive(Inactive::Offboarded | Inactive::Ended, _) => "offboarded",
             Self::Forbidden { .. } => "barred",
             Self::Denied { .. } => "denied",
             Self::ExternalAuthDenied { .. } => "ext_auth_denied",
@@ -276,6 +268,7 @@ impl Refusal {
             Self::Full(_) => "busy",
             Self::Guardrail(refusal) => refusal.reason(),
             Self::NoCapacity(_) => "no_capacity",
+            Self::NotRecorded { .. } => "content_log_full",
             Self::Unreachable { .. } | Self::McpUnreachable { .. } => "unreachable",
             Self::CredentialRejected { .. } => "credential_not_taken",
             Self::NoEndpoint { .. } => "no_endpoint",
@@ -342,8 +335,8 @@ impl Refusal {
             Self::MissingCredential { .. }
             | Self::NoKey
             | Self::UnknownKey
-            | Self::ExpiredKey { .. }
-            | Self::Inactive(_)
+            | Self::ExpiredKey(_)
+            | Self::Inactive(..)
             | Self::NoToken
             | Self::BadCertificate { .. }
             | Self::BadToken { .. } => (Code::UNAUTHORIZED, Kind::Authentication, Never),
@@ -356,7 +349,7 @@ impl Refusal {
             }
             Self::McpChallenge { status, .. } => (*status, Kind::Upstream, Never),
             Self::Mcp(rpc_error) => (rpc_error.status, Kind::InvalidRequest, Never),
-            Self::Full(_) | Self::JwksUnavailable { .. } => {
+            Self::Full(_) | Self::JwksUnavailable { .. } | Self::NotRecorded { .. } => {
                 (Code::SERVICE_UNAVAILABLE, Kind::Overloaded, After(Duration::from_secs(1)))
             }
             Self::Guardrail(refusal) => refusal.status_kind_and_retry(),

@@ -37,7 +37,7 @@ pub(crate) enum Protocol {
 }
 
 /// Checks one response. The request is recorded when this is dropped, at the earliest.
-pub struct ResponseGuard {
+pub(crate) struct ResponseGuard {
     guard: Arc<Guard>,
     protocol: Protocol,
     check: Arc<PendingCheck>,
@@ -81,7 +81,7 @@ impl ResponseGuard {
     }
 
     /// Returns the response, or the backend's error, as the client may get it.
-    pub async fn apply(
+    pub(super) async fn apply(
         guard: Option<Self>,
         response: Result<Response<ResponseBody>, Refusal>,
     ) -> Result<Response<ResponseBody>, Refusal> {

@@ -10,6 +10,7 @@ pub(crate) mod guarded;
 mod keep_alive;
 mod proxy_buffering;
 pub(crate) mod respond;
+pub(crate) mod steps;
 pub(crate) mod tunnel;
 pub(crate) mod unmetered;
 pub(crate) mod waiting;
@@ -54,7 +55,7 @@ pub enum ResponseBody {
     Relay(Box<Relay>),
     /// Another body, changed for the client.
     Filtered(Box<FilteredBody>),
-    /// Another body, as Guardrails let it pass.
+    /// Another body, as Guardrails let it pass or while a ContentLog collects it.
     Guarded(BoxStream<'static, Result<Bytes, ResponseAborted>>),
 }
 

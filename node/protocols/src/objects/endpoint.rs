@@ -19,9 +19,7 @@ use tollgate_pipeline::objects::scope::{OwnIds, Scope};
 use tollgate_pipeline::objects::{self, api};
 use tollgate_pipeline::refusal::Refusal;
 use tollgate_pipeline::relay::filter;
-use tollgate_pipeline::{
-    AccountClient, AccountRequest, Payload, ResponseBody, ResponseGuard, TIMEOUT, Unmetered,
-};
+use tollgate_pipeline::{AccountClient, AccountRequest, Payload, ResponseBody, TIMEOUT, Unmetered};
 use tollgate_telemetry::context::RequestContext;
 
 use super::list::{self, Listing};
@@ -273,7 +271,7 @@ impl ObjectRequest<'_> {
         context: &mut RequestContext,
     ) -> Result<Response<ResponseBody>, Refusal> {
         let Self { route, call, account, target: Resolved { scope, origin, .. } } = &self;
-        let guard = admitted.response_guard(context);
+        let steps = admitted.response_steps(context);
         let batch = match input {
             Input::Json(body) if route.action == Action::CreateBatch => {
                 let new = batch::NewBatch { route, call, account, scope, origin: *origin, body };
@@ -285,7 +283,7 @@ impl ObjectRequest<'_> {
         };
         let viewer = Viewer { cipher: ingress.gateway.cipher(), scope: scope.clone() };
         let response = batch.map(|batch| json(batch::present(&batch, viewer, *origin, &call.base_url())));
-        ResponseGuard::apply(guard, response).await
+        steps.apply(response).await
     }
 
     async fn run(

@@ -22,7 +22,7 @@ use tollgate_pipeline::objects::ObjectCipher;
 use tollgate_pipeline::objects::ids::{self, BackendId, Origin};
 use tollgate_pipeline::objects::scope::{OwnIds, Scope};
 use tollgate_pipeline::refusal::Refusal;
-use tollgate_pipeline::{AccountClient, ResponseBody, ResponseGuard, jobs};
+use tollgate_pipeline::{AccountClient, ResponseBody, jobs};
 
 /// The max number of pages that are read from one account. They have everybody's objects, so this only ends a list that
 /// never does.
@@ -69,7 +69,7 @@ pub(super) async fn serve(
     objects.retain(|object| ids.insert(object[format.id].to_string()));
     let mut response = json(query.page(format, objects).to_string().into());
     for admitted in slots {
-        response = ResponseGuard::apply(admitted.response_guard(context), Ok(response)).await?;
+        response = admitted.response_steps(context).apply(Ok(response)).await?;
     }
     Ok(response)
 }

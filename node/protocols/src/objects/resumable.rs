@@ -11,7 +11,7 @@ use tollgate_pipeline::objects::ids::Origin;
 use tollgate_pipeline::objects::scope::{OwnIds, Scope};
 use tollgate_pipeline::refusal::Refusal;
 use tollgate_pipeline::relay::filter;
-use tollgate_pipeline::{AccountRequest, ResponseBody, ResponseGuard};
+use tollgate_pipeline::{AccountRequest, ResponseBody};
 use tollgate_telemetry::context::RequestContext;
 
 use super::upload::Upload;
@@ -59,14 +59,14 @@ pub(super) async fn proceed(
     };
     let (head, body) = match upload.send("", |payload| account.send(request(payload))).await {
         Ok(response) => response.into_parts(),
-        Err(refusal) => return ResponseGuard::apply(admitted.response_guard(context), Err(refusal)).await,
+        Err(refusal) => return admitted.response_steps(context).apply(Err(refusal)).await,
     };
     let mut response = Response::new(ResponseBody::from_bytes(account.collect(body).await?));
     response
         .headers_mut()
         .extend(hop::client_visible(&head.headers).map(|(name, value)| (name.clone(), value.clone())));
     rewrite_url(response.headers_mut(), gateway, &call, (origin, &admitted.upload_parameters()));
-    let response = ResponseGuard::apply(admitted.response_guard(context), Ok(response)).await?;
+    let response = admitted.response_steps(context).apply(Ok(response)).await?;
     let scope = Scope::new(gateway.cipher(), &Consumer::Anonymous, ObjectPolicy::default());
     Ok(filter::with_ids(response, scope.into_rewriter(origin, OwnIds::Stored)))
 }

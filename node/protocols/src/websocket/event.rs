@@ -119,8 +119,8 @@ pub(super) const fn is_unauthenticated(refusal: &Refusal) -> bool {
         refusal,
         Refusal::NoKey
             | Refusal::UnknownKey
-            | Refusal::ExpiredKey { .. }
-            | Refusal::Inactive(_)
+            | Refusal::ExpiredKey(_)
+            | Refusal::Inactive(..)
             | Refusal::NoToken
             | Refusal::BadToken { .. }
             | Refusal::ExternalAuthDenied { status: StatusCode::UNAUTHORIZED, .. }

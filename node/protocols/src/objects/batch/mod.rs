@@ -66,6 +66,7 @@ impl NewBatch<'_> {
         let mut lines = context.unrecorded();
         let checked = self.check(ingress, &mut lines).await;
         context.guardrails.extend(&lines.guardrails);
+        context.has_content = lines.has_content;
         let (submission, cost) = checked?;
         admitted.submit_batch(submission, cost, context).await
     }

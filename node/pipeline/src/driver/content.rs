@@ -1,0 +1,86 @@
+//! Selects the ContentLogs of a call, and records its prompt once that has passed the Guardrails.
+
+use std::sync::Arc;
+
+use tollgate_api::endpoint::Endpoint;
+use tollgate_crds::ContentLog;
+use tollgate_identity::consumer::key_name;
+use tollgate_ledger::content::Header;
+use tollgate_telemetry::context::RequestContext;
+
+use super::{Authorized, State};
+use crate::call::kind::{Kind, Step};
+use crate::content::Recorder;
+use crate::refusal::Refusal;
+
+impl State {
+    pub(super) fn has_content_logs(&self) -> bool {
+        !self.plan.config.snapshot.quota.content_logs.is_empty() && self.call.kind.passes(Step::ContentLog)
+    }
+
+    /// The ContentLogs that cover the call and have its request in their sample.
+    pub(super) fn select_recorder(&self, request_id: &str) -> Option<Recorder> {
+        let Self { gateway, call, plan, .. } = self;
+        // The ID is random, so all parts of a request agree, and a smaller sample lies within a larger one.
+        let draw = request_id
+            .get(request_id.len().saturating_sub(8)..)
+            .and_then(|digits| u32::from_str_radix(digits, 16).ok());
+        let applies = |policy: &&Arc<ContentLog>| {
+            draw.unwrap_or(0) % 100 < policy.sample_percent.into() && self.is_within(&policy.coverage)
+        };
+        let all = plan.config.snapshot.quota.content_logs.iter().filter(|_| self.has_content_logs());
+        let policies =
+            Some(all.filter(applies).cloned().collect::<Vec<_>>()).filter(|policies| !policies.is_empty())?;
+        let (consumer, known) = (plan.caller.consumer.name(), plan.caller.consumer.authenticated());
+        let endpoint = call.kind.endpoint().filter(|_| call.kind != Kind::Realtime);
+        let header = Header {
+            request_id: request_id.to_owned(),
+            consumer: consumer.to_owned(),
+            team: known.and_then(|known| known.team.clone()).unwrap_or_default(),
+            user: known.and_then(|known| known.user.clone()).unwrap_or_default(),
+            end_user: self.end_user().unwrap_or_default(),
+            key: key_name(consumer, plan.caller.api_key.as_deref()).unwrap_or_default().to_owned(),
+            model: call.peek.model.clone(),
+            endpoint: endpoint.map(Endpoint::path).unwrap_or_default().to_owned(),
+            ..Header::default()
+        };
+        Some(Recorder { store: Arc::clone(&gateway.history.content), policies, header, endpoint, span: None })
+    }
+
+    /// Records a prompt, and keeps the recorder for the response.
+    pub(super) fn record_request(
+        &mut self,
+        body: &[u8],
+        context: &mut RequestContext,
+    ) -> Result<(), Refusal> {
+        let Some(mut recorder) = self.select_recorder(context.request_id()) else { return Ok(()) };
+        if context.span.is_some() && recorder.policies.iter().any(|policy| !policy.spans.is_empty()) {
+            recorder.span = Some((
+                Arc::clone(context.pending_check.get_or_insert_default()),
+                self.gateway.span_memory.clone(),
+            ));
+        }
+        context.has_content |= recorder.request(body)?;
+        self.recorder = Some(Arc::new(recorder));
+        Ok(())
+    }
+
+    /// It is short enough for a header, and is known even if no budget needs it, so that `pseudonymize` finds it.
+    fn end_user(&self) -> Option<String> {
+        let known = self.plan.caller.consumer.authenticated().filter(|known| known.trusted_for_end_users)?;
+        let mut name = known.end_user.clone().or_else(|| crate::authenticate::end_user(known, &self.call))?;
+        name.truncate(name.floor_char_boundary(tollgate_ratelimit::key::MAX_KEY_BYTES));
+        Some(name)
+    }
+}
+
+impl Authorized {
+    /// Records a prompt that the protocol holds instead of the call, after [`Authorized::guard`].
+    pub fn record<B: AsRef<[u8]>>(
+        &mut self,
+        body: impl FnOnce() -> B,
+        context: &mut RequestContext,
+    ) -> Result<(), Refusal> {
+        if self.0.has_content_logs() { self.0.record_request(body().as_ref(), context) } else { Ok(()) }
+    }
+}
