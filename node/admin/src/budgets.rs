@@ -68,7 +68,7 @@ struct BudgetStatus {
     whole_ms: Option<u64>,
     /// The amount reserved for each region.
     reserved: BTreeMap<String, u64>,
-    /// At most 1,000 buckets.
+    /// At most 1,000 buckets of the current window.
     buckets: Vec<BucketStatus>,
 }
 
@@ -117,7 +117,9 @@ pub(super) async fn list(Call { admin, principal, uri, .. }: Call) -> JsonResult
     while let Some(index) = next {
         let range = index..index.saturating_add(BUCKETS_PER_READ);
         let (page, next_index) = replica.with_state(|state| state.quota().buckets_at(now, range));
-        for bucket in page {
+        // Nodes lease from the next window in advance, and return the leases of the last one after it has ended.
+        for bucket in page.into_iter().filter(|bucket| bucket.window.start <= now && now < bucket.window.end)
+        {
             buckets.entry(bucket.name.budget).or_default().push(bucket);
         }
         next = next_index;
@@ -156,9 +158,8 @@ fn budget_status(
     reserved: BTreeMap<String, u64>,
     now: Timestamp,
 ) -> BudgetStatus {
-    let current = || buckets.iter().filter(|bucket| bucket.window.start <= now && now < bucket.window.end);
-    let lowest = current().min_by_key(|bucket| remaining(bucket));
-    let least_free = current().map(|bucket| bucket.free).min();
+    let lowest = buckets.iter().min_by_key(|bucket| remaining(bucket));
+    let least_free = buckets.iter().map(|bucket| bucket.free).min();
     let is_rolling = matches!(budget.window, Window::Rolling(_));
     let full_at = match (lowest, &budget.window) {
         (Some(bucket), _) => Some(bucket.full_at),
@@ -166,7 +167,7 @@ fn budget_status(
         (None, window) => window.span_at(now).map(|span| span.end),
     };
     let per: Vec<String> = budget.per.iter().map(ToString::to_string).collect();
-    let spent = current().map(|bucket| if is_rolling { bucket.missing } else { bucket.spent });
+    let spent = buckets.iter().map(|bucket| if is_rolling { bucket.missing } else { bucket.spent });
     BudgetStatus {
         reserved,
         name: budget.name.clone(),
@@ -176,10 +177,10 @@ fn budget_status(
         on_exhausted: budget.on_exhausted,
         counts: budget.unit.name().to_owned(),
         spent: spent.fold(0, u64::saturating_add),
-        held: current().map(|bucket| bucket.outstanding).fold(0, u64::saturating_add),
+        held: buckets.iter().map(|bucket| bucket.outstanding).fold(0, u64::saturating_add),
         left: i64::try_from(least_free.unwrap_or(capacity.into())).unwrap_or(i64::MAX),
         remaining: lowest.map_or(i64::try_from(capacity).unwrap_or(i64::MAX), remaining),
-        adjusted: current().map(|bucket| bucket.adjusted).fold(0, i64::saturating_add),
+        adjusted: buckets.iter().map(|bucket| bucket.adjusted).fold(0, i64::saturating_add),
         left_for: lowest.filter(|_| !per.is_empty()).map(|bucket| bucket.name.key.describe(&budget.per)),
         divided_by: per,
         whole_ms: full_at.and_then(finite_ms),

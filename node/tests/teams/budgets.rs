@@ -97,3 +97,25 @@ async fn a_team_sees_its_own_standing_limit_before_its_first_request() {
     let info = world.gateway.send(&request).await.expect(200).text().to_owned();
     assert!(info.contains("team=search") && !info.contains("zebra"), "{info}");
 }
+
+#[tokio::test]
+async fn a_bucket_is_listed_once_around_the_end_of_its_window() {
+    let world = World::with(|manifest| {
+        manifest
+            .replace("limit: 100, window: {every: year}", "limit: 9000, window: {every: second}")
+            .replace("year", "second")
+    })
+    .await;
+    let mut windows = std::collections::BTreeSet::new();
+    while windows.len() < 5 {
+        world.chat("sk-zebra", "small").await;
+        let (all, forecast) = (
+            world.get(ADMIN, "/v1/budgets?search=teams").await,
+            world.get(ADMIN, "/v1/budgets/forecast?search=teams&unused=true").await,
+        );
+        for buckets in [&all["budgets"][0]["buckets"], &forecast["buckets"]] {
+            assert!(buckets[1].is_null(), "{buckets}");
+            windows.extend(buckets[0]["from_ms"].as_u64());
+        }
+    }
+}
