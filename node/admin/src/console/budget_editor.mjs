@@ -1,0 +1,266 @@
+// Lists the Budget resources, and lets admins create, change and delete those that no file or Kubernetes owns.
+/** @import { BudgetSpec, Change, Child, Resource } from "./types.js" */
+
+import { get, send } from "./api.mjs";
+import { ask, open } from "./dialog.mjs";
+import { badge, button, copyable, faint, h, labelled, notes, replace, select, table } from "./dom.mjs";
+import { searchBox } from "./filters.mjs";
+import { amount, counted, shortName, words } from "./format.mjs";
+import { chosen, PAGE_ROWS, pageOf, pager } from "./location.mjs";
+import { card, live } from "./panel.mjs";
+import { me } from "./session.mjs";
+import { yaml } from "./yaml.mjs";
+
+const UNITS = ["cost", "requests", "totalTokens", "inputTokens", "outputTokens"];
+const WINDOWS = ["month", "week", "day", "hour", "minute", "year"];
+const DIMENSIONS = ["team", "user", "consumer", "apiKey", "model", "session"];
+
+/** @type {(resource: Resource) => string} */
+const nameOf = ({ namespace, name }) => shortName(`${namespace}/${name}`);
+
+/** @type {(resource: Resource) => string} */
+const pathOf = ({ namespace, name }) =>
+  `/v1/resources/Budget/${encodeURIComponent(namespace)}/${encodeURIComponent(name)}`;
+
+/** @type {(resource: Resource) => string} */
+const sourceOf = ({ source, at }) =>
+  ({ api: "console or CLI", files: `${at.file}, line ${at.line}`, kubernetes: "Kubernetes" })[source] ?? source;
+
+/** @type {(spec: BudgetSpec) => string} */
+const windowOf = ({ window }) =>
+  window?.every ? `per ${window.every}` : window?.rolling ? `rolling ${window.rolling}` : "in total";
+
+/**
+ * The Budget that a form describes. What the form does not show is kept from `old`.
+ * @type {(values: FormData, old?: Resource) => object}
+ */
+const manifestOf = (values, old) => {
+  /** @type {(name: string) => string} */
+  const text = (name) => String(values.get(name) ?? "").trim();
+  const window = text("window") ? { every: text("window") } : { lifetime: true };
+  /** @type {BudgetSpec} */
+  const spec = old
+    ? { ...old.object.spec }
+    : { match: undefined, per: values.getAll("per").map(String), unit: text("unit"), limit: "", window };
+  // Files may leave out the unit of an amount of money.
+  const unit = spec.unit ?? "cost";
+  const limit = unit === "cost" && /^[\d.,]+$/.test(text("limit")) ? `${text("limit")} USD` : text("limit");
+  const models = text("models")
+    .split(/[\s,]+/)
+    .filter(Boolean);
+  const match = {
+    ...spec.match,
+    team: text("team") || undefined,
+    user: text("user") || undefined,
+    models: models.length ? models : undefined,
+  };
+  const hasMatch = Object.values(match).some((value) => value !== undefined);
+  const metadata = old?.object.metadata ?? { name: text("name") };
+  return {
+    apiVersion: "tollgate.dev/v1alpha1",
+    kind: "Budget",
+    metadata,
+    spec: { ...spec, match: hasMatch ? match : undefined, per: spec.per?.length ? spec.per : undefined, unit, limit },
+  };
+};
+
+/** @type {(change: Change) => Child} */
+const effectOf = ({ resources, warnings, budgets = [] }) => [
+  h("h3", {}, "Effect"),
+  resources.map(({ resource, action }) =>
+    h("p", {}, `${resource} will be ${action === "unchanged" ? "left unchanged" : action}.`),
+  ),
+  budgets.map(({ counts, limit_before, limit, buckets, exhausted, fullest }) => {
+    const rows = fullest.map((one) => [
+      one.for,
+      amount(counts, one.spent),
+      amount(counts, one.allowed_before),
+      [amount(counts, one.allowed), " ", one.spent >= one.allowed && badge("exhausted", "bad")],
+    ]);
+    const summary =
+      limit_before === null
+        ? `Each bucket may use ${amount(counts, limit)}. Usage counts from now on, unless a budget had this name before.`
+        : `The limit goes from ${amount(counts, limit_before)} to ${amount(counts, limit)}, and what is spent stays.`;
+    return [
+      h("p", {}, summary),
+      exhausted > 0 && notes([`${exhausted} of ${counted(buckets, "bucket")} in use will have nothing left.`]),
+      buckets > 0 &&
+        table(
+          [
+            ["Bucket", "text"],
+            ["Spent", "number"],
+            ["Allowed now", "number"],
+            ["Allowed after", "number"],
+          ],
+          rows,
+          "",
+        ),
+    ];
+  }),
+  notes(warnings),
+];
+
+/** @type {(old?: Resource) => Child} */
+const fieldsOf = (old) => {
+  const { match = {}, limit = "" } = old?.object.spec ?? {};
+  /** @type {(label: string, name: string, value: unknown, more?: object) => HTMLElement} */
+  const input = (label, name, value, more = {}) =>
+    labelled(label, h("input", { name, value: String(value ?? ""), autocapitalize: "none", ...more }));
+  const fixed = [
+    labelled(
+      "Counts",
+      select(
+        { name: "unit" },
+        UNITS.map((unit) => [unit, unit === "cost" ? "cost in USD" : words(unit)]),
+      ),
+    ),
+    labelled(
+      "Resets",
+      select({ name: "window" }, [
+        ...WINDOWS.map((every) => /** @type {[string, string]} */ ([every, `every ${every}`])),
+        ["", "never"],
+      ]),
+    ),
+    h(
+      "fieldset",
+      {},
+      h("legend", {}, "A separate bucket for each"),
+      DIMENSIONS.map((value) => h("label", {}, h("input", { type: "checkbox", name: "per", value }), words(value))),
+    ),
+  ];
+  return [
+    !old &&
+      input("Name", "name", "", {
+        required: true,
+        pattern: "[a-z0-9]([\\-.a-z0-9]*[a-z0-9])?",
+        title: "lowercase letters, digits and -",
+      }),
+    input("Limit of each bucket", "limit", limit, { required: true }),
+    !old && fixed,
+    input("Only for the team", "team", match.team, { placeholder: "all" }),
+    input("Only for the user", "user", match.user, { placeholder: "all" }),
+    input("Only for the models", "models", Array.isArray(match.models) ? match.models.join(", ") : "", {
+      placeholder: "all",
+    }),
+  ];
+};
+
+/**
+ * Nothing is applied that the admin has not seen the effect of: each edit turns Apply back into Preview.
+ * @type {(old?: Resource) => void}
+ */
+const edit = (old) => {
+  const manifest = h("textarea", { name: "manifest", rows: 12, spellcheck: "false" });
+  const [effect, confirm] = [h("div", { id: "effect", role: "status" }), h("button", { class: "primary" }, "Preview")];
+  /** @type {string | null} */
+  let previewed = null;
+  const forget = () => {
+    [previewed, confirm.textContent] = [null, "Preview"];
+    replace(effect, null);
+  };
+  const rewrite = () => {
+    forget();
+    manifest.value = yaml(manifestOf(new FormData(manifest.form ?? undefined), old));
+  };
+  manifest.addEventListener("input", forget);
+  const form = h(
+    "div",
+    { class: "columns" },
+    h("div", { oninput: rewrite }, fieldsOf(old)),
+    labelled("Manifest, in which you can set any other field", manifest),
+  );
+  ask({ id: "editor", title: old ? `Change ${nameOf(old)}` : "New budget", confirm }, [form, effect], async () => {
+    const text = manifest.value;
+    if (old && (await (await send("GET", pathOf(old))).json()).revision !== old.revision) {
+      throw new Error("Somebody else has changed this budget. Cancel, and open it again.");
+    }
+    /** @type {Change} */
+    const change = await (await send("PUT", "/v1/resources", { "dry-run": true, file: "manifest" }, text)).json();
+    if (!old && change.resources.some(({ action }) => action !== "created"))
+      throw new Error("There is already a budget with this name.");
+    if (previewed === text) return send("PUT", "/v1/resources", { file: "console" }, text);
+    if (text !== manifest.value) return false;
+    [previewed, confirm.textContent] = [text, "Apply"];
+    replace(effect, effectOf(change));
+    return false;
+  });
+  rewrite();
+};
+
+/** @type {(resource: Resource) => void} */
+const remove = (resource) =>
+  ask(
+    { id: "delete", title: `Delete ${nameOf(resource)}`, confirm: "Delete the budget" },
+    h("p", {}, "Its requests will no longer be limited by it."),
+    () => send("DELETE", pathOf(resource)),
+  );
+
+/** @type {(resource: Resource) => void} */
+const view = (resource) => {
+  const advice =
+    resource.source !== "api" &&
+    notes([`This budget is read-only here. Change it at its source: ${sourceOf(resource)}.`]);
+  const dialog = open("manifest", nameOf(resource), [
+    advice,
+    copyable("the manifest", yaml(resource.object)),
+    h(
+      "div",
+      { class: "buttons" },
+      button("Close", () => dialog.close()),
+    ),
+  ]);
+};
+
+/** @type {(resource: Resource) => Child[]} */
+const rowOf = (resource) => {
+  const [spec, name] = [resource.object.spec ?? {}, nameOf(resource)];
+  const scope = Object.entries(spec.match ?? {}).map(
+    ([field, value]) => `${words(field)} ${typeof value === "string" ? value : JSON.stringify(value)}`,
+  );
+  /** @type {(text: string, act: (resource: Resource) => void) => HTMLElement} */
+  const action = (text, act) =>
+    button(text, () => act(resource), { "aria-label": `${text} ${name}`, "data-revision": resource.revision });
+  return [
+    [name, " ", resource.status !== "good" && badge("invalid", "bad")],
+    `${spec.limit}${typeof spec.unit === "string" && spec.unit !== "cost" ? ` ${words(spec.unit)}` : ""} ${windowOf(spec)}`,
+    [
+      Array.isArray(spec.per) && spec.per.length
+        ? `each ${spec.per.map(String).map(words).join(" and ")}`
+        : "all together",
+      scope.length > 0 && faint(` (${scope.join(", ")})`),
+    ],
+    faint(sourceOf(resource)),
+    me.role === "admin" && resource.source === "api"
+      ? [action("Change", edit), action("Delete", remove)]
+      : action("View", view),
+  ];
+};
+
+export const limits = () => {
+  const list = live(async () => {
+    const { resources, total } = await get("/v1/resources", {
+      kind: "Budget",
+      search: chosen("limits_search"),
+      limit: PAGE_ROWS,
+      page: pageOf("limits"),
+    });
+    return [
+      table(
+        [
+          ["Budget", "text"],
+          ["Limit", "wrap"],
+          ["For", "wrap"],
+          ["Source", "text"],
+          ["Actions", "actions"],
+        ],
+        resources.map(rowOf),
+        "There is no Budget.",
+      ),
+      pager("limits", total),
+    ];
+  }, 10_000);
+  return card("limits", "Limits", list, [
+    searchBox("limits"),
+    me.role === "admin" && button("New budget", () => edit(), { class: "primary" }),
+  ]);
+};

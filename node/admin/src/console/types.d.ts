@@ -1,0 +1,237 @@
+// The parts of the admin API's responses that the console reads. /openapi.json describes all of them.
+
+export type Child = Node | string | number | false | null | undefined | Child[];
+export type Query = Record<string, string | number | boolean>;
+
+export interface Me {
+  name: string | null;
+  role: "admin" | "read-only" | "team-admin" | "member";
+  team: string | null;
+  user: string | null;
+  teams: string[];
+  read_content?: boolean;
+  expires_ms: number | null;
+}
+
+export interface Unanswered {
+  name: string;
+  why: string;
+}
+export interface Problem {
+  resource: string;
+  field: string;
+  value: string;
+  expected: string;
+  severity: string;
+  at: Place | null;
+}
+export interface Place {
+  file: string;
+  line: number;
+}
+
+export interface LedgerRow extends Record<string, unknown> {
+  hour?: string;
+  day?: string;
+  requests: number;
+  unpriced_requests: number;
+  provisional_requests?: number;
+  cost_nano_usd: number;
+  usage: { total: number };
+}
+
+export interface Bucket {
+  budget: string;
+  for: string;
+  counts: string;
+  enforcement: string | { Bounded: unknown };
+  is_rate: boolean;
+  refill: { amount: number; every_ms: number } | null;
+  from_ms: number;
+  until_ms: number | null;
+  allowed: number;
+  spent: number;
+  left: number;
+  points: [number, number][];
+  forecast: number | null;
+  runs_out_ms: number | null;
+}
+
+export interface BudgetSpec extends Record<string, unknown> {
+  match?: Record<string, unknown>;
+  per?: string[];
+  unit?: unknown;
+  limit?: string | number;
+  window?: { every?: string; rolling?: string; lifetime?: boolean };
+}
+
+export interface Resource {
+  namespace: string;
+  name: string;
+  source: string;
+  at: Place;
+  revision: number;
+  status: string;
+  object: { metadata?: object; spec?: BudgetSpec };
+}
+
+export interface Change {
+  resources: { resource: string; action: string }[];
+  warnings: string[];
+  budgets?: {
+    budget: string;
+    counts: string;
+    limit_before: number | null;
+    limit: number;
+    buckets: number;
+    exhausted: number;
+    fullest: { for: string; spent: number; allowed_before: number; allowed: number }[];
+  }[];
+}
+
+export interface Key {
+  consumer: string;
+  key: string;
+  team: string | null;
+  user: string | null;
+  revoked: boolean;
+  lapsed: boolean;
+  not_after_ms: number | null;
+  last_used: string | null;
+}
+
+export interface Model {
+  id: string;
+  mode: string;
+  context_window: number | null;
+  max_output_tokens: number | null;
+  prices: { input: number; cached_input: number | null; output: number } | null;
+  health: string;
+}
+
+export interface Trial {
+  status: number;
+  request_id: string;
+  duration_ms: number;
+  cost_usd: string | null;
+  body: {
+    choices?: { message: { content: string | null } }[];
+    usage?: { total_tokens: number };
+    error?: { message: string };
+  };
+}
+
+type Texts<Names extends string> = Record<Names, string>;
+
+export interface LoggedRequest
+  extends Texts<"request_id" | "upstream_request_id" | "consumer" | "team" | "user" | "end_user" | "key" | "session">,
+    Texts<
+      | "model"
+      | "served_model"
+      | "route"
+      | "backend"
+      | "reason"
+      | "kind"
+      | "message"
+      | "method"
+      | "path"
+      | "budget"
+      | "node_name"
+    > {
+  time_ms: number;
+  status: number;
+  client: string | null;
+  streamed: boolean;
+  has_content: boolean;
+  duration_us: number;
+  first_token_us: number | null;
+  admission_us: number | null;
+  queue_us: number | null;
+  usage: { input: number; cached_input: number; output: number; reasoning: number; is_reported: boolean } | null;
+  cost_nano_usd: number | null;
+  attempts: number;
+  failed_attempts: { backend: string; after_us: number; message: string }[];
+  guardrails: Texts<"rule" | "phase" | "result">[];
+}
+
+export interface Incident
+  extends Texts<"kind" | "reason" | "message" | "request_id" | "consumer" | "model" | "budget"> {
+  time_ms: number;
+  status: number;
+  count: number;
+}
+
+export interface ContentEntry extends Texts<"direction" | "extent" | "body"> {
+  messages: { role: string; parts: Partial<Texts<"type" | "name" | "content" | "arguments" | "response">>[] }[];
+}
+
+export interface Status {
+  version: string;
+  draining: boolean;
+  running_requests: number;
+  config: { revision: number; problems: Problem[] };
+  backends: { name: string; usable: boolean; health: string; keys: { rests_ms: number }[] }[];
+  cluster: {
+    node: number;
+    name: string;
+    leader: number | null;
+    last_entry: number;
+    applied: number;
+    nodes: (Texts<"name" | "role" | "duty" | "region" | "zone"> & {
+      id: number;
+      leader: boolean;
+      seen: boolean;
+      applied: number | null;
+    })[];
+  };
+}
+
+/** The response to a GET request, by path. */
+export interface Responses {
+  "/auth/config": { login_url: string | null };
+  "/v1/me": Me;
+  "/v1/status": Status;
+  "/v1/ledger": { rows: LedgerRow[]; unmatched: string[]; notes: string[]; missing_regions?: { message: string }[] };
+  "/v1/budgets/forecast": { now_ms: number; total: number; buckets: Bucket[] };
+  "/v1/resources": { total: number; resources: Resource[] };
+  "/v1/keys": { total: number; keys: Key[] };
+  "/v1/models": {
+    url: string;
+    is_url_configured: boolean;
+    needs_key: boolean;
+    refused: string | null;
+    models: Model[];
+  };
+  "/v1/requests": { requests: LoggedRequest[]; next: string | null; unanswered: Unanswered[] };
+  "/v1/incidents": { incidents: Incident[]; more: boolean; unanswered: Unanswered[] };
+  "/v1/audit": { changes: (Texts<"by" | "action" | "resource" | "detail"> & { at_ms: number })[]; more: boolean };
+  "/v1/regions": {
+    name: string;
+    nodes: number;
+    seen: number;
+    voters: number;
+    leads: boolean;
+    round_trip_ms: number | null;
+    alone_s: number | null;
+    may_be_lost: boolean;
+  }[];
+  "/v1/capacities": {
+    queues: (Texts<"capacity" | "backend" | "model"> & {
+      limits: Record<string, number>;
+      waiting: number;
+      clears_in_ms: number;
+      waits_for: string | null;
+    })[];
+    unanswered: Unanswered[];
+  };
+  "/v1/reconciliation/daily": {
+    accounts: (Texts<"account" | "since" | "until"> & {
+      error: string | null;
+      comparison: {
+        provider_nano_usd: number;
+        ledger_nano_usd: number;
+        difference_nano_usd: Record<string, number>;
+      } | null;
+    })[];
+  };
+}
