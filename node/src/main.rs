@@ -41,6 +41,7 @@ fn main() -> ExitCode {
         Command::Reconcile(args) => commands::reconcile::run(&args),
         Command::Statement(args) => commands::statement::run(&args),
         Command::Pseudonymize(args) => commands::pseudonymize::run(&args),
+        Command::Requests(args) => commands::requests::run(&args),
         Command::Explain(args) => commands::explain::run(&args),
         Command::Audit(args) => commands::audit::run(&args),
         Command::Refusals(args) => commands::refusals::run(&args),

@@ -12,6 +12,7 @@ mod login;
 mod network;
 mod nodes;
 mod prices;
+mod requests;
 mod run;
 mod values;
 
@@ -36,6 +37,7 @@ pub(crate) use ledger::{
 pub(crate) use login::{CreateTokenArgs, LoginArgs, OffboardArgs, TokenArgs, TokenCommand};
 pub(crate) use nodes::{NodeCommand, RegionCommand};
 pub(crate) use prices::{FallbackArgs, ImportArgs, PricesCommand};
+pub(crate) use requests::RequestsArgs;
 use values::{nonzero_seconds, secret};
 
 /// Ports 1975 and 1064 match Envoy AI Gateway's standalone mode, so that its clients work unchanged.
@@ -122,8 +124,10 @@ pub(crate) enum Command {
     Reconcile(ReconcileArgs),
     /// Divide a month's cost, or an invoice's total, among the teams.
     Statement(StatementArgs),
-    /// Replace a person's names in the ledger and in incidents, and keep the totals.
+    /// Replace a person's names in the ledger and in the logs, erase their prompts and responses, and keep the totals.
     Pseudonymize(PseudonymizeArgs),
+    /// Find requests on all nodes, or show one with its attempts, timing, tokens and cost.
+    Requests(Box<RequestsArgs>),
     /// Explain why requests were refused, truncated or failed over, or dry-run one with --model.
     Explain(Box<Explain>),
     /// Show the audit log of changes.
@@ -312,6 +316,9 @@ pub(crate) struct Run {
 
     #[command(flatten)]
     pub(crate) history: HistoryArgs,
+
+    #[command(flatten)]
+    logs: requests::LogArgs,
 }
 
 /// The value of an on/off flag.

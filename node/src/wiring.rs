@@ -187,8 +187,7 @@ impl Node {
         };
         let history = History::start(settings.history_setup()?, &member, config.clone());
         let history = Arc::new(history.map_err(|error| error.to_string())?);
-        let (log, incidents) = (access_log(settings, &gauges)?, Arc::clone(&history.incidents));
-        let telemetry = Telemetry::new(metrics, log, incidents, history.sessions.clone())?;
+        let telemetry = telemetry(settings, metrics, &history)?;
         let (limits, mcp) = (limits(settings)?, McpState::new(&member, settings.files()));
         let parts = GatewaySetup {
             config: config.clone(),
@@ -217,6 +216,7 @@ impl Node {
             exposure,
             join_secret,
             differences,
+            client_port: client_port(settings, &listener, &workers)?,
             limits: admin::ConcurrencyLimits::default(),
             caches: admin::Caches::default(),
         };
@@ -251,6 +251,9 @@ impl Node {
         self.gateway.mcp.pool.shut_down().await;
         self.workers.stop();
         self.telemetry.flush();
+        if let Err(error) = self.gateway.history.content.write(tollgate_runtime::clock::unix_ms()) {
+            tracing::warn!("content log: {error}");
+        }
     }
 }
 
@@ -339,6 +342,15 @@ fn require_usable_config(settings: &Run, config: &Config) -> Result<(), String> 
     Ok(())
 }
 
+fn client_port(
+    settings: &Run,
+    listener: &TcpListener,
+    workers: &Workers,
+) -> std::io::Result<admin::models::ClientPort> {
+    let (url, port) = (settings.network.client_url.clone(), listener.local_addr()?.port());
+    Ok(admin::models::ClientPort { url, port, workers: workers.clone() })
+}
+
 fn exposure(settings: &Run, admin_port: &AdminPort) -> Exposure {
     let has_admin_token = settings.admin_token.as_ref().is_some_and(|token| !token.is_empty());
     Exposure {
@@ -370,6 +382,9 @@ fn peer_handler(
         }
         Ok(PeerRequest::Revocation(request)) => admin::revocation::peers::respond(&config, request),
         Ok(PeerRequest::Capacity(ids)) => capacity::reports::respond(&gateway.queues, &ids),
+        Ok(PeerRequest::Queues) => {
+            serde_json::to_vec(&capacity::overview::of(&gateway.queues)).unwrap_or_default()
+        }
         Ok(PeerRequest::Session(agent)) => gateway.lineage.respond(&agent),
         Ok(PeerRequest::Doctor) => exposure.respond(&gateway),
         Ok(PeerRequest::Items(query)) => items::respond(&gateway, &query),
@@ -435,6 +450,14 @@ fn limits(settings: &Run) -> Result<Limits, String> {
         admission_wait: settings.admission_wait,
         contention_wait: settings.reserved_budget_wait(),
     })
+}
+
+fn telemetry(settings: &Run, metrics: Metrics, history: &History) -> Result<Arc<Telemetry>, String> {
+    let (log, stores) = (
+        access_log(settings, &metrics.gauges())?,
+        (Arc::clone(&history.requests), Arc::clone(&history.incidents)),
+    );
+    Ok(Telemetry::new(metrics, log, stores, history.sessions.clone())?)
 }
 
 fn access_log(settings: &Run, gauges: &Gauges) -> Result<AccessLog, String> {

@@ -11,13 +11,15 @@ use tollgate_ledger::survey::{self, BucketUsage};
 use tollgate_pipeline::history::History;
 use tollgate_ratelimit::unit::Unit;
 use tollgate_telemetry::metrics::{
-    BUDGET_FORECAST, BUDGET_LEFT, BUDGET_LIMIT, BUDGET_SPENT, FILES_DAMAGED, INCIDENTS_DROPPED, LEDGER_ROWS,
-    METADATA, RECONCILIATION_BILLED, RECONCILIATION_DIFFERENCE, RECONCILIATION_SUCCESS, VOLUMES,
-    VOLUMES_MISSING, VOLUMES_UNEXPORTED, WARNINGS_WAITING,
+    BUDGET_FORECAST, BUDGET_LEFT, BUDGET_LIMIT, BUDGET_SPENT, CONTENT_DROPPED, FILES_DAMAGED,
+    INCIDENTS_DROPPED, LEDGER_ROWS, METADATA, RECONCILIATION_BILLED, RECONCILIATION_DIFFERENCE,
+    RECONCILIATION_SUCCESS, REQUESTS_DROPPED, VOLUMES, VOLUMES_MISSING, VOLUMES_UNEXPORTED, WARNINGS_WAITING,
 };
 
 /// Renders the metrics in the Prometheus text format.
-pub(crate) fn render(History { cluster, archiver, incidents, exported, checks, .. }: &History) -> String {
+pub(crate) fn render(
+    History { cluster, archiver, requests, incidents, content, exported, checks, .. }: &History,
+) -> String {
     let recorder = PrometheusBuilder::new().with_recommended_naming(true).build_recorder();
     let set = |(name, help): (&'static str, &'static str), labels: &[Label], value: f64| {
         recorder.describe_gauge(name.into(), None, help.into());
@@ -70,9 +72,12 @@ pub(crate) fn render(History { cluster, archiver, incidents, exported, checks, .
     ] {
         set(metric, &[], count as f64);
     }
-    for ((name, help), count) in
-        [(INCIDENTS_DROPPED, incidents.dropped()), (FILES_DAMAGED, setup.folder.damaged_count())]
-    {
+    for ((name, help), count) in [
+        (REQUESTS_DROPPED, requests.dropped()),
+        (CONTENT_DROPPED, content.dropped()),
+        (INCIDENTS_DROPPED, incidents.dropped()),
+        (FILES_DAMAGED, setup.folder.damaged_count()),
+    ] {
         recorder.describe_counter(name.into(), None, help.into());
         recorder.register_counter(&Key::from_name(name), &METADATA).absolute(count);
     }

@@ -180,6 +180,7 @@ fn sample(request: &ExplainRequest, secret: Option<&str>) -> Result<Sample, ApiE
     headers.entry(header::HOST).or_insert(HeaderValue::from_static("localhost"));
     Ok(Sample {
         model: request.model.clone(),
+        prompt: "Hello!".to_owned(),
         host: call::host_of(&Uri::default(), &headers),
         headers,
         source: request.source.unwrap_or(Ipv4Addr::LOCALHOST.into()),

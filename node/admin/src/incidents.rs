@@ -18,7 +18,7 @@ use super::route::{Call, Parameter, Values};
 use super::selection::Selection;
 use super::{Admin, spending};
 
-const KINDS: &[&str] = &["refused", "cut", "failed_over", "waited", "flagged"];
+pub(super) const KINDS: &[&str] = &["refused", "cut", "failed_over", "waited", "flagged"];
 /// Incidents do not record the user, so this filter becomes one search for each of the user's consumers.
 const USER: &str = "user";
 const MAX_CONSUMERS: usize = 16;
@@ -37,8 +37,8 @@ pub(super) struct NodeIncident {
 #[derive(Serialize, JsonSchema)]
 pub(super) struct UnansweredNode {
     pub(super) node: u64,
-    name: String,
-    why: String,
+    pub(super) name: String,
+    pub(super) why: String,
 }
 
 /// The result of a search on all nodes.

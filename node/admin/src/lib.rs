@@ -9,9 +9,12 @@
 mod adjustments;
 pub mod audit;
 pub mod backup;
+mod budget_effects;
 mod budget_metrics;
 mod budgets;
-mod dashboard;
+mod capacities;
+mod console;
+mod content;
 pub mod doctor;
 mod explain;
 mod forecast;
@@ -22,6 +25,7 @@ mod kubernetes;
 mod limits;
 mod listing;
 mod missing_regions;
+pub mod models;
 mod nodes;
 mod offboard;
 mod openapi;
@@ -33,6 +37,7 @@ mod reconciliation;
 pub mod refusals;
 mod regions;
 mod reply;
+mod requests;
 pub mod resources;
 mod retention;
 pub mod revocation;
@@ -96,6 +101,7 @@ pub struct Admin {
     /// The Kubernetes Secret from which new nodes read the join token.
     pub join_secret: Option<JoinSecret>,
     pub differences: tollgate_kubernetes::DifferenceRequests,
+    pub client_port: models::ClientPort,
     pub limits: ConcurrencyLimits,
     pub caches: Caches,
 }

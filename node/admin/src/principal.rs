@@ -164,13 +164,28 @@ pub(super) fn has_self_service(snapshot: &Snapshot) -> bool {
 
 impl Principal {
     pub(super) const fn admin(credential: Credential) -> Self {
-        Self { grant: Grant { role: Role::Admin, organization: None, team: None, user: None }, credential }
+        Self {
+            grant: Grant {
+                role: Role::Admin,
+                organization: None,
+                team: None,
+                user: None,
+                read_content: false,
+            },
+            credential,
+        }
     }
 
     /// The caller of a public route. Its scope is empty.
     pub(super) const fn unauthenticated() -> Self {
         Self {
-            grant: Grant { role: Role::Member, organization: None, team: None, user: None },
+            grant: Grant {
+                role: Role::Member,
+                organization: None,
+                team: None,
+                user: None,
+                read_content: false,
+            },
             credential: Credential::None,
         }
     }

@@ -1,9 +1,10 @@
-//! Pseudonymizes a person in the ledger and in the incidents of all nodes. The names are in the request body, and are
+//! Pseudonymizes a person in the ledger and in the logs of all nodes. The names are in the request body, and are
 //! written neither to the audit log nor to the Raft log.
 
 use std::collections::{BTreeMap, BTreeSet};
 
 use schemars::JsonSchema;
+use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 use tollgate_cluster::state::history::{AuditEntry, Record};
 use tollgate_cluster::wallet::clock;
@@ -11,7 +12,7 @@ use tollgate_identity::person::full_consumer_name;
 use tollgate_ledger::archiver::Findings;
 use tollgate_ledger::cluster::{LedgerRequest, PeerResponse};
 use tollgate_ledger::pseudonym::{Person, Pseudonymizer};
-use tollgate_pipeline::history::History;
+use tollgate_pipeline::history::{History, HistoryError};
 use tollgate_ratelimit::key::MAX_KEY_BYTES;
 
 use super::missing_regions;
@@ -21,10 +22,11 @@ use super::route::Call;
 pub(super) const PATH: &str = "/v1/ledger/pseudonymize";
 const MAX_NAMES: usize = 20;
 /// The places that may name a person and that this operation never changes.
-const OUT_OF_SCOPE: [&str; 9] = [
+const OUT_OF_SCOPE: [&str; 10] = [
     "requests that are running, or that ended in the last few seconds",
     "backups",
     "exports: nodes with --ledger-export overwrite their files, but not older versions or copies of them",
+    "content that was copied to --content-export",
     "access logs, traces, metrics, and alerts that were sent",
     "the audit log, and the log of budget adjustments",
     "Consumer resources, and Budgets and AdminTokens that name the person",
@@ -58,6 +60,10 @@ pub(super) struct PseudonymizeReport {
     volumes: usize,
     /// The incidents that named the person. Null without `confirm`.
     incidents: Option<u64>,
+    /// The records of the request log that named the person. Null without `confirm`.
+    requests: Option<u64>,
+    /// The person's prompts and responses that were erased. Null without `confirm`.
+    content: Option<u64>,
     /// The nodes, regions and volumes for which the operation must be repeated.
     unreached: Vec<String>,
     /// The person's Consumer resources. Their next requests are recorded under the real names.
@@ -99,6 +105,7 @@ pub(super) async fn pseudonymize(Call { admin, operator, body, .. }: Call) -> Js
     unreached
         .extend(missing_regions::in_replica(&admin.gateway.member).into_iter().map(|region| region.message));
     let incidents = confirm.then(|| change_files(history, &person, &mut unreached)).transpose()?;
+    let logs = confirm.then(|| change_logs(history, &person, &mut unreached)).transpose()?;
     Ok(Json(PseudonymizeReport {
         confirmed: confirm,
         pseudonyms,
@@ -106,6 +113,8 @@ pub(super) async fn pseudonymize(Call { admin, operator, body, .. }: Call) -> Js
         rows,
         volumes,
         incidents,
+        requests: logs.map(|[requests, _]| requests),
+        content: logs.map(|[_, content]| content),
         unreached,
         configured,
         out_of_scope: OUT_OF_SCOPE.to_vec(),
@@ -134,19 +143,35 @@ fn change_files(
     person: &Pseudonymizer,
     unreached: &mut Vec<String>,
 ) -> Result<u64, ApiError> {
-    let request = LedgerRequest::Pseudonymize(person.person.clone());
-    let others = history.cluster.broadcast::<Result<u64, String>>(&request).map_err(ApiError::unavailable)?;
+    let (request, local) =
+        (LedgerRequest::Pseudonymize(person.person.clone()), history.pseudonymize_files(person));
+    Ok(on_all_nodes(history, (&request, local), "the incidents and volume files", unreached)?.iter().sum())
+}
+
+/// Has every node change its request log and erase the person's content. Returns the numbers of both.
+fn change_logs(
+    history: &History,
+    person: &Pseudonymizer,
+    unreached: &mut Vec<String>,
+) -> Result<[u64; 2], ApiError> {
+    let (request, local) =
+        (LedgerRequest::PseudonymizeLogs(person.person.clone()), history.pseudonymize_logs(person));
+    let all = on_all_nodes(history, (&request, local), "the request log and the content", unreached)?;
+    Ok([0, 1].map(|index| all.iter().map(|counts| counts[index]).sum()))
+}
+
+/// The results of this node and of the others. `what` names the data of a node that fails.
+fn on_all_nodes<T: DeserializeOwned>(
+    history: &History,
+    (request, local): (&LedgerRequest, Result<T, HistoryError>),
+    what: &str,
+    unreached: &mut Vec<String>,
+) -> Result<Vec<T>, ApiError> {
+    let others = history.cluster.broadcast::<Result<T, String>>(request).map_err(ApiError::unavailable)?;
     let others = others.into_iter().map(|PeerResponse { name, response, .. }| (name, response.flatten()));
-    let local = (
-        history.cluster.node().member().name.clone(),
-        history.pseudonymize_files(person).map_err(|error| error.to_string()),
-    );
-    let mut incidents = 0;
-    for (name, response) in others.chain([local]) {
-        match response {
-            Ok(count) => incidents += count,
-            Err(why) => unreached.push(format!("the incidents and volume files of node {name}: {why}")),
-        }
-    }
-    Ok(incidents)
+    let local = (history.cluster.node().member().name.clone(), local.map_err(|error| error.to_string()));
+    let results = others.chain([local]).filter_map(|(name, response)| {
+        response.map_err(|why| unreached.push(format!("{what} of node {name}: {why}"))).ok()
+    });
+    Ok(results.collect())
 }

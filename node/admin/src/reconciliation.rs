@@ -7,6 +7,7 @@ use futures_util::future::join_all;
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 use tollgate_crds::{BackendScope, Severity};
+use tollgate_ledger::cluster::LedgerRequest;
 use tollgate_ledger::focus::Export;
 use tollgate_ledger::query::matches_name;
 use tollgate_ledger::reconcile::invoice::{Day, date_of, day_of, start_of, today};
@@ -171,4 +172,33 @@ impl Selection {
         }
         Ok(selection)
     }
+}
+
+/// The leader's daily comparisons.
+#[derive(Serialize, JsonSchema)]
+pub(super) struct DailyChecks {
+    /// Only the totals, without `lines` and `teams`.
+    accounts: Vec<DailyCheck>,
+}
+
+#[derive(Serialize, JsonSchema)]
+struct DailyCheck {
+    /// When it was made, in Unix milliseconds.
+    at_ms: u64,
+    #[serde(flatten)]
+    report: AccountReport,
+}
+
+/// Handles `/v1/reconciliation/daily`. It asks no provider.
+pub(super) async fn daily(Call { admin, .. }: Call) -> JsonResult<DailyChecks> {
+    let (history, config) = (&admin.gateway.history, admin.gateway.config.latest());
+    let mut all = history.checks.summaries();
+    if all.is_empty() && config.snapshot.billing_accounts.iter().any(|account| account.daily.is_some()) {
+        let others =
+            history.cluster.broadcast::<Vec<_>>(&LedgerRequest::Checks).map_err(ApiError::unavailable)?;
+        all.extend(others.into_iter().flat_map(|peer| peer.response.unwrap_or_default()));
+    }
+    Ok(Json(DailyChecks {
+        accounts: all.into_iter().map(|(at_ms, report)| DailyCheck { at_ms, report }).collect(),
+    }))
 }

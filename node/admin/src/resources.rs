@@ -19,6 +19,7 @@ use tollgate_crds::{Audience, Kind, Problem, ResourceSource, Role, Severity, Sna
 use tollgate_runtime::clock;
 
 use super::Admin;
+use super::budget_effects::{self, BudgetEffect};
 use super::listing::Listing;
 use super::params::{only, pairs};
 use super::principal::{Credential, Principal, has_self_service};
@@ -38,7 +39,8 @@ const MAX_ATTEMPTS: usize = 5;
 /// The interval between checks that a change is active on this node.
 const POLL_INTERVAL: Duration = Duration::from_millis(5);
 
-pub(super) const LIST_PARAMETERS: [Parameter; 3] = [
+pub(super) const LIST_PARAMETERS: [Parameter; 4] = [
+    Parameter::new("search", Values::Text, "Only resources whose name contains all of these words."),
     Parameter::new("kind", Values::Text, "Only resources of this kind."),
     Parameter::new(
         "limit",
@@ -83,6 +85,9 @@ pub(super) struct ChangeResult {
     dry_run: bool,
     resources: Vec<ResourceChange>,
     warnings: Vec<String>,
+    /// In a dry run with up to ten Budgets: what would happen to their buckets.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    budgets: Vec<BudgetEffect>,
 }
 
 #[derive(Serialize, JsonSchema)]
@@ -269,7 +274,8 @@ pub(super) async fn change(
             ));
         }
         if is_dry_run || edits.changes.is_empty() {
-            return Ok(change_result(current.revision, &edits, notes, options));
+            let Json(result) = change_result(current.revision, &edits, notes, options);
+            return Ok(Json(ChangeResult { budgets: budget_effects::of(admin, &edits), ..result }));
         }
         match store.write(&edits.changes, by, CHANGE_TIMEOUT).await {
             Ok(revision) => {
@@ -308,7 +314,13 @@ fn change_result(
         .iter()
         .map(|(name, done)| ResourceChange { resource: name.clone(), action: done.as_str() });
     let warnings = edits.warnings.iter().map(ToString::to_string).chain(notes).collect();
-    Json(ChangeResult { revision, dry_run: options.is_dry_run, resources: resources.collect(), warnings })
+    Json(ChangeResult {
+        revision,
+        dry_run: options.is_dry_run,
+        resources: resources.collect(),
+        warnings,
+        budgets: Vec::new(),
+    })
 }
 
 fn rejected(problems: &[Problem]) -> ApiError {
@@ -319,18 +331,16 @@ fn rejected(problems: &[Problem]) -> ApiError {
 
 pub(super) async fn list(Call { admin, principal, uri, .. }: Call) -> JsonResult<ResourceList> {
     let listing = Listing::parse(uri.query(), usize::MAX)?;
-    let others = uri
-        .query()
-        .unwrap_or_default()
-        .split('&')
-        .filter(|pair| !pair.starts_with("limit=") && !pair.starts_with("page="));
+    let is_listing = |pair: &str| ["limit=", "page=", "search="].iter().any(|name| pair.starts_with(name));
+    let others = uri.query().unwrap_or_default().split('&').filter(|pair| !is_listing(pair));
     let kind = only(Some(&others.collect::<Vec<_>>().join("&")), "kind", |_, kind| Ok(kind.to_owned()));
     let (kind, active) = (kind.map_err(ApiError::bad_request)?, admin.gateway.config.latest());
     let resources = &active.view.resources;
-    let all: Vec<_> = match kind {
+    let mut all: Vec<_> = match kind {
         Some(kind) => known_kinds(&kind).flat_map(|known| of_kind(resources, known.kind)).collect(),
         None => resources.iter().collect(),
     };
+    all.retain(|(key, _)| listing.matches_search(|| format!("{}/{}", key.namespace, key.name)));
     let mut problems: HashMap<&str, Vec<&Problem>> = HashMap::new();
     for problem in &active.problems {
         problems.entry(&problem.resource).or_default().push(problem);

@@ -93,6 +93,8 @@ pub struct Call {
     pub headers: HeaderMap,
     /// The caller's name and address, for the audit log.
     pub(super) operator: String,
+    /// The caller's address.
+    pub(super) client: std::net::IpAddr,
     pub uri: Uri,
     /// The decoded path parameters, in order.
     pub(super) path: Vec<String>,
@@ -182,6 +184,11 @@ impl Parameter {
 impl RequestBody {
     pub(super) const fn new(media_type: String, body: Body, timeout: Duration) -> Self {
         Self { media_type, received: Vec::new(), rest: body, timeout }
+    }
+
+    /// Moves the body out of its request.
+    pub(super) fn take(&mut self) -> Self {
+        std::mem::replace(self, Self::new(String::new(), Body::empty(), self.timeout))
     }
 
     /// Receives as much as any JSON request has. This runs before the request gets a worker, so that a stalled client

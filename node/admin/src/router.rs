@@ -20,7 +20,7 @@ use super::principal::{self, Principal};
 use super::reply::ApiError;
 use super::route::{Access, Call, Kind, RequestBody, Route};
 use super::routes::ROUTES;
-use super::{Admin, audit, dashboard, resources};
+use super::{Admin, audit, console, resources};
 
 /// Covers reading the request and up to four requests to the OpenID provider.
 const SIGN_IN_TIMEOUT: Duration = Duration::from_secs(30);
@@ -48,9 +48,8 @@ pub(super) async fn respond(
     if let Err(error) = link.admit(&mut request) {
         return error.into_response();
     }
-    let is_index = request.uri().path() == "/" && request.method() == Method::GET;
-    if is_index && dashboard::is_browser(request.headers()) {
-        return dashboard::page();
+    if let Some(file) = console::file(&request) {
+        return file;
     }
     if let Some(uri) = without_empty_segments(request.uri()) {
         *request.uri_mut() = uri;
@@ -143,6 +142,7 @@ fn call(
     Ok(Call {
         admin,
         operator: audit::operator(&principal, &parts.headers, client),
+        client,
         principal,
         headers: parts.headers,
         path: path.iter().map(|(_, value)| value.to_owned()).collect(),

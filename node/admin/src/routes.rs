@@ -8,9 +8,9 @@ use super::reply::{Content, JSON};
 use super::route::Access::{Admins, AllRoles, Managers, Public, Readers, Writers};
 use super::route::{Kind, Route};
 use super::{
-    adjustments, audit, backup, budgets, doctor, explain, forecast, incidents, keys, kubernetes, listing,
-    nodes, offboard, openapi, principal, pseudonymize, reconciliation, refusals, regions, resources,
-    retention, secrets, sign_in, spending, status, tokens, volumes,
+    adjustments, audit, backup, budgets, capacities, content, doctor, explain, forecast, incidents, keys,
+    kubernetes, listing, models, nodes, offboard, openapi, principal, pseudonymize, reconciliation, refusals,
+    regions, requests, resources, retention, secrets, sign_in, spending, status, tokens, volumes,
 };
 
 pub(super) static ROUTES: LazyLock<Vec<Route>> = LazyLock::new(|| {
@@ -20,7 +20,7 @@ pub(super) static ROUTES: LazyLock<Vec<Route>> = LazyLock::new(|| {
 #[rustfmt::skip]
 fn node() -> Vec<Route> {
     vec![
-        Route::new(Method::GET, "/", AllRoles, openapi::index, "List the operations. Browsers get the dashboard, which needs no token."),
+        Route::new(Method::GET, "/", AllRoles, openapi::index, "List the operations. Browsers get the console, which needs no token."),
         Route::new(Method::GET, "/openapi.json", AllRoles, openapi::document, "Get the OpenAPI document of this API."),
         Route::new(Method::GET, "/healthz", Public, status::healthy, "Liveness probe. Returns 503 if the node needs a restart.")
             .kind(Kind::Probe),
@@ -62,17 +62,26 @@ fn usage() -> Vec<Route> {
     vec![
         Route::new(Method::GET, "/v1/ledger", AllRoles, spending::ledger, "Query usage and cost.")
             .kind(Kind::LedgerQuery).query(spending::parameters()),
-        Route::new(Method::POST, pseudonymize::PATH, Admins, pseudonymize::pseudonymize, "Replace a person's names in the ledger and in incidents.")
+        Route::new(Method::POST, pseudonymize::PATH, Admins, pseudonymize::pseudonymize, "Replace a person's names in the ledger and in the logs, and erase their content.")
             .kind(Kind::LedgerQuery).body([Content::of::<pseudonymize::PseudonymizeRequest>(JSON)]),
         Route::new(Method::GET, reconciliation::PATH, Readers, reconciliation::with_reports, "Compare the ledger with providers' usage and cost reports.")
             .kind(Kind::LedgerQuery).query(reconciliation::REPORT_PARAMETERS),
         Route::new(Method::POST, reconciliation::PATH, Readers, reconciliation::with_exports, "Compare the ledger with the sums of billing exports. Changes nothing.")
             .kind(Kind::LedgerQuery).query(reconciliation::EXPORT_PARAMETERS).body([Content::of::<reconciliation::Exports>(JSON)]),
+        Route::new(Method::GET, "/v1/reconciliation/daily", Readers, reconciliation::daily, "Get the totals of the latest daily comparisons."),
         Route::new(Method::GET, "/v1/volumes", Readers, volumes::list, "List the files that hold older ledger rows."),
         Route::new(Method::POST, "/v1/volumes/close", Admins, volumes::close, "Write all current ledger rows to a volume.")
             .audited(),
         Route::new(Method::POST, "/v1/volumes/retention", Admins, retention::set, "Set how long the cluster keeps volumes.")
             .body([Content::of::<retention::RetentionChange>(JSON)]),
+        Route::new(Method::GET, "/v1/requests", AllRoles, requests::list, "Search the request logs of all nodes.")
+            .query(requests::parameters()),
+        Route::new(Method::GET, "/v1/requests/{id}/content", AllRoles, content::read, "Read a request's prompt and response. Needs readContent, and is audited.")
+            .kind(Kind::LedgerQuery).query(content::PARAMETERS),
+        Route::new(Method::GET, "/v1/models", AllRoles, models::list, "List the models of the person who has signed in, or of the key in x-tollgate-key."),
+        Route::new(Method::POST, "/v1/models/try", Writers, models::trial, "Send one message to a model with that credential, at the cost of its budgets.")
+            .body([Content::of::<models::TrialRequest>(JSON)]),
+        Route::new(Method::GET, "/v1/capacities", Readers, capacities::list, "List the queues for provider capacity."),
         Route::new(Method::GET, "/v1/incidents", AllRoles, incidents::list, "Search all nodes for refused, interrupted and failed-over requests.")
             .query(incidents::parameters()),
         Route::new(Method::GET, "/v1/refusals", AllRoles, refusals::list, "List the latest refused and budget-truncated requests of all nodes.")

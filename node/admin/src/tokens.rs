@@ -43,6 +43,9 @@ pub(super) struct TokenSpec {
     organization: Option<String>,
     team: Option<String>,
     user: Option<String>,
+    /// Whether it may read logged content. Only admins can give this.
+    #[serde(default)]
+    read_content: bool,
     /// When the token expires (RFC 3339).
     not_after: Option<String>,
 }
@@ -82,7 +85,7 @@ pub(super) async fn list(Call { admin, principal, .. }: Call) -> Json<TokenList>
 
 pub(super) async fn create(Call { admin, principal, operator, body, .. }: Call) -> JsonResult<NewToken> {
     let spec = limit(body.json().await?, &principal, &admin.gateway.config.latest().snapshot)?;
-    let TokenSpec { name, role, organization, team, user, not_after } = spec;
+    let TokenSpec { name, role, organization, team, user, read_content, not_after } = spec;
     let (token, hash) = secret::generate(TOKEN_PREFIX);
     let mut spec = json!({"role": role, "hash": hash});
     for (field, value) in
@@ -91,6 +94,9 @@ pub(super) async fn create(Call { admin, principal, operator, body, .. }: Call) 
         if let Some(value) = value {
             spec[field] = json!(value);
         }
+    }
+    if read_content {
+        spec["readContent"] = true.into();
     }
     let mut object = json!({"apiVersion": "tollgate.dev/v1alpha1", "kind": KIND, "metadata": {"name": name}, "spec": spec});
     if let Credential::Session { person, .. } = &principal.credential
@@ -159,13 +165,16 @@ fn limit(spec: TokenSpec, principal: &Principal, snapshot: &Snapshot) -> Result<
     if !person::is_label(&spec.name) {
         return Err(ApiError::bad_request("name: expected up to 63 lowercase letters, digits and `-`"));
     }
-    let Grant { role, organization, team, user } = principal.grant.clone();
+    let Grant { role, organization, team, user, read_content: _ } = principal.grant.clone();
     if role == Role::Admin {
         return Ok(spec);
     }
     // Otherwise a token could replace itself before it expires.
     if !matches!(principal.credential, Credential::Session { .. }) {
         return Err(ApiError::forbidden("only admins and people who have signed in can create tokens"));
+    }
+    if spec.read_content {
+        return Err(ApiError::forbidden("only admins can create a token that reads content"));
     }
     let requested = [(&spec.organization, &organization), (&spec.team, &team), (&spec.user, &user)];
     if spec.role > role || requested.iter().any(|(wanted, own)| wanted.is_some() && wanted != own) {
@@ -185,6 +194,7 @@ fn limit(spec: TokenSpec, principal: &Principal, snapshot: &Snapshot) -> Result<
         organization,
         team,
         user,
+        read_content: false,
         not_after,
     })
 }

@@ -63,7 +63,8 @@ fn format_incidents(response: &Value, times: &TimeRange) -> Vec<String> {
             if at.as_u64() > Some(0) { format!(" {name} {}", times.format_time(at)) } else { String::new() }
         });
         lines.push(format!(
-            "No matching request was refused, truncated, delayed or failed over{}. Incidents are kept for 30 days.",
+            "No matching request was refused, truncated, delayed or failed over{}. Incidents are kept for 30 days. \
+             `tollgate requests` also finds those that succeeded.",
             bounds.concat()
         ));
     }

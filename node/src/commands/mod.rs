@@ -22,6 +22,7 @@ pub(crate) mod pseudonymize;
 pub(crate) mod reconcile;
 pub(crate) mod refusals;
 pub(crate) mod regions;
+pub(crate) mod requests;
 pub(crate) mod resources;
 pub(crate) mod run;
 mod sessions;

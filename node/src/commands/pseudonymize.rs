@@ -31,7 +31,11 @@ fn pseudonymize(
     if *confirm && items(&report["unreached"]).next().is_some() {
         return Err("some data was not reached; repeat the command when it is available".to_owned());
     }
-    if *confirm && report["rows"] == 0 && report["incidents"] == 0 {
+    if *confirm
+        && ["rows", "incidents", "requests", "content"]
+            .iter()
+            .all(|field| report[field].as_u64().unwrap_or(0) == 0)
+    {
         eprintln!(
             "tollgate: warning: nothing has these names; check their spelling and case, unless this is a repeat"
         );
@@ -44,8 +48,16 @@ fn lines(report: &Value) -> Vec<String> {
     let mut lines = vec![if report["confirmed"] == true {
         format!("Changed {rows} ledger rows in {volumes} volumes, and {incidents} incidents.")
     } else {
-        format!("Would change {rows} ledger rows, and the person's incidents. To proceed, add --confirm.")
+        format!(
+            "Would change {rows} ledger rows, and the person's incidents, logged requests and content. To proceed, add --confirm."
+        )
     }];
+    if report["requests"].is_u64() {
+        let [requests, content] = format_fields(report, ["requests", "content"]);
+        lines.push(format!(
+            "Changed {requests} records of the request log, and erased {content} prompts and responses."
+        ));
+    }
     let pseudonyms = report["pseudonyms"].as_object().into_iter().flatten();
     lines.extend(pseudonyms.map(|(name, pseudonym)| format!("  {name} -> {}", format_value(pseudonym))));
     for (field, heading) in [

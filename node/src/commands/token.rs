@@ -37,9 +37,13 @@ fn model_token(target: &AdminArgs) -> Result<String, String> {
 }
 
 fn create(
-    CreateTokenArgs { name, role, team, user, until, target }: &CreateTokenArgs,
+    CreateTokenArgs { name, role, team, user, read_content, until, target }: &CreateTokenArgs,
 ) -> Result<String, String> {
-    let spec = json!({"name": name, "role": role, "team": team, "user": user, "not_after": until.map(|at| at.to_string())});
+    let mut spec = json!({"name": name, "role": role, "team": team, "user": user, "not_after": until.map(|at| at.to_string())});
+    // Older nodes reject this field.
+    if *read_content {
+        spec["read_content"] = true.into();
+    }
     let created =
         parse_response(&call_admin_with_body(target, Method::POST, PATH, Some(RequestBody::json(&spec)))?)?;
     let [name, token] = format_fields(&created, ["name", "token"]);
@@ -52,7 +56,11 @@ fn format_tokens(response: &Value) -> String {
     let row = |token: &Value| {
         json!([
             token["name"],
-            token["role"],
+            format!(
+                "{}{}",
+                token["role"].as_str().unwrap_or_default(),
+                if token["read_content"] == true { " +content" } else { "" }
+            ),
             token["team"],
             token["user"],
             format_time(&token["not_after_ms"])

@@ -28,7 +28,8 @@ pub(super) fn detect_address(
 ) -> Result<(), Refusal> {
     let own = listener.and_then(|listener| listener.address_detection.as_ref());
     let detection = own.unwrap_or(&gateway.reverse_proxy.address_detection);
-    let missing = || Refusal::Denied { reason: "the proxy has not sent the client's address".to_owned() };
+    let missing =
+        || Refusal::Denied { reason: "the proxy has not sent the client's address".to_owned(), client: None };
     incoming.remote.address =
         detection.client(incoming.peer.ip(), incoming.request.headers()).ok_or_else(missing)?;
     Ok(())

@@ -11,7 +11,8 @@ use http::{HeaderValue, Request, Version};
 use http::{Response, header};
 use hyper::body::{Body as _, Incoming as IncomingBody};
 use tollgate_mcp::McpGateway;
-use tollgate_pipeline::call::{Incoming, Ingress};
+use tollgate_pipeline::call::kind::Kind;
+use tollgate_pipeline::call::{Call, Incoming, Ingress};
 use tollgate_pipeline::pools::{Full, Resource};
 use tollgate_pipeline::refusal::Refusal;
 use tollgate_pipeline::{ResponseBody, filter, path};
@@ -58,7 +59,7 @@ pub(crate) async fn handle(node: &Arc<McpGateway>, mut incoming: Incoming) -> Re
             Ok(Box::pin(document.serve(gateway, incoming.request.method())).await)
         }
         Ok(Target::Preflight(response)) => Ok(response.map(|()| ResponseBody::from_chunks(Vec::new()))),
-        Err(refusal) => Err(refusal),
+        Err(refusal) => Err(Box::pin(attributed(ingress, incoming, refusal, &mut context)).await),
     };
     let is_mcp = mcp_errors.is_some();
     let closes = matches!(result, Err(Refusal::Full(Full { resource: Resource::Connections, .. })))
@@ -84,6 +85,19 @@ pub(crate) async fn handle(node: &Arc<McpGateway>, mut incoming: Incoming) -> Re
     }
     tollgate_pipeline::disable_proxy_buffering(&mut response, &context);
     context.finish(response)
+}
+
+/// A mistyped path is logged with its client. A key is not looked at if the client's address is unknown.
+async fn attributed(
+    ingress: Ingress<'_>,
+    incoming: Incoming,
+    refusal: Refusal,
+    context: &mut RequestContext,
+) -> Refusal {
+    if !matches!(refusal, Refusal::Denied { .. }) {
+        ingress.attribute(&Call::new(ingress, incoming, Kind::Lookup), context).await;
+    }
+    refusal
 }
 
 /// Whether a refusal before the body is read ends the connection. hyper skips only a body that has arrived, and does not

@@ -23,6 +23,7 @@ impl Run {
                 .map(|factor| SpikeRule { factor, min_nano_usd: self.history.spend_alert_min.max(1) }),
             data: self.data()?,
             is_learner: self.learner,
+            logs: self.logs.setup(),
         })
     }
 

@@ -58,6 +58,9 @@ pub(crate) struct CreateTokenArgs {
     /// The user that the token acts for. Required for the role member.
     #[arg(long)]
     pub(crate) user: Option<String>,
+    /// Let the token read the prompts and responses that ContentLogs have stored, within its role.
+    #[arg(long)]
+    pub(crate) read_content: bool,
     /// When the token expires: a duration from now (12h, 90d), a UTC date or an RFC 3339 timestamp [default: never, or
     /// the latest time that your role allows].
     #[arg(long, value_name = "TIME", value_parser = parse_expiry)]

@@ -18,6 +18,10 @@ pub(crate) struct NetworkArgs {
     #[arg(long, value_name = "PATH", value_parser = path_prefix)]
     path_prefix: Option<&'static str>,
 
+    /// URL at which clients reach the gateway, for the console [default: the console's host with the port of --listen].
+    #[arg(long, value_name = "URL", env = "TOLLGATE_CLIENT_URL", value_parser = client_url)]
+    pub(crate) client_url: Option<http::Uri>,
+
     /// Path under which a reverse proxy publishes the admin port. Requests may have it or not.
     #[arg(long, value_name = "PATH", value_parser = path_prefix)]
     admin_path_prefix: Option<&'static str>,
@@ -48,6 +52,19 @@ impl NetworkArgs {
 
 fn network(text: &str) -> Result<Network, &'static str> {
     Network::parse(text.trim()).ok_or("expected an IP address, or a range such as 10.0.0.0/8")
+}
+
+/// SDKs differ in whether their base URL has `/v1`, so the console adds it.
+fn client_url(text: &str) -> Result<http::Uri, &'static str> {
+    let url = text.trim().trim_end_matches('/');
+    let url = url
+        .strip_suffix("/v1")
+        .unwrap_or(url)
+        .parse::<http::Uri>()
+        .ok()
+        .filter(|_| !text.contains(['?', '#', '@']));
+    url.filter(|url| matches!(url.scheme_str(), Some("http" | "https")))
+        .ok_or("expected a URL such as https://ai.example.com")
 }
 
 /// Every request carries the prefix, so it is leaked instead of counted.

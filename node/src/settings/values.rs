@@ -20,16 +20,53 @@ pub(super) fn nonzero_seconds(text: &str) -> Result<Duration, &'static str> {
 
 /// Parses the time for which a partitioned region keeps serving.
 pub(super) fn partition_timeout(text: &str) -> Result<Rules, &'static str> {
-    let duration =
-        text.parse::<Span>().and_then(|span| span.to_duration(SpanRelativeTo::days_are_24_hours()));
-    let partition_ms = duration.ok().and_then(|duration| u64::try_from(duration.as_millis()).ok());
+    let partition_ms = with_days(text).and_then(|duration| u64::try_from(duration.as_millis()).ok());
     let partition_ms = partition_ms.filter(|ms| Rules::PARTITION_MS.contains(ms));
     partition_ms.map(|partition_ms| Rules { partition_ms }).ok_or("expected a duration from 1m to 7d")
+}
+
+/// Parses how long something is kept.
+pub(super) fn retention(text: &str) -> Result<Duration, &'static str> {
+    with_days(text).filter(|duration| duration.as_secs() > 0).ok_or("expected a duration such as 12h or 30d")
+}
+
+/// Parses a number of bytes with a unit, such as `500Mi` or `2 GB`.
+pub(super) fn size(text: &str) -> Result<u64, &'static str> {
+    let (number, unit) =
+        text.trim().split_at(text.trim().find(|c: char| !c.is_ascii_digit()).unwrap_or(text.trim().len()));
+    let unit = unit.trim().to_ascii_lowercase();
+    let unit = unit.strip_suffix('b').unwrap_or(&unit);
+    let (prefix, base) = unit.strip_suffix('i').map_or((unit, 1_000), |prefix| (prefix, 1_024_u64));
+    let power =
+        (0..).zip(["", "k", "m", "g", "t"]).find_map(|(power, known)| (known == prefix).then_some(power));
+    let bytes =
+        number.parse::<u64>().ok().zip(power).and_then(|(number, power)| number.checked_mul(base.pow(power)));
+    bytes
+        .filter(|bytes| *bytes >= 64 << 10)
+        .ok_or("expected a whole number with a unit, such as 500Mi or 2Gi, of at least 64Ki")
+}
+
+fn with_days(text: &str) -> Option<Duration> {
+    let duration =
+        text.parse::<Span>().and_then(|span| span.to_duration(SpanRelativeTo::days_are_24_hours()));
+    duration.ok()?.try_into().ok()
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn a_size_has_a_decimal_or_a_binary_unit() {
+        for (text, bytes) in
+            [("500Mi", 500 << 20), ("2 GB", 2_000_000_000), ("1gib", 1 << 30), ("100000", 100_000)]
+        {
+            assert_eq!(size(text), Ok(bytes), "{text}");
+        }
+        for text in ["", "500", "1.5Gi", "-1Gi", "2 days", "99999999999Ti"] {
+            assert!(size(text).is_err(), "{text}");
+        }
+    }
 
     #[test]
     fn a_partition_timeout_is_from_one_minute_to_seven_days() {

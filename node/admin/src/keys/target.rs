@@ -34,7 +34,7 @@ impl Target {
         principal: &Principal,
         snapshot: &Snapshot,
     ) -> Result<Self, ApiError> {
-        let (requested, Grant { role, organization, team, user }) =
+        let (requested, Grant { role, organization, team, user, read_content: _ }) =
             (request.consumer.trim(), principal.grant.clone());
         let is_own = requested.is_empty()
             || principal.is_user(Some(requested))
@@ -82,7 +82,7 @@ impl Target {
         principal: &Principal,
         snapshot: &Snapshot,
     ) -> Result<Self, ApiError> {
-        let Grant { role, organization, team, user } = principal.grant.clone();
+        let Grant { role, organization, team, user, read_content: _ } = principal.grant.clone();
         let is_visible = |one: &&Arc<Consumer>| {
             principal.sees(one.team.as_deref(), one.user.as_deref()) || principal.is_user(one.user.as_deref())
         };

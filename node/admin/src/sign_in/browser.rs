@@ -18,7 +18,7 @@ use crate::route::{Call, Parameter, Values};
 pub(crate) const LOGIN_PATH: &str = "/auth/login";
 pub(crate) const LOGIN_PARAMETERS: [Parameter; 2] = [
     Parameter::new("team", Values::Text, "The team to act for, if the person has several."),
-    Parameter::new("next", Values::Text, "The dashboard's query string after the sign-in."),
+    Parameter::new("next", Values::Text, "The console's query string after the sign-in."),
 ];
 /// Holds the PKCE verifier, which ties a sign-in to the browser that began it.
 const VERIFIER_COOKIE: &str = "tollgate_sign_in";

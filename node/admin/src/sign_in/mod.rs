@@ -45,7 +45,7 @@ struct State {
 /// Where a sign-in began.
 #[derive(Serialize, Deserialize)]
 enum Client {
-    /// The dashboard, with the query string to return to.
+    /// The console, with the query string to return to.
     Browser(String),
     /// The CLI, with the loopback port on which it waits. Without a port, the person copies the code.
     Cli(Option<u16>),

@@ -1,0 +1,82 @@
+//! The queues of the Capacities, added up over all nodes.
+
+use std::collections::BTreeMap;
+use std::time::Duration;
+
+use schemars::JsonSchema;
+use serde::Serialize;
+use tollgate_pipeline::capacity::overview::{self, QueueState};
+use tollgate_pipeline::peer::PeerRequest;
+use tollgate_ratelimit::capacity::Meter;
+
+use super::incidents::UnansweredNode;
+use super::reply::Json;
+use super::route::Call;
+
+const PEER_TIMEOUT: Duration = Duration::from_secs(2);
+
+#[derive(Serialize, JsonSchema)]
+pub(super) struct QueueList {
+    /// A Capacity without recent requests has one empty queue.
+    queues: Vec<Queue>,
+    unanswered: Vec<UnansweredNode>,
+}
+
+#[derive(Default, Serialize, JsonSchema)]
+struct Queue {
+    capacity: String,
+    /// Empty unless each backend has its own queue.
+    backend: String,
+    /// Empty unless each model has its own queue.
+    model: String,
+    /// The declared or learned limits, by their names in a Capacity.
+    limits: BTreeMap<String, u64>,
+    /// The requests that wait on any node.
+    waiting: usize,
+    /// The time in which they would be served.
+    clears_in_ms: u64,
+    /// What they wait for.
+    waits_for: Option<String>,
+}
+
+/// Handles `/v1/capacities`.
+pub(super) async fn list(Call { admin, .. }: Call) -> Json<QueueList> {
+    let (gateway, config) = (&admin.gateway, admin.gateway.config.latest());
+    let asked = gateway.member.node.inquiry().clone().query_all(PeerRequest::Queues.encode(), PEER_TIMEOUT);
+    let (mut states, mut unanswered) = (overview::of(&gateway.queues), Vec::new());
+    for result in gateway.member.runtime().spawn(asked).await.unwrap_or_default() {
+        let parsed = result.response.map_err(|error| error.to_string()).and_then(|bytes| {
+            serde_json::from_slice::<Vec<QueueState>>(&bytes)
+                .map_err(|_| "the node runs another version".to_owned())
+        });
+        match parsed {
+            Ok(more) => states.extend(more),
+            Err(why) => unanswered.push(UnansweredNode { node: result.node, name: result.name, why }),
+        }
+    }
+    let mut queues = Vec::new();
+    for capacity in config.snapshot.quota.capacities.iter() {
+        let declared = Meter::ALL.map(Meter::name).into_iter().zip(capacity.settings.per_minute);
+        let declared = declared.chain([("concurrency", capacity.settings.concurrency)]);
+        let limits: BTreeMap<_, _> =
+            declared.filter_map(|(name, limit)| Some((name.to_owned(), limit?))).collect();
+        let empty = |[backend, model]: [String; 2]| Queue {
+            capacity: capacity.name.to_string(),
+            backend,
+            model,
+            limits: limits.clone(),
+            ..Queue::default()
+        };
+        let mut own = BTreeMap::new();
+        for state in states.extract_if(.., |state| *state.capacity == *capacity.name) {
+            let queue = own.entry(state.subject.clone()).or_insert_with(|| empty(state.subject));
+            queue.limits.extend(state.limits);
+            queue.waiting += state.waiting;
+            queue.clears_in_ms = queue.clears_in_ms.max(state.clears_in_ms);
+            queue.waits_for = queue.waits_for.take().or(state.waits_for);
+        }
+        queues.extend(own.is_empty().then(|| empty(Default::default())));
+        queues.extend(own.into_values());
+    }
+    Json(QueueList { queues, unanswered })
+}

@@ -1,0 +1,145 @@
+//! Reads the prompts and responses that ContentLogs have stored. That needs a permission of its own, and is audited before
+//! anything is returned.
+
+use schemars::JsonSchema;
+use serde::Serialize;
+use tollgate_api::endpoint::Endpoint;
+use tollgate_api::transcript::{self, Message};
+use tollgate_cluster::state::history::{AuditEntry, Record};
+use tollgate_cluster::wallet::clock;
+use tollgate_ledger::cluster::{LedgerRequest, PeerResponse};
+use tollgate_ledger::content::{self, Direction, Header};
+use tollgate_pipeline::history::{CONTENT_CHUNK_BYTES, History};
+
+use super::params;
+use super::reply::{ApiError, Json, JsonResult};
+use super::route::{Call, Parameter, Values};
+
+pub(super) const PARAMETERS: [Parameter; 1] =
+    [Parameter::new("skip", Values::PositiveInteger, "The `next` of the previous page.")];
+/// A batch or a session can have more encrypted content than this, which only its export shows.
+const MAX_FETCHED_BYTES: usize = 96 << 20;
+/// A page ends after this many entries, or after the one that makes it this large.
+const PAGE: (usize, usize) = (100, 16 << 20);
+
+#[derive(Serialize, JsonSchema)]
+pub(super) struct Content {
+    /// Oldest first. A batch or a Realtime session has many.
+    entries: Vec<Entry>,
+    /// The value of `skip` for the next page. Null on the last.
+    next: Option<usize>,
+    /// Whether the request has more content than can be read here.
+    is_incomplete: bool,
+}
+
+#[derive(Serialize, JsonSchema)]
+struct Entry {
+    #[serde(flatten)]
+    header: Header,
+    /// As it was sent, after masking.
+    body: String,
+    /// The same as OpenTelemetry's GenAI messages.
+    #[schemars(with = "Vec<serde_json::Map<String, serde_json::Value>>")]
+    messages: Vec<Message>,
+}
+
+/// Handles `/v1/requests/{id}/content`.
+pub(super) async fn read(Call { admin, principal, operator, uri, path, .. }: Call) -> JsonResult<Content> {
+    if !principal.grant.read_content {
+        return Err(ApiError::forbidden(
+            "reading content needs `readContent` in your rule of the SignIn, or a token from `tollgate token create --read-content`",
+        ));
+    }
+    let skip = params::only(uri.query(), "skip", params::count).map_err(ApiError::bad_request)?.unwrap_or(0);
+    let (history, id) =
+        (&admin.gateway.history, params::pattern("id", path[0].trim()).map_err(ApiError::bad_request)?);
+    let (fetched, unanswered) = fetch(history, &id)?;
+    let cipher = history.content.cipher();
+    let mut all: Vec<_> =
+        content::split(&fetched).filter_map(|entry| Some((cipher.header(entry)?, entry))).collect();
+    all.retain(|(header, _)| {
+        header.request_id == id && principal.sees(Some(&header.team), Some(&header.user))
+    });
+    if all.is_empty() && unanswered.is_empty() {
+        return Err(ApiError::not_found(format!(
+            "there is no content of {id} within your role: no ContentLog has stored it, or it has expired or was erased"
+        )));
+    } else if all.is_empty() {
+        return Err(ApiError::unavailable(format!(
+            "no content of {id} was found, but {}",
+            unanswered.join("; ")
+        )));
+    }
+    let audit = AuditEntry {
+        at: clock::stamp(),
+        by: operator,
+        action: "read".to_owned(),
+        resource: format!("content of {id}"),
+        detail: String::new(),
+    };
+    let unaudited = |why| {
+        ApiError::unavailable(format!("content is not shown, because the audit log cannot be written: {why}"))
+    };
+    history.cluster.record(Record::Audit(audit)).map_err(unaudited)?;
+    all.sort_by_key(|(header, _)| header.time_ms);
+    let (count, mut entries, mut bytes) = (all.len(), Vec::new(), 0);
+    for (header, entry) in all.into_iter().skip(skip).take(PAGE.0) {
+        let body =
+            cipher.body(entry).ok_or_else(|| ApiError::unavailable("the stored content is damaged"))?;
+        entries.push(Entry::new(header, &body));
+        bytes += body.len();
+        if bytes >= PAGE.1 {
+            break;
+        }
+    }
+    let next = Some(skip.saturating_add(entries.len())).filter(|next| *next < count);
+    Ok(Json(Content { entries, next, is_incomplete: fetched.len() >= MAX_FETCHED_BYTES }))
+}
+
+/// The request's encrypted entries from the node that has them, or else a message for each node that did not respond.
+fn fetch(history: &History, id: &str) -> Result<(Vec<u8>, Vec<String>), ApiError> {
+    let local = gather(|offset| history.content_chunk(id, offset).map_err(ApiError::unavailable))?;
+    if !local.is_empty() {
+        return Ok((local, Vec::new()));
+    }
+    let (cluster, mut unanswered) = (&history.cluster, Vec::new());
+    let others = cluster.broadcast::<Result<bool, String>>(&LedgerRequest::HasContent(id.to_owned()));
+    for PeerResponse { node, name, response } in others.map_err(ApiError::unavailable)? {
+        if response.flatten().map_err(|why| unanswered.push(format!("node {name} did not respond: {why}")))
+            == Ok(true)
+        {
+            let address = cluster.with_state(|state| {
+                Some(state.nodes().all().find(|(known, _)| *known == node)?.1.member.address.clone())
+            });
+            let chunk = |offset| {
+                cluster.fetch((node, address.clone()?), &LedgerRequest::Content(id.to_owned(), offset))
+            };
+            let lost = || ApiError::unavailable(format!("node {name} stopped responding"));
+            return Ok((gather(|offset| chunk(offset).map(Vec::from).ok_or_else(lost))?, Vec::new()));
+        }
+    }
+    Ok((Vec::new(), unanswered))
+}
+
+fn gather(chunk_at: impl Fn(usize) -> Result<Vec<u8>, ApiError>) -> Result<Vec<u8>, ApiError> {
+    let mut all = Vec::new();
+    loop {
+        let chunk = chunk_at(all.len())?;
+        all.extend_from_slice(&chunk);
+        if chunk.len() < CONTENT_CHUNK_BYTES || all.len() >= MAX_FETCHED_BYTES {
+            return Ok(all);
+        }
+    }
+}
+
+impl Entry {
+    fn new(header: Header, body: &[u8]) -> Self {
+        let endpoint = Endpoint::ALL.into_iter().find(|endpoint| endpoint.path() == header.endpoint);
+        let mut messages = match header.direction {
+            Direction::Request => transcript::of_request(endpoint, body),
+            Direction::Response => vec![transcript::of_response(endpoint, body)],
+        };
+        messages.retain(|message| !message.parts.is_empty());
+        Self { header, body: String::from_utf8_lossy(body).into_owned(), messages }
+    }
+}

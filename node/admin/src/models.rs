@@ -1,0 +1,251 @@
+//! The models that a caller may use, the address at which to call them, and a call to try one.
+//!
+//! Both use a credential for the client port: the key in `x-tollgate-key`, or else one for the person who has signed in. A
+//! role in the admin API gives no access to a model.
+
+use std::collections::BTreeSet;
+use std::sync::Arc;
+use std::time::{Duration, Instant};
+
+use http::{HeaderMap, HeaderValue, Uri, header};
+use schemars::JsonSchema;
+use serde::{Deserialize, Serialize};
+use serde_json::Value;
+use tollgate_api::models::ListedModel;
+use tollgate_crds::{InboundPort, Protocol, Rule};
+use tollgate_identity::session::{TokenCipher, TokenKind};
+use tollgate_pipeline::call;
+use tollgate_pipeline::driver::Sample;
+use tollgate_protocols::console::ConsoleCall;
+use tollgate_runtime::clock;
+use tollgate_runtime::workers::Workers;
+use tollgate_upstream::breaker::CallerId;
+use tollgate_upstream::choice::Readiness;
+
+use super::principal::Credential;
+use super::reply::{ApiError, Json, JsonResult};
+use super::route::Call;
+
+const KEY_HEADER: &str = "x-tollgate-key";
+const TIMEOUT: Duration = Duration::from_mins(2);
+
+/// How clients reach the gateway.
+pub struct ClientPort {
+    /// The value of `--client-url`.
+    pub url: Option<Uri>,
+    /// The port of `--listen`.
+    pub port: u16,
+    /// The threads that serve clients.
+    pub workers: Workers,
+}
+
+#[derive(Serialize, JsonSchema)]
+pub(super) struct ModelList {
+    /// The address for clients, without `/v1`.
+    url: String,
+    /// Whether `url` is configured. If not, it is the host of this request with the node's client port.
+    is_url_configured: bool,
+    /// Whether the client port refuses requests without a credential.
+    needs_key: bool,
+    /// Why the caller's credential is refused. Admins and read-only users without a key then get all models.
+    refused: Option<String>,
+    models: Vec<Model>,
+}
+
+#[derive(Serialize, JsonSchema)]
+struct Model {
+    id: String,
+    /// `chat`, `embedding` or `image_generation`.
+    mode: &'static str,
+    context_window: Option<u64>,
+    max_output_tokens: Option<u64>,
+    /// Null if the model has no price.
+    prices: Option<Prices>,
+    /// `available`, `degraded` if only some of its backends are, or `unavailable`, as this node sees it.
+    health: &'static str,
+}
+
+/// In nano-USD per million tokens.
+#[derive(Serialize, JsonSchema)]
+struct Prices {
+    input: u64,
+    cached_input: Option<u64>,
+    output: u64,
+}
+
+/// One message to a model.
+#[derive(Deserialize, JsonSchema)]
+#[serde(deny_unknown_fields)]
+pub(super) struct TrialRequest {
+    model: String,
+    prompt: String,
+}
+
+/// What the client port has responded.
+#[derive(Serialize, JsonSchema)]
+pub(super) struct Trial {
+    status: u16,
+    request_id: String,
+    duration_ms: u64,
+    /// In US dollars. Null if it is not known.
+    cost_usd: Option<String>,
+    /// A chat completion, or an error in OpenAI's format.
+    body: Value,
+}
+
+/// Handles `/v1/models`.
+pub(super) async fn list(request: Call) -> JsonResult<ModelList> {
+    let (call, url) = console_call(&request, "any".to_owned(), String::new())?;
+    let (mut anonymous, _) = console_call(&request, "any".to_owned(), String::new())?;
+    anonymous.sample.headers.remove(header::AUTHORIZATION);
+    let sees_all = request.principal.scope().is_none() && !request.headers.contains_key(KEY_HEADER);
+    let is_url_configured = request.admin.client_port.url.is_some();
+    let list = on_worker(&request, async move {
+        let (needs_key, listed) = (anonymous.models().await.is_err(), call.models().await);
+        let refused = listed.as_ref().err().map(ToString::to_string);
+        let listed = listed.unwrap_or_else(|_| if sees_all { all_models(&call) } else { Vec::new() });
+        let models = listed.into_iter().map(|listed| model(&call, listed)).collect();
+        ModelList { url, is_url_configured, needs_key, refused, models }
+    });
+    list.await.map(Json)
+}
+
+/// Handles `/v1/models/try`.
+pub(super) async fn trial(mut request: Call) -> JsonResult<Trial> {
+    let TrialRequest { model, prompt } = request.body.take().json().await?;
+    let ((call, _), started) = (console_call(&request, model, prompt)?, Instant::now());
+    let response = on_worker(&request, async move { call.chat().await }).await?;
+    let text = |name| Some(response.headers().get(name)?.to_str().ok()?.to_owned());
+    let body =
+        response.body().as_ref().ok_or_else(|| ApiError::unavailable("the model's response broke off"))?;
+    Ok(Json(Trial {
+        status: response.status().as_u16(),
+        request_id: text("x-tollgate-request-id").unwrap_or_default(),
+        duration_ms: u64::try_from(started.elapsed().as_millis()).unwrap_or(u64::MAX),
+        cost_usd: text("x-tollgate-cost-usd"),
+        body: serde_json::from_slice(body).unwrap_or_else(|_| String::from_utf8_lossy(body).into()),
+    }))
+}
+
+/// The workers own the connections to backends and to authorization services.
+fn on_worker<T: Send + 'static, F: Future<Output = T> + Send + 'static>(
+    request: &Call,
+    task: F,
+) -> impl Future<Output = Result<T, ApiError>> + use<T, F> {
+    let spawned =
+        request.admin.client_port.workers.next().spawn(async { tokio::time::timeout(TIMEOUT, task).await });
+    async {
+        let result = spawned.await.map_err(|_| ApiError::unavailable("this node is shutting down"))?;
+        result.map_err(|_| ApiError::unavailable("there was no response within two minutes"))
+    }
+}
+
+/// The call as it would arrive at the address for clients, and that address.
+fn console_call(request: &Call, model: String, prompt: String) -> Result<(ConsoleCall, String), ApiError> {
+    let Call { admin, principal, headers, uri, .. } = request;
+    let (ClientPort { url, port, .. }, config) = (&admin.client_port, admin.gateway.config.latest());
+    let host = call::host_of(url.as_ref().unwrap_or(uri), headers);
+    let of_url = url.as_ref().map(|url| {
+        let (protocol, default) =
+            if url.scheme_str() == Some("https") { (Protocol::Https, 443) } else { (Protocol::Http, 80) };
+        InboundPort { port: url.port_u16().unwrap_or(default), protocol, is_node_address: false }
+    });
+    let of_node = [Protocol::Http, Protocol::Https].map(|protocol| InboundPort {
+        port: *port,
+        protocol,
+        is_node_address: true,
+    });
+    let served =
+        of_url.into_iter().chain(of_node).find(|port| config.snapshot.find_listener(*port, &host).is_some());
+    let inbound = served.unwrap_or(of_node[0]);
+    let scheme = if inbound.protocol == Protocol::Https { "https" } else { "http" };
+    let address = url.as_ref().map_or_else(
+        || format!("{scheme}://{host}:{port}{}", admin.gateway.reverse_proxy.path_prefix),
+        |url| url.to_string().trim_end_matches('/').to_owned(),
+    );
+    let key = match (headers.get(KEY_HEADER), &principal.credential, &config.snapshot.sign_in) {
+        (Some(key), ..) => Some(key.to_str().unwrap_or_default().trim().to_owned()),
+        (None, Credential::Session { person, .. }, Some(sign_in)) => {
+            Some(TokenCipher::new(&admin.gateway.member, sign_in).encrypt(
+                TokenKind::Model,
+                person,
+                clock::unix_ms() + 60_000,
+            ))
+        }
+        (None, ..) => None,
+    };
+    let fields = [
+        (header::HOST, Some(host.clone())),
+        (header::CONTENT_TYPE, Some("application/json".to_owned())),
+        (header::AUTHORIZATION, key.map(|key| format!("Bearer {key}"))),
+    ];
+    let fields = fields
+        .into_iter()
+        .filter_map(|(name, value)| Some(HeaderValue::try_from(value?).map(|value| (name, value))));
+    let headers = fields
+        .collect::<Result<_, _>>()
+        .map_err(|_| ApiError::bad_request(format!("{KEY_HEADER}: expected an API key")))?;
+    let sample = Sample { model, prompt, host, headers, source: request.client };
+    Ok((ConsoleCall { gateway: Arc::clone(&admin.gateway), config, port: inbound, sample }, address))
+}
+
+/// The models of the address, whoever may use them.
+fn all_models(call: &ConsoleCall) -> Vec<ListedModel> {
+    let (snapshot, host) = (&call.config.snapshot, &call.sample.host);
+    let Some(listener) = call.ingress().listener else { return Vec::new() };
+    let mut models = snapshot.routes.models(listener, host);
+    let mut seen: BTreeSet<String> = models.iter().map(|model| model.id.clone()).collect();
+    for rule in snapshot
+        .routes
+        .rules_of_host(listener, host, None)
+        .iter()
+        .filter(|rule| snapshot.routes.is_listed(rule))
+    {
+        let ids = snapshot
+            .wildcard_models(rule, |id| rule_of(call, id).is_some_and(|found| found.index == rule.index));
+        models.extend(
+            ids.into_iter().filter(|id| seen.insert(id.clone())).map(|id| snapshot.routes.model(rule, id)),
+        );
+    }
+    for model in &mut models {
+        if let Some(rule) = rule_of(call, &model.id) {
+            model.details =
+                snapshot.model_details(rule, &model.id, tollgate_cluster::wallet::clock::stamp().day());
+        }
+    }
+    models
+}
+
+fn rule_of<'c>(call: &'c ConsoleCall, model: &str) -> Option<&'c Rule> {
+    let routes = &call.config.snapshot.routes;
+    routes
+        .find_including_protected(call.ingress().listener?, &call.sample.host, model, &HeaderMap::new())
+        .map(|rule| &**rule)
+}
+
+fn model(call: &ConsoleCall, ListedModel { id, details, .. }: ListedModel) -> Model {
+    let candidates = rule_of(call, &id).map_or(&[][..], |rule| &rule.candidates);
+    let usable = candidates.iter().filter(|candidate| {
+        let readiness = |upstream: &tollgate_upstream::Upstream| {
+            upstream.readiness(CallerId::ANY, &candidate.model(&id), call.gateway.elapsed_ms())
+        };
+        call.config.upstream(candidate).is_some_and(|upstream| readiness(upstream) <= Readiness::Suspect)
+    });
+    let health = match usable.count() {
+        0 => "unavailable",
+        count if count < candidates.len() => "degraded",
+        _ => "available",
+    };
+    Model {
+        mode: details.mode.name(),
+        context_window: details.context_window,
+        max_output_tokens: details.max_output,
+        prices: details.prices.map(|prices| Prices {
+            input: prices.input,
+            cached_input: prices.cache_read,
+            output: prices.output,
+        }),
+        health,
+        id,
+    }
+}
