@@ -46,6 +46,13 @@ const CALLS: &[(&str, &str, &str, u16)] = &[
     ("GET /v1/ledger",               "/v1/ledger?format=csv", "", 200),
     ("GET /v1/ledger",               "/v1/ledger?consumr=x", "", 400),
     ("GET /v1/incidents",            "", "", 200),
+    ("GET /v1/requests",             "", "", 200),
+    ("GET /v1/requests",             "/v1/requests?status=teapot", "", 400),
+    ("GET /v1/requests/{id}/content", "", "", 403), // The token has no readContent.
+    ("GET /v1/models",               "", "", 200),
+    ("POST /v1/models/try",          "", r#"{"model": "assistant", "prompt": "Hello!"}"#, 200),
+    ("GET /v1/capacities",           "", "", 200),
+    ("GET /v1/reconciliation/daily", "", "", 200),
     ("GET /v1/refusals",             "", "", 200),
     ("POST /v1/explain",             "", r#"{"model": "assistant", "key": "sk-bob"}"#, 200),
     ("POST /v1/explain",             "", r#"{"model": "unknown"}"#, 200),
@@ -158,11 +165,17 @@ async fn documented_query_parameters_are_accepted_and_unknown_operations_are_not
     for (path, item) in document["paths"].as_object().unwrap() {
         // There is no SignIn, and no BillingAccount.
         let status = if path.starts_with("/auth/") || path.ends_with("/reconciliation") { 404 } else { 200 };
+        // The token has no readContent.
+        let (path, status) =
+            if path.ends_with("/content") { ("/v1/requests/any/content", 403) } else { (&**path, status) };
         let parameters = item["get"]["parameters"].as_array().into_iter().flatten();
         for parameter in parameters.filter(|parameter| parameter["in"] == "query") {
             let (name, schema) = (parameter["name"].as_str().unwrap(), &parameter["schema"]);
             let rest = match (name, schema["type"].as_str().unwrap()) {
                 ("since" | "until" | "at", _) => "=2h".to_owned(),
+                ("status", _) => "=5xx".to_owned(),
+                ("before", _) => "=1-a".to_owned(),
+                ("kind", _) if path == "/v1/requests" => "=any".to_owned(),
                 ("time_zone", _) => "=UTC".to_owned(),
                 (_, "integer") => "=1".to_owned(),
                 (_, "boolean") => "=true".to_owned(),

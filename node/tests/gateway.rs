@@ -564,9 +564,9 @@ async fn cohere_clients_get_errors_in_cohere_format() {
     }
 }
 
-/// Every API path that the dashboard uses must respond, and refusals are listed as the client received them.
+/// Every API path that the console uses must respond, and refusals are listed as the client received them.
 #[tokio::test]
-async fn the_dashboard_api_calls_succeed() {
+async fn the_console_is_served_whole_and_its_api_calls_succeed() {
     let manifest = GATEWAY.to_owned()
         + &openai("one", "127.0.0.1:1")
         + &route("all", "", &rule("known", "{name: one}", ""));
@@ -578,11 +578,25 @@ async fn the_dashboard_api_calls_succeed() {
     }
     let page = gateway.admin.send(&TestRequest::get("/").header("accept", "text/html,*/*")).await.expect(200);
     assert_eq!(page.header("content-type"), Some("text/html; charset=utf-8"));
-    let asked: Vec<&str> = page.text().split('"').filter(|text| text.starts_with("/v1/")).collect();
-    assert!(asked.len() > 4, "{asked:?}");
+    let (mut modules, mut source) = (vec!["main".to_owned()], String::new());
+    for index in 0.. {
+        let Some(name) = modules.get(index) else { break };
+        let module = gateway.admin.send(&TestRequest::get(&format!("/console/{name}.mjs"))).await.expect(200);
+        source += module.text();
+        for name in module.text().split('"').filter_map(|text| text.strip_prefix("./")?.strip_suffix(".mjs"))
+        {
+            modules.extend((!modules.iter().any(|known| known == name)).then(|| name.to_owned()));
+        }
+    }
+    let asked: Vec<&str> = source
+        .split("get(\"")
+        .skip(1)
+        .filter_map(|rest| rest.split('"').next())
+        .filter(|text| text.starts_with('/'))
+        .collect();
+    assert!(asked.len() > 10, "{asked:?}");
     for path in asked {
-        let since = if path.contains('?') { "&since=2026-01-01" } else { "" };
-        let reply = gateway.admin_json(&format!("{path}{since}")).await;
+        let reply = gateway.admin_json(path).await;
         assert!(reply.is_object() || reply.is_array(), "{path}: {reply}");
     }
     let last = gateway.admin_json("/v1/refusals").await["refusals"].take();

@@ -76,6 +76,7 @@ mod regions;
 mod releases;
 mod request_forms;
 mod request_kinds;
+mod request_log;
 mod resource_exhaustion;
 mod resources;
 mod response_schemas;

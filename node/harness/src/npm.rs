@@ -62,6 +62,11 @@ impl Packages {
         command
     }
 
+    /// The path of a package's file, given as `package/file`.
+    pub fn file(&self, name: &str) -> PathBuf {
+        self.0.join("node_modules").join(name)
+    }
+
     /// Copies an ES module from `tests/javascript` to `home`, where it can import these packages.
     pub fn place_module(&self, name: &str, home: &Path) {
         let source = Path::new(env!("CARGO_MANIFEST_DIR")).join("../tests/javascript").join(name);

@@ -2,7 +2,7 @@
 const http = require("node:http");
 const { pathToFileURL } = require("node:url");
 
-const GROUPS = { lena: ["lead-search", "team-ads"], mia: ["team-search"], root: ["platform"] };
+const GROUPS = { lena: ["lead-search", "team-ads"], mia: ["team-search"], root: ["platform"], sam: ["support"] };
 
 const server = http.createServer().listen(0, "127.0.0.1", async () => {
   const { default: Provider } = await import(pathToFileURL(require.resolve("oidc-provider")));

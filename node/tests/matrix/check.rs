@@ -12,6 +12,7 @@ use super::table::{Expectation, expectation};
 use crate::every_route::socket::Refused;
 use crate::every_route::upstream::{BATCH_LINES, EXPENSIVE, HOLD, Upstream};
 use crate::every_route::{post, signed};
+use crate::request_log::read_content;
 
 /// The authorization service and the Guardrail deny what contains this word.
 pub(super) const DENIED: &str = "CONFIDENTIAL";
@@ -92,9 +93,34 @@ pub(super) async fn during(caller: &mut Caller<'_>, policy: Policy) {
             served(caller.call(&plain).await);
             verify(expected, &[413, 503], caller.call(&Content::new(&"a".repeat(LARGE_BYTES))).await);
         }
-        Policy::Ledger | Policy::AccessLog => served(caller.call(&plain).await),
+        Policy::Ledger | Policy::AccessLog | Policy::RequestLog => served(caller.call(&plain).await),
+        Policy::ContentLog => verify_stored(caller, expected).await,
     }
     caller.disconnect();
+}
+
+async fn verify_stored(caller: &mut Caller<'_>, expected: Expectation) {
+    let content = Content::new("");
+    served(caller.call(&content).await);
+    caller.disconnect();
+    let is_stored = async || stored_content(caller).await.contains(&content.marker);
+    if expected == Expectation::Applies {
+        until("the prompt to be stored", async || is_stored().await.then_some(())).await;
+    } else {
+        assert!(!is_stored().await, "it is exempt, but its body is stored");
+    }
+}
+
+/// The content of all of the caller's requests.
+async fn stored_content(caller: &Caller<'_>) -> String {
+    let (list, mut all) =
+        (caller.gateway.admin_json(&format!("/v1/requests?consumer={}", caller.name)).await, String::new());
+    for request in
+        list["requests"].as_array().unwrap().iter().filter(|request| request["has_content"] == true)
+    {
+        all += read_content(caller.gateway, request["request_id"].as_str().unwrap()).await.text();
+    }
+    all
 }
 
 /// Takes the memory that the consumer `name` may hold. An eighth stays free, which is enough for small calls.
@@ -126,10 +152,20 @@ pub(super) fn expected_records(entry: Entry, policy: Policy) -> usize {
     }
 }
 
-/// The ledger's rows, or the access log's lines.
+/// The ledger's rows, the access log's lines, or the request log's records.
 pub(super) async fn records(gateway: &Gateway, policy: Policy) -> Vec<Value> {
     if policy == Policy::AccessLog {
         return gateway.log();
+    } else if policy == Policy::RequestLog {
+        let list = gateway.admin_json("/v1/requests?limit=1000").await;
+        // A line has the fields that `count` tells the calls of a request apart by.
+        let is_listed =
+            |line: &Value| {
+                list["requests"].as_array().unwrap().iter().any(|one| {
+                    ["request_id", "consumer", "status"].iter().all(|field| one[field] == line[field])
+                })
+            };
+        return gateway.log().into_iter().filter(is_listed).collect();
     }
     serde_json::from_value(gateway.admin_json("/v1/ledger?group_by=consumer,key").await["rows"].take())
         .unwrap()

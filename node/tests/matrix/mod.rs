@@ -64,7 +64,7 @@ async fn column(policy: Policy) -> Vec<String> {
         Vec::new()
     };
     column.run(async |caller| check::during(caller, policy).await).await;
-    if [Policy::Ledger, Policy::AccessLog].contains(&policy) {
+    if [Policy::Ledger, Policy::AccessLog, Policy::RequestLog].contains(&policy) {
         column.compare_records(&gateway).await;
     }
     column.failures

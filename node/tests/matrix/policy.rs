@@ -6,6 +6,7 @@ use tollgate_pipeline::call::kind::Step;
 use super::check::DENIED;
 use crate::every_route::upstream::BATCH_LINES;
 use crate::every_route::{backend, resource};
+use crate::request_log::content_reader;
 
 /// A rule that the gateway promises to apply to every call.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -41,6 +42,9 @@ pub(super) enum Policy {
     Memory,
     Ledger,
     AccessLog,
+    RequestLog,
+    /// A ContentLog for all requests.
+    ContentLog,
 }
 
 /// The header that carries a call's content to the authorization service if the call has no body.
@@ -49,8 +53,15 @@ pub(super) const SESSION_HEADER: &str = "agent-session-id";
 
 impl Policy {
     pub(super) fn all() -> Vec<Self> {
-        let steps =
-            [Step::ModelLimit, Step::ObjectIds, Step::Slot, Step::Budgets, Step::Capacity, Step::Guardrails];
+        let steps = [
+            Step::ModelLimit,
+            Step::ObjectIds,
+            Step::Slot,
+            Step::Budgets,
+            Step::Capacity,
+            Step::Guardrails,
+            Step::ContentLog,
+        ];
         let access = Access {
             policy: String::new(),
             jwt: None,
@@ -59,8 +70,14 @@ impl Policy {
             cors: None,
             authorization: None,
         };
-        let unconditional =
-            [Self::RouteLimit, Self::BackendLimit, Self::AddressLimit, Self::Memory, Self::AccessLog];
+        let unconditional = [
+            Self::RouteLimit,
+            Self::BackendLimit,
+            Self::AddressLimit,
+            Self::Memory,
+            Self::AccessLog,
+            Self::RequestLog,
+        ];
         steps
             .into_iter()
             .flat_map(Self::of_step)
@@ -75,6 +92,7 @@ impl Policy {
             // These have no column: `objects` and `isolation` test the owners of IDs, and `--max-running`.
             Step::ObjectIds | Step::Slot => Vec::new(),
             Step::Guardrails => vec![Self::GuardrailBlock, Self::GuardrailMask, Self::ResponseBlock],
+            Step::ContentLog => vec![Self::ContentLog],
             Step::Capacity => vec![Self::Capacity],
             Step::Budgets => vec![
                 Self::RequestBudget,
@@ -129,7 +147,9 @@ impl Policy {
             | Self::ResponseBlock
             | Self::Memory
             | Self::Ledger
-            | Self::AccessLog => "",
+            | Self::AccessLog
+            | Self::RequestLog
+            | Self::ContentLog => "",
         }
     }
 
@@ -166,6 +186,7 @@ impl Policy {
             Self::GuardrailBlock => guardrail(&format!("patterns: [{DENIED}]")),
             Self::GuardrailMask => guardrail(&format!("patterns: [{DENIED}], action: Mask")),
             Self::ResponseBlock => guardrail("patterns: ['.+'], applyTo: Responses"),
+            Self::ContentLog => routes.to_owned() + &resource("ContentLog", "all", "") + &content_reader(""),
             Self::ExtAuth => with_ext_auth(routes) + &backend("auth", service),
             Self::Revocation
             | Self::ModelLimit
@@ -175,7 +196,8 @@ impl Policy {
             | Self::Concurrency
             | Self::Memory
             | Self::Ledger
-            | Self::AccessLog => routes.to_owned(),
+            | Self::AccessLog
+            | Self::RequestLog => routes.to_owned(),
         }
     }
 }

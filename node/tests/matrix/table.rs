@@ -39,7 +39,8 @@ pub(super) fn expectation(entry: Entry, policy: Policy) -> Expectation {
         Policy::Concurrency => concurrency(entry),
         Policy::Memory => memory(entry),
         Policy::Ledger => ledger(entry),
-        Policy::AccessLog => access_log(entry),
+        Policy::AccessLog | Policy::RequestLog => access_log(entry),
+        Policy::ContentLog => content_log(entry),
     }
 }
 
@@ -225,5 +226,19 @@ fn access_log(entry: Entry) -> Expectation {
         RealtimeEvent | TunnelBytes => Exempt("its connection has the line"),
         UploadPart => Exempt("a part carries no key, so its line names no consumer"),
         DryRun => Exempt("it is a request to the admin API"),
+    }
+}
+
+#[rustfmt::skip]
+fn content_log(entry: Entry) -> Expectation {
+    match entry {
+        Model(_) | Cloud(_) | ResponsesTurn | WarmUp | RealtimeResponse | RealtimeEvent | BatchLine(_) | ToolCall
+        | McpBatch => Applies,
+        BatchCreation => Exempt("each of its lines is a call"),
+        RealtimeAudio => Exempt("audio is no text"),
+        Upload | UploadPart | ObjectWrite(_) => Exempt("a file is no prompt until a call names it"),
+        HttpRequest | TunnelBytes | McpMessage => Exempt("it has no prompt"),
+        ResponsesHandshake | RealtimeHandshake | ObjectRead(_) | HttpStream | TunnelHandshake | McpStream | ModelList
+        | KeyInfo | DryRun => NO_BODY,
     }
 }

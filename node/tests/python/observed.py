@@ -25,6 +25,7 @@ from processes import TOLLGATE, WORK, Node, address, get, start, until
 
 ROOT = Path(__file__).resolve().parents[3]
 MARKUP = "<img src=x onerror=alert(1)>"
+CONTENT_LOG = "kind: ContentLog\nmetadata: {name: all}\nspec: {export: true, spans: [OpenTelemetry]}"
 S3 = {
     "AWS_ENDPOINT": f"http://{address()}",
     "AWS_ACCESS_KEY_ID": "trial-id",
@@ -67,9 +68,12 @@ def cluster() -> list[Node]:
         "ALICE_KEY": "sk-alice",
         "BOB_KEY": "sk-bob",
         "OTEL_EXPORTER_OTLP_ENDPOINT": f"http://{collector}",
+        "TOLLGATE_CONTENT_EXPORT": "s3://bills/content",
         **S3,
     }
-    options = ["-f", ROOT / "node/tests/ledger/company.yaml", "--ledger-export", "s3://bills/llm"]
+    (WORK / "content.yaml").write_text(CONTENT_LOG)
+    options = ["-f", ROOT / "node/tests/ledger/company.yaml", "-f", WORK / "content.yaml"]
+    options += ["--ledger-export", "s3://bills/llm"]
     first = Node(Path(os.environ.get("TOLLGATE_TEST_DATA", WORK / "one")), *options, **variables)
     return [first, *(Node(WORK / name, *first.join, **variables) for name in ["two", "three"])]
 
@@ -106,7 +110,7 @@ def prometheus(nodes: list[Node]) -> None:
     print(f"Prometheus evaluates {len(rules)} rules and has data for {len(panels)} panels")
 
 
-def dashboard(node: Node) -> None:
+def console(node: Node) -> None:
     expect.set_options(timeout=60_000)
     with sync_playwright() as playwright:
         page = playwright.chromium.launch(executable_path=shutil.which("chromium")).new_page()
@@ -114,10 +118,12 @@ def dashboard(node: Node) -> None:
         page.on("pageerror", lambda error: errors.append(error))
         page.goto(f"http://{node.admin}/")
         expect(page.locator("#incidents")).to_contain_text(MARKUP)
+        page.goto(f"http://{node.admin}/?page=budgets")
         expect(page.locator("#budgets")).to_contain_text("refills 3K in 10 min")
+        page.goto(f"http://{node.admin}/?page=usage")
         page.select_option("[name=by]", "team")
         page.locator("#spenders").get_by_role("link", name="search").click()
-        assert page.url.endswith("?by=team&team=search"), page.url
+        assert page.url.endswith("?page=usage&by=team&team=search"), page.url
         page.reload()
         expect(page.locator("#spenders a")).to_have_text(["search"])
         page.fill("[name=team]", "serch")
@@ -129,7 +135,7 @@ def dashboard(node: Node) -> None:
             page.set_viewport_size({"width": width, "height": 800})
             page.emulate_media(color_scheme=scheme)
             page.goto(f"http://{node.admin}/?range=30&budget=default/monthly&for=team%3Dsearch")
-            expect(page.locator(".stale")).to_have_count(0)
+            expect(page.locator("#budgets svg")).to_be_visible()
             page.screenshot(path=WORK / f"{width}-{scheme}.png", full_page=True)
             assert page.evaluate(
                 "[...document.querySelectorAll('section')].every(one => one.scrollWidth <= one.clientWidth)"
@@ -158,7 +164,7 @@ def main() -> None:
     nodes, over = cluster(), threading.Event()
     threading.Thread(target=load, args=(nodes, over), daemon=True).start()
     prometheus(nodes)
-    dashboard(nodes[2])
+    console(nodes[2])
     over.set()
     until("the export", lambda: exported(nodes[0]))
     total = get(f"{nodes[1].admin}/v1/ledger?group_by=")["rows"][0]["cost_nano_usd"]
@@ -167,6 +173,10 @@ def main() -> None:
     costs = [one.value.int_value for span in spans for one in span.attributes if one.key == "tollgate.cost_nano_usd"]
     assert sum(costs) == get(f"{nodes[1].admin}/v1/ledger?group_by=&route=chat")["rows"][0]["cost_nano_usd"]
     print(f"the collector passed on {len(spans)} spans, whose costs are the ledger's")
+    assert any("Hello!" in one.value.string_value for span in spans for one in span.attributes)
+    files = until("exported content", lambda: list((WORK / "s3/bills/content").glob("**/*.jsonl.gz")))
+    assert "Hello!" in "".join(pd.concat(pd.read_json(file, lines=True) for file in files)["body"])
+    print("the spans and the S3 bucket have the prompts")
     backup_to_s3(nodes[1])
 
 

@@ -1,19 +1,24 @@
-"""Teams in Chromium. A proxy sends each request to the next of three nodes. Screenshots stay in the work folder."""
+"""The console in Chromium. A proxy sends each request to the next of three nodes. Screenshots are kept."""
 
+import csv
 import http.client
 import itertools
 import json
 import os
+import shlex
 import shutil
 import subprocess
 import threading
 import urllib.error
 from http.server import BaseHTTPRequestHandler, ThreadingHTTPServer
+from pathlib import Path
 
 from playwright.sync_api import expect, sync_playwright
 from processes import TOLLGATE, WORK, Node, address, start, until
 
 URL = os.environ["ADMIN_URL"]
+MARKUP = "<img src=x onerror=alert(1)>"
+PAGES = ["Overview", "Start", "Models", "Usage", "Requests", "Keys", "Budgets"]
 MANIFEST = f"""
 kind: SignIn
 metadata: {{name: company}}
@@ -24,12 +29,17 @@ spec:
   url: {URL}
   roles:
   - {{group: platform, role: admin}}
+  - {{group: support, role: read-only, readContent: true}}
   - {{group: "lead-*", role: team-admin, team: "*"}}
   - {{group: "team-*", role: member, team: "*"}}
 ---
 kind: Secret
 metadata: {{name: openid}}
 stringData: {{secret: a secret with spaces & signs}}
+---
+kind: ContentLog
+metadata: {{name: one-team}}
+spec: {{match: {{team: zebra-1}}}}
 ---
 kind: Budget
 metadata: {{name: teams}}
@@ -66,7 +76,7 @@ def cluster():
             self.end_headers()
             self.wfile.write(response.read())
 
-        do_GET = do_POST = forward
+        do_GET = do_POST = do_PUT = do_DELETE = forward
 
     proxy = ThreadingHTTPServer(("127.0.0.1", int(URL.rsplit(":", 1)[1])), Proxy)
     threading.Thread(target=proxy.serve_forever, daemon=True).start()
@@ -85,6 +95,7 @@ def open_page(browser, errors):
     page = browser.new_context(viewport={"width": 1280, "height": 800}).new_page()
     page.set_default_timeout(60_000)
     page.on("pageerror", lambda error: errors.append(error))
+    page.on("console", lambda message: "Content Security Policy" in message.text and errors.append(message.text))
     # The provider's pages import a font.
     page.route("https://**", lambda route: route.abort())
     return page
@@ -97,15 +108,86 @@ def sign_in(page, name):
     page.get_by_role("button", name="Continue").click()
 
 
-def screenshots(page, name):
-    for width in [375, 1280]:
+def enter(page, name, query=""):
+    page.goto(f"{URL}/{query}")
+    page.click("#sso")
+    sign_in(page, name)
+    expect(page.locator("#who")).to_contain_text(f"{name}@example.com")
+
+
+def visit(page, title):
+    page.locator("#pages").get_by_role("link", name=title).click()
+    expect(page.locator("h1")).to_have_text(title)
+    expect(page.locator("[aria-busy]")).to_have_count(0)
+
+
+def inspect(page, name):
+    """What is shown fits a desktop and a phone, in both themes, and axe-core finds nothing serious in it."""
+    if not page.evaluate("'axe' in window"):
+        page.evaluate(Path(os.environ["AXE"]).read_text())
+    for width, scheme in [(375, "dark"), (1280, "light")]:
         page.set_viewport_size({"width": width, "height": 800})
-        page.evaluate("show()")
-        expect(page.locator("main .stale")).to_have_count(0)
+        page.emulate_media(color_scheme=scheme)
+        expect(page.locator("[aria-busy]")).to_have_count(0)
         page.screenshot(path=WORK / f"{name}-{width}.png", full_page=True)
-        assert page.evaluate(
-            "[...document.querySelectorAll('body, section')].every(e => e.scrollWidth <= e.clientWidth)"
-        )
+        boxes = "[...document.querySelectorAll('html, section, dialog')]"
+        assert not page.evaluate(f"{boxes}.filter(e => e.scrollWidth > e.clientWidth).map(e => e.id)"), (name, width)
+        found = page.evaluate("axe.run()")["violations"]
+        serious = [(one["id"], one["nodes"][0]["html"]) for one in found if one["impact"] in ["serious", "critical"]]
+        assert not serious, (name, width, serious)
+    assert not "".join(page.get_by_role("alert").all_inner_texts()), name
+
+
+def press(page, label):
+    """Reaches a control with the Tab key, and presses it."""
+    name = "document.activeElement.ariaLabel ?? document.activeElement.textContent"
+    for _ in range(60):
+        page.keyboard.press("Tab")
+        if page.evaluate(name) == label:
+            return page.keyboard.press("Enter")
+    raise AssertionError(f"the keyboard does not reach {label}")
+
+
+def developer_starts_alone(page):
+    enter(page, "mia")
+    expect(page.locator("h1")).to_have_text("Start")
+    expect(page.locator("#snippet")).to_contain_text("YOUR_KEY")
+    press(page, "Create my key")
+    expect(page.locator("#snippet")).to_contain_text("sk-tollgate-")
+    command = [*shlex.split(page.inner_text("#snippet pre").replace("\\\n", "")), "--silent", "--noproxy", "*"]
+    until("the pasted command to succeed", lambda: "choices" in json.loads(subprocess.check_output(command)))
+    press(page, "Send")
+    expect(page.locator("#result .badge")).to_have_text("200")
+    inspect(page, "developer")
+    press(page, "See this request")
+    expect(page.locator("#request")).to_contain_text("mia@example.com")
+    visit(page, "Models")
+    page.fill("[name=models_search]", "gpt-5-mini")
+    expect(page.locator("#models tbody tr").first).to_contain_text("$0.25$0.025$2.00")
+
+
+def support_finds_a_request(page, nodes):
+    body = json.dumps({"model": "gpt-5", "max_tokens": 20, "messages": [{"role": "user", "content": MARKUP}]})
+    client = http.client.HTTPConnection(nodes[1].listen)
+    headers = {"authorization": "Bearer sk-1", "content-type": "application/json", "x-simulate": "400"}
+    client.request("POST", "/v1/chat/completions", body, headers)
+    response = client.getresponse()
+    request_id, reason = response.getheader("x-tollgate-request-id"), json.load(response)["error"]["message"]
+    enter(page, "sam")
+    page.fill("#find", f" {request_id} ")
+    page.keyboard.press("Enter")
+    expect(page.locator("#why")).to_contain_text(reason)
+    page.get_by_role("button", name="Show the prompt and response").click()
+    expect(page.locator("#content pre").first).to_have_text(MARKUP)
+    inspect(page, "support")
+    visit(page, "Requests")
+    page.fill("[name=status]", "4xx")
+    page.fill("[name=team]", "zebra-1")
+    page.keyboard.press("Enter")
+    expect(page.locator("#requests tbody a")).to_have_count(1)
+    expect(page.locator("#requests tbody a")).to_have_attribute("title", request_id)
+    visit(page, "Audit log")
+    expect(page.locator("#audit tbody tr").first).to_contain_text(f"content of {request_id}")
 
 
 def member_uses_the_cli(page, nodes):
@@ -133,43 +215,47 @@ def member_uses_the_cli(page, nodes):
             assert status(node, token.strip()) == 200, errors
 
 
-def lead_uses_the_dashboard(page, nodes):
-    page.goto(f"{URL}/?by=consumer")
-    expect(page.locator("#sso")).to_be_visible()
-    page.screenshot(path=WORK / "sign-in.png")
-    page.click("#sso")
-    sign_in(page, "lena")
+def lead_sees_only_their_team(page, nodes):
+    enter(page, "lena", "?by=consumer")
     expect(page.locator("#who")).to_have_text("lena@example.com · team-admin")
-    assert page.url == f"{URL}/?by=consumer", page.url
+    expect(page.locator("[name=by]")).to_have_value("consumer")
 
+    visit(page, "Keys")
     page.click("#new-key")
     page.fill("#create [name=owner]", "indexer")
-    page.screenshot(path=WORK / "new-key.png")
+    inspect(page, "new-key")
     page.get_by_role("button", name="Create", exact=True).click()
-    expect(page.locator("#created-name")).to_have_text("search.indexer/key-1")
-    key = page.input_value("#secret")
-    page.click("#done")
+    expect(page.locator("#created h2")).to_have_text("Created search.indexer/key-1")
+    key = page.inner_text("#created pre")
+    page.get_by_role("button", name="Done").click()
     until("the key on another node", lambda: status(nodes[2], key) == 200)
-    expect(page.locator("#spenders")).to_contain_text("search.indexer")
-    expect(page.locator("#total")).to_contain_text("10 requests")
 
+    visit(page, "Usage")
+    page.select_option("[name=by]", "consumer")
+    expect(page.locator("#spenders")).to_contain_text("search.indexer")
+    expect(page.locator("#total")).to_contain_text("12 requests")
+    with page.expect_download() as download:
+        page.click("#csv")
+    rows = list(csv.DictReader(download.value.path().read_text("utf-8-sig").splitlines()))
+    assert [row["consumer"] for row in rows] == page.locator("#spenders a").all_inner_texts(), rows
+
+    visit(page, "Budgets")
     page.locator("#budgets tr", has_text="mia@").get_by_role("button", name="Grant").click()
-    page.fill("#give [name=amount]", "500")
+    page.fill("#give [name=extra]", "500")
     page.fill("#give [name=reason]", "launch")
     page.get_by_role("button", name="Grant it").click()
     expect(page.locator("#give [role=alert]")).to_contain_text("more than your team has left")
-    page.fill("#give [name=amount]", "$5")
+    page.fill("#give [name=extra]", "$5")
     page.get_by_role("button", name="Grant it").click()
     expect(page.locator("#budgets")).to_contain_text("of $15.00")
     expect(page.locator("#budgets button")).to_have_count(1)
-    screenshots(page, "lead")
 
-    with page.expect_download() as download:
-        page.click("#csv")
-    report = download.value.path().read_text("utf-8-sig")
-    assert "search.indexer" in report and "mia@example.com" in report, report
-    assert "zebra" not in report + page.inner_text("body")
+    expect(page.locator("#pages a")).to_have_text(PAGES)
+    for title in PAGES:
+        visit(page, title)
+        assert "zebra" not in page.content() and not "".join(page.get_by_role("alert").all_inner_texts()), title
 
+    visit(page, "Keys")
     page.locator("#keys tr", has_text="indexer").get_by_role("button", name="Revoke").click()
     page.get_by_role("button", name="Revoke the key").click()
     until("the key to end on all nodes", lambda: all(status(node, key) == 401 for node in nodes))
@@ -177,6 +263,7 @@ def lead_uses_the_dashboard(page, nodes):
     expect(page.locator("#who")).to_have_text("lena@example.com · member")
     page.click("#sign-out")
     expect(page.locator("#sso")).to_be_visible()
+    inspect(page, "sign-in")
 
 
 def admin_pages_and_filters(page):
@@ -186,24 +273,60 @@ def admin_pages_and_filters(page):
     expect(page.locator("#refusal")).not_to_be_empty()
     page.fill("#token", "root")
     page.keyboard.press("Enter")
-    expect(page.locator("#budgets-pager")).to_contain_text("1–15 of 42")
-    screenshots(page, "admin")
-    page.locator("#keys-pager").get_by_role("link", name="next").click()
-    expect(page.locator("#keys-pager")).to_contain_text("16–30 of 40")
+    expect(page.locator("h1")).to_have_text("Overview")
+    for title in [*PAGES, "Cluster", "Audit log"]:
+        visit(page, title)
+        inspect(page, title)
+    visit(page, "Keys")
+    page.locator("#keys-pager").get_by_role("link", name="Next").click()
+    expect(page.locator("#keys-pager")).to_contain_text("16–30 of 41")
+    page.fill("#filters [name=team]", "zebra-7")
+    page.keyboard.press("Enter")
+    expect(page.locator("#keys td.text")).to_have_text(["zebra-7/key-1"])
+    visit(page, "Usage")
     page.select_option("[name=by]", "team")
     for label in ["16–30", "31–41"]:
-        page.locator("#spenders-pager").get_by_role("link", name="next").click()
+        page.locator("#spenders-pager").get_by_role("link", name="Next").click()
         expect(page.locator("#spenders-pager")).to_contain_text(label)
+    visit(page, "Budgets")
+    expect(page.locator("#budgets-pager")).to_contain_text("1–15 of 42")
     page.fill("[name=budgets_search]", "zebra-39")
-    expect(page.locator("#budgets td.text")).to_have_text(["default/teams, team=zebra-39"])
+    expect(page.locator("#budgets td.text")).to_have_text(["teams, team=zebra-39"])
     page.fill("[name=budgets_search]", "")
     page.fill("#filters [name=team]", "zebra-7")
     page.wait_for_timeout(500)  # The search's delayed refresh must not erase what is being typed.
     page.keyboard.press("Enter")
-    expect(page.locator("#budgets td.text")).to_have_text(["default/teams, team=zebra-7"])
-    expect(page.locator("#keys td.text")).to_have_text(["zebra-7/key-1"])
-    expect(page.locator("#incidents")).to_have_text("none")
-    expect(page.locator("#total")).to_contain_text(", 1 requests")
+    expect(page.locator("#budgets td.text")).to_have_text(["teams, team=zebra-7"])
+
+
+def admin_lowers_a_limit(page, nodes):
+    page.get_by_role("button", name="View teams").click()
+    expect(page.locator("#manifest")).to_contain_text("teams.yaml, line")
+    page.keyboard.press("Escape")
+    page.get_by_role("button", name="New budget").click()
+    page.fill("#editor [name=name]", "calls")
+    page.select_option("#editor [name=unit]", "requests")
+    page.select_option("#editor [name=window]", "")
+    page.fill("#editor [name=limit]", "1,000")
+    page.fill("#editor [name=team]", "zebra-7")
+    page.get_by_role("button", name="Preview").click()
+    page.get_by_role("button", name="Apply").click()
+    spent = page.locator("#budgets tr", has_text="calls")
+    expect(spent).to_contain_text("0 of 1K requests")
+    assert [status(node, "sk-7") for node in nodes] == [200] * 3
+    expect(spent).to_contain_text("3 of 1K requests")
+
+    page.get_by_role("button", name="Change calls").click()
+    page.fill("#editor [name=limit]", "2")
+    page.get_by_role("button", name="Preview").click()
+    expect(page.locator("#effect")).to_contain_text("1 of 1 bucket in use will have nothing left")
+    inspect(page, "editor")
+    expect(spent).to_contain_text("3 of 1K requests")
+    page.get_by_role("button", name="Apply").click()
+    until("the lower limit on all nodes", lambda: all(status(node, "sk-7") in [402, 429] for node in nodes))
+    page.get_by_role("button", name="Delete calls").click()
+    page.get_by_role("button", name="Delete the budget").click()
+    until("the limit to end", lambda: status(nodes[0], "sk-7") == 200)
 
 
 def main():
@@ -215,8 +338,12 @@ def main():
     with sync_playwright() as playwright:
         browser = playwright.chromium.launch(executable_path=shutil.which("chromium"))
         member_uses_the_cli(open_page(browser, errors), nodes)
-        lead_uses_the_dashboard(open_page(browser, errors), nodes)
-        admin_pages_and_filters(open_page(browser, errors))
+        developer_starts_alone(open_page(browser, errors))
+        support_finds_a_request(open_page(browser, errors), nodes)
+        lead_sees_only_their_team(open_page(browser, errors), nodes)
+        page = open_page(browser, errors)
+        admin_pages_and_filters(page)
+        admin_lowers_a_limit(page, nodes)
     assert not errors, errors
 
 

@@ -1,4 +1,4 @@
-//! The dashboard and `tollgate login` in Chromium, with a real OpenID provider and three nodes.
+//! The console and `tollgate login` in Chromium, with a real OpenID provider and three nodes.
 
 use std::time::Duration;
 
@@ -10,9 +10,13 @@ use tollgate_harness::python::{Script, Venv};
 use tollgate_harness::skip::{PYTHON, skip};
 
 #[test]
-fn a_team_lead_signs_in_creates_a_key_and_sees_only_their_team() {
+fn each_role_does_its_work_in_the_console() {
     let prepare = || {
-        Ok((on_path("chromium")?, Packages::prepare(&["oidc-provider@8.8.1"])?, Venv::prepare("observed")?))
+        Ok((
+            on_path("chromium")?,
+            Packages::prepare(&["oidc-provider@8.8.1", "axe-core@4.14.1"])?,
+            Venv::prepare("observed")?,
+        ))
     };
     let (_, packages, venv) = match prepare() {
         Ok(prepared) => prepared,
@@ -22,12 +26,14 @@ fn a_team_lead_signs_in_creates_a_key_and_sees_only_their_team() {
     };
     let url = format!("http://127.0.0.1:{}", ports::reserve());
     let provider = Server::start(packages.script("openid_provider.cjs").arg(&url), &["listening on "]);
+    let axe = packages.file("axe-core/axe.min.js");
     let script = Script {
         name: "teams.py",
         environment: &[
             ("TOLLGATE", env!("CARGO_BIN_EXE_tollgate")),
             ("ISSUER", provider.url(0)),
             ("ADMIN_URL", &url),
+            ("AXE", axe.to_str().unwrap()),
         ],
         timeout: Duration::from_mins(10),
     };

@@ -1,6 +1,6 @@
 //! Creating and deleting API keys, as an admin and as people with fewer rights.
 
-use serde_json::json;
+use serde_json::{Value, json};
 use tollgate_harness::until;
 
 use super::{ADMIN, World, secret};
@@ -134,4 +134,47 @@ async fn nobody_creates_a_key_beyond_their_own_access() {
     assert_eq!(world.chat(&own, "small").await, 401);
     world.create_key(&moved, &json!({"add": {}})).await;
     assert_eq!(world.get(&moved, "/v1/keys").await["keys"][0]["team"], "ads");
+}
+
+#[tokio::test]
+async fn models_are_listed_and_tried_with_the_callers_own_credential() {
+    let world = World::with(|manifest| {
+        manifest
+            .replace("limit: 20,", "limit: 1,")
+            .replace("key: sk-zebra}]", "key: sk-zebra}], limitedTo: {models: [small]}")
+    })
+    .await;
+    let (member, _) = world.sign_in("mia", &["team-search"]).await;
+    let names = |list: Value| {
+        list["models"].as_array().unwrap().iter().map(|model| model["id"].clone()).collect::<Value>()
+    };
+    assert_eq!(names(world.get(&member, "/v1/models").await), json!(["small", "large"]));
+    let with_key = tollgate_harness::TestRequest::get("/v1/models")
+        .header("authorization", &format!("Bearer {ADMIN}"))
+        .header("x-tollgate-key", "sk-zebra");
+    assert_eq!(names(world.gateway.admin.send(&with_key).await.json()), json!(["small"]));
+
+    let message = json!({"model": "large", "prompt": "Hello!"});
+    for (token, status) in [(&*member, 200), (&member, 429), (ADMIN, 401)] {
+        let trial = world.send(token, "POST /v1/models/try", &message).await.expect(200).json();
+        assert_eq!(trial["status"], status, "{trial}");
+    }
+    world.wait_for(ADMIN, "/v1/ledger?group_by=user&model=large", "mia@example.com").await;
+}
+
+#[tokio::test]
+async fn a_permission_for_a_teams_content_does_not_grow_with_another_role() {
+    let world =
+        World::with(|manifest| manifest.replace("role: team-admin,", "role: team-admin, readContent: true,"))
+            .await;
+    for (groups, expected) in
+        [(&["lead-search"][..], true), (&["lead-search", "platform"], false), (&["team-search"], false)]
+    {
+        let (session, _) = world.sign_in("lena", groups).await;
+        assert_eq!(world.get(&session, "/v1/me").await["read_content"] == true, expected, "{groups:?}");
+    }
+    let (lead, _) = world.sign_in("lena", &["lead-search"]).await;
+    assert!(
+        world.run(&lead, "token create script --role member --read-content", 1).await.contains("only admins")
+    );
 }

@@ -40,6 +40,12 @@ const RULES: &[(&str, Rule)] = &[
     ("GET /v1/me",                  ALL),
     ("GET /v1/ledger",              Rule::ScopedRead("mia", "team=z*&group_by=team,user,consumer,key")),
     ("GET /v1/incidents",           Rule::ScopedRead("mia", "consumer=z*")),
+    ("GET /v1/requests",            Rule::ScopedRead("mia", "consumer=z*&team=z*&user=z*")),
+    ("GET /v1/requests/{id}/content", Rule::Only(&[])), // It needs readContent, which no role has by itself.
+    ("GET /v1/models",              ALL),
+    ("POST /v1/models/try",         Rule::Only(WRITERS)),
+    ("GET /v1/capacities",          READERS),
+    ("GET /v1/reconciliation/daily", READERS),
     ("GET /v1/refusals",            Rule::ScopedRead("mia", "consumer=z*")),
     ("GET /v1/budgets",             Rule::ScopedRead("user=mia", "")),
     ("GET /v1/budgets/forecast",    Rule::ScopedRead("user=mia", "team=z*&unused=true")),
