@@ -38,6 +38,8 @@ const READ_DELAY: Duration = Duration::from_millis(10);
 const MAX_OUTDATED_READS: u32 = 6;
 /// A request waits at least this long for the cluster to register a new budget.
 const MIN_NEW_BUDGET_WAIT: Duration = Duration::from_secs(1);
+/// An attempt without a decision that ends sooner than this has failed without waiting.
+const MIN_TIMEOUT: Duration = Duration::from_millis(100);
 /// The further time that a request waits for other nodes to return their leases, before it accepts a lower cap.
 const RECALL_WAIT: Duration = Duration::from_secs(1);
 
@@ -286,7 +288,7 @@ impl PendingReservation<'_> {
         let permit = self.routed.gateway.long_waiters.take(self.routed.call.memory.principal());
         let max_wait =
             if permit.is_ok() { limits.contention_wait } else { self.routed.gateway.admission_wait() };
-        let wait = Wait::start();
+        let (wait, mut attempt_started) = (Wait::start(), self.started);
         // The last attempt needs its whole timeout. Otherwise it would settle for a smaller reservation.
         let time_left = self.final_deadline.saturating_duration_since(Instant::now());
         let contention_wait = max_wait.min(time_left.saturating_sub(self.routed.gateway.admission_wait()));
@@ -303,11 +305,17 @@ impl PendingReservation<'_> {
             let should_fail_over =
                 last_denial.on_exhausted == OnExhausted::NextPriority && others == OtherCandidates::Available;
 
+            // After a timeout, the request queues again at once, because a pause could miss the next batch of leases.
+            let has_timed_out = last_denial.is_inconclusive() && attempt_started.elapsed() >= MIN_TIMEOUT;
             // The ledger has just reported contention, so waiting requests do not each query it again. They retry
             // against this node's leases, which regain the quota that other requests release.
-            if should_fail_over || !wait.pause(max_wait).await {
+            if should_fail_over
+                || wait.elapsed() >= max_wait
+                || !(has_timed_out || wait.pause(max_wait).await)
+            {
                 return Err(last_denial);
             }
+            attempt_started = Instant::now();
             match self.try_all(others, Instant::now() + self.routed.gateway.admission_wait()).await? {
                 Ok(active) => return Ok(active),
                 // A timeout is less informative than the earlier refusal, except in a partition.
