@@ -78,10 +78,11 @@ async fn cli(gateway: &Gateway, arguments: &[&str]) -> (i32, String) {
     Process::run(arguments, &[("TOLLGATE_ADMIN", &gateway.admin.address.to_string())]).await
 }
 
-/// The JSON that a command prints before its notes.
+/// The JSON that a command prints. Its notes come through another pipe, and so can arrive between any two lines.
 async fn cli_json(gateway: &Gateway, arguments: &[&str]) -> Value {
     let (code, text) = cli(gateway, &[arguments, &["--json"]].concat()).await;
     assert_eq!(code, 0, "{text}");
+    let text: String = text.lines().filter(|line| !line.starts_with("tollgate: ")).collect();
     serde_json::Deserializer::from_str(&text[text.find('{').unwrap()..]).into_iter().next().unwrap().unwrap()
 }
 
