@@ -4,6 +4,9 @@ use std::collections::BTreeMap;
 
 use tollgate_ratelimit::selector::matches;
 
+use super::prices;
+use super::providers::BARE_NAMES;
+
 /// The model names that the configuration defines.
 pub(super) struct Models {
     /// The name and the access groups of each deployment.
@@ -29,6 +32,8 @@ impl Models {
         let is_group = |name: &&String| self.groups.iter().any(|(_, groups)| groups.contains(name));
         let mut patterns: Vec<String> =
             list.iter().filter(|name| !is_group(name) && !name.is_empty()).cloned().collect();
+        patterns
+            .extend(patterns.iter().flat_map(|pattern| self.without_provider(pattern)).collect::<Vec<_>>());
         let members = self.groups.iter().filter(|(_, groups)| groups.iter().any(|group| has(group)));
         let members: Vec<&String> = members.map(|(name, _)| name).collect();
         let is_allowed =
@@ -39,6 +44,28 @@ impl Models {
         let members: Vec<String> = members.iter().filter(is_exact).map(|name| (*name).clone()).collect();
         patterns.extend(members);
         Allowed(self.with_aliases(patterns))
+    }
+
+    /// `openai/*` also allows `gpt-4.1`, but no name that LiteLLM does not know as one of that provider's
+    /// (`_model_custom_llm_provider_matches_wildcard_pattern`).
+    fn without_provider(&self, pattern: &str) -> Vec<String> {
+        let Some((prefix, rest)) = pattern.split_once('/').filter(|(_, rest)| rest.contains('*')) else {
+            return Vec::new();
+        };
+        let families =
+            BARE_NAMES.iter().filter(|(provider, _)| *provider == prefix).flat_map(|(_, families)| *families);
+        let common = families.filter_map(|family| {
+            if matches(rest, family) { Some(*family) } else { matches(family, rest).then_some(rest) }
+        });
+        let narrowed = |bare: &str| {
+            let names = self.groups.iter().map(|(name, _)| name).chain(self.aliases.keys());
+            let (known, invented): (Vec<_>, Vec<_>) = names
+                .filter(|name| matches(bare, name) && *name != bare)
+                .cloned()
+                .partition(|name| prices::is_built_in(name));
+            if invented.is_empty() { vec![bare.to_owned()] } else { known }
+        };
+        common.flat_map(narrowed).collect()
     }
 
     /// Adds the aliases of these models.

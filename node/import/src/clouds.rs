@@ -90,12 +90,17 @@ pub(super) fn bedrock(
     model: &mut String,
 ) -> Result<Connection, DeploymentError> {
     strip_routes(model, &["converse/", "invoke/", "converse_like/"]);
+    let mut in_name = None;
     if let Some(id) = params.text("model_id") {
         *model = id;
+    } else if let Some((region, name)) = model.split_once('/').filter(|(first, _)| is_aws_region(first)) {
+        // `bedrock/eu-central-1/MODEL` (`llms/bedrock/chat/converse_handler.py`).
+        (in_name, *model) = (Some(region.to_owned()), name.to_owned());
     }
     let variables = import.variables;
     let in_arn = model.strip_prefix("arn:").and_then(|arn| arn.split(':').nth(2)).map(str::to_owned);
-    let region = params.template("aws_region_name").or(in_arn).filter(|region| !region.is_empty());
+    let region =
+        params.template("aws_region_name").or(in_name).or(in_arn).filter(|region| !region.is_empty());
     let region = region.unwrap_or_else(|| variables.first_or(&["AWS_REGION_NAME", "AWS_REGION"], AWS_REGION));
     let region = variables.or_default(&region, AWS_REGION, &mut import.report);
     let standard = format!("https://bedrock-runtime.{region}.amazonaws.com");
@@ -117,6 +122,13 @@ pub(super) fn bedrock(
     let policy =
         json!({"type": "AWSCredentials", "awsCredentials": {"region": region, "credentialsFile": file}});
     Ok(Connection { spec, policy: Some(policy), secret, is_self_hosted: false })
+}
+
+/// Such as `eu-central-1` or `us-gov-west-1`.
+fn is_aws_region(name: &str) -> bool {
+    let is_word = |word: &str| !word.is_empty() && word.bytes().all(|byte| byte.is_ascii_lowercase());
+    matches!(&name.split('-').collect::<Vec<_>>()[..], [area, words @ .., number]
+        if area.len() == 2 && is_word(area) && !words.is_empty() && words.iter().all(|word| is_word(word)) && number.parse::<u8>().is_ok())
 }
 
 /// Returns a credentials file, or `None` if the node's default credential chain finds the same keys.
@@ -181,8 +193,12 @@ pub(super) fn vertex(
         variables.or_default(region.as_deref().unwrap_or(VERTEX_REGION), VERTEX_REGION, &mut import.report);
     // The host depends on the region, so a later change of the variable must not affect only one of them.
     let region = variables.fix(&region).unwrap_or(region);
-    let host = if region == "global" { String::new() } else { format!("{region}-") };
-    let standard = format!("https://{host}aiplatform.googleapis.com");
+    // `get_vertex_base_url` in `llms/vertex_ai/common_utils.py`. `us` and `eu` are multi-regions.
+    let standard = match region.as_str() {
+        "global" => "https://aiplatform.googleapis.com".to_owned(),
+        area if !area.contains('-') => format!("https://aiplatform.{area}.rep.googleapis.com"),
+        region => format!("https://{region}-aiplatform.googleapis.com"),
+    };
     let url =
         params.template("api_base").map(|url| variables.or_default(&url, &standard, &mut import.report));
     let url = url.unwrap_or(standard);

@@ -180,7 +180,7 @@ fn read_one<'a>(
     let rates: Vec<_> = rates.into_iter().flatten().filter(|_| shared.enforces_rates).collect();
     let max_budget = params.number("max_budget").filter(|usd| *usd > 0.0);
     let (price, has_limits) =
-        (prices::read(&mut params, &mut info), max_budget.is_some() || !rates.is_empty());
+        (prices::read(&model, &mut params, &mut info), max_budget.is_some() || !rates.is_empty());
     let backend =
         backends.add(import, connection, Use { provider: provider.name(), model: &model, price, has_limits });
     let scope = Scope::of_backends(&backend, &[&backend]);

@@ -4,7 +4,7 @@
 
 use std::collections::BTreeMap;
 
-use serde_json::json;
+use serde_json::{Value, json};
 
 use super::Import;
 use super::access::{Allowed, Models};
@@ -17,6 +17,10 @@ use super::settings::KeyPolicy;
 
 /// The label of keys without a team. Only they count toward their user's spending limit.
 const PERSONAL: (&str, &str) = ("litellm-key", "personal");
+
+/// A key's own value replaces that of its linked budget (`LiteLLM_VerificationTokenView` in
+/// `types/proxy/auth/user_api_key_auth.py`).
+const REPLACED_BY_KEYS: [&str; 5] = ["max_budget", "rpm_limit", "tpm_limit", "tpd_limit", "model_max_budget"];
 
 struct Converter<'i, 'a> {
     import: &'i mut Import<'a>,
@@ -81,7 +85,7 @@ impl<'a> Converter<'_, 'a> {
                 // This role can read the admin API, but cannot call models (`proxy/auth/route_checks.py`).
                 let is_viewer = fields.peek("user_role").is_some_and(|role| role == "proxy_admin_viewer");
                 fields.take_if("user_role", |role| (role == "internal_user").then_some(()));
-                let mut grant = self.write_row(fields, scope)?;
+                let mut grant = self.write_row(fields, scope, &[])?;
                 grant.is_blocked |= is_viewer;
                 self.grants.insert((table, id.clone()), grant);
             }
@@ -89,21 +93,43 @@ impl<'a> Converter<'_, 'a> {
         Ok(())
     }
 
-    /// The limits of a user within a team: those of the membership, or else the team's default for members.
+    /// The limits of a user within a team: those of the membership, or else the team's default for members. The default's
+    /// spending limit also applies if the membership has only other limits, and 0 means none there
+    /// (`resolve_effective_team_member_budget`).
     fn member_grant(&mut self, team: &str, user: &str) -> Result<Grant, DatabaseError> {
         let (Database { teams, users, memberships, .. }, id) = (self.database, format!("{team}/{user}"));
         if let Some(grant) = self.grants.get(&("memberships", id.clone())) {
             return Ok(grant.clone());
         }
         let mut row = memberships.rows.get(&id).cloned().unwrap_or_default();
-        if let Some(default) = teams.rows.get(team).and_then(|team| team.get("team_member_budget_id")) {
-            row.entry("budget_id").or_insert_with(|| default.clone());
+        let budget = |id: &Value| self.database.budgets.rows.get(id.as_str()?);
+        let (own, mut ignored) = (row.get("budget_id").and_then(budget), Vec::new());
+        if let Some(id) = teams.rows.get(team).and_then(|team| team.get("team_member_budget_id")) {
+            let is_limit =
+                |row: &&Row| self.fields("", "", row).number("max_budget").is_some_and(|usd| usd > 0.0);
+            let default = budget(id).filter(is_limit);
+            if !row.contains_key("budget_id") {
+                row.insert("budget_id".to_owned(), id.clone());
+                ignored.extend(default.is_none().then_some("max_budget"));
+            } else if let Some((own, default)) =
+                own.filter(|own| !own.contains_key("max_budget")).zip(default)
+            {
+                // The member's own budget resets their spend, if it has a duration.
+                for column in ["max_budget", "budget_duration"] {
+                    row.extend(
+                        own.get(column)
+                            .or(default.get(column))
+                            .map(|value| (column.to_owned(), value.clone())),
+                    );
+                }
+            }
         }
         let (team, user) = (teams.label(team), users.label(user));
         let fields = self.fields("memberships", &format!("{team}/{user}"), &row);
         let grant = self.write_row(
             fields,
             Scope::new(format!("member-{team}-{user}"), &json!({"team": team, "user": user})),
+            &ignored,
         )?;
         self.grants.insert(("memberships", id), grant.clone());
         Ok(grant)
@@ -115,7 +141,7 @@ impl<'a> Converter<'_, 'a> {
             let fields = self.fields("end_users", id, row);
             let (path, scope) =
                 (fields.path.clone(), Scope::new(format!("end-user-{id}"), &json!({"endUser": id})));
-            let grant = self.write_row(fields, scope.clone())?;
+            let grant = self.write_row(fields, scope.clone(), &[])?;
             if grant.is_blocked {
                 limits::write(
                     self.import,
@@ -135,17 +161,21 @@ impl<'a> Converter<'_, 'a> {
         Ok(())
     }
 
-    /// Writes the Budgets of a row and of the budget that it links to, and reports its other columns.
-    fn write_row(&mut self, mut row: Fields<'a>, mut scope: Scope) -> Result<Grant, DatabaseError> {
+    /// Writes the Budgets of a row and of the budget that it links to, and reports its other columns. The columns in
+    /// `ignored` are those of the linked budget that have no effect.
+    fn write_row(
+        &mut self,
+        mut row: Fields<'a>,
+        mut scope: Scope,
+        ignored: &[&str],
+    ) -> Result<Grant, DatabaseError> {
         scope.spent = row.number("spend").unwrap_or(0.0);
         let linked = row.text("budget_id").map(|id| {
             let budget = self.database.budgets.rows.get(&id);
-            let budget = budget.ok_or_else(|| DatabaseError::UnknownBudget { row: row.path.clone() })?;
-            Ok::<_, DatabaseError>(Fields::new(
-                row.path_of("budget"),
-                budget.clone().into(),
-                self.import.variables,
-            ))
+            let mut budget =
+                budget.ok_or_else(|| DatabaseError::UnknownBudget { row: row.path.clone() })?.clone();
+            budget.retain(|column, _| !ignored.contains(&column.as_str()));
+            Ok::<_, DatabaseError>(Fields::new(row.path_of("budget"), budget.into(), self.import.variables))
         });
         let linked = linked.transpose()?;
         // Only true and values that are not booleans are left in a row.
@@ -226,7 +256,13 @@ impl<'a> Converter<'_, 'a> {
             grants.push(self.member_grant(team, user)?);
         }
         let name = self.import.manifests.name("Consumer", &keys.label(hash));
-        grants.push(self.write_row(fields, Scope::new(format!("key-{name}"), &json!({"consumer": name})))?);
+        let replaced: Vec<_> =
+            REPLACED_BY_KEYS.into_iter().filter(|column| row.contains_key(*column)).collect();
+        grants.push(self.write_row(
+            fields,
+            Scope::new(format!("key-{name}"), &json!({"consumer": name})),
+            &replaced,
+        )?);
         let limited_to = match limited_to(self.import, &grants, &path, policy) {
             Ok(limited_to) => limited_to,
             Err(reason) => {

@@ -134,6 +134,8 @@ pub fn convert(input: Input<'_>) -> Result<Output, ImportError> {
 }
 
 #[cfg(test)]
+mod inheritance_test;
+#[cfg(test)]
 mod properties_test;
 #[cfg(test)]
 #[path = "litellm_test.rs"]

@@ -139,6 +139,8 @@ fn providers_get_their_address_model_and_key() {
         ("model: amazon.nova, aws_access_key_id: a, aws_secret_access_key: os.environ/NONE", "AwsBedrock bedrock-runtime.us-west-2.amazonaws.com:443 - amazon.nova -"),
         ("model: vertex_ai/gemini-x, vertex_project: p, vertex_location: global", "GcpVertexAi aiplatform.googleapis.com:443 - gemini-x -"),
         ("model: vertex_ai/claude-x, vertex_credentials: /none.json", "GcpAnthropic us-central1-aiplatform.googleapis.com:443 - claude-x -"),
+        ("model: vertex_ai/gemini-x, vertex_location: eu",           "GcpVertexAi aiplatform.eu.rep.googleapis.com:443 - gemini-x -"),
+        ("model: bedrock/eu-central-1/a.b",                          "AwsBedrock bedrock-runtime.eu-central-1.amazonaws.com:443 - a.b -"),
         ("model: sagemaker/x, api_base: 'https://h'",                "left out"),
         ("model: gpt-4o, mock_response: hello",                      "left out"),
         ("model: gpt-4o, api_base: 'https://u:p@h'",                 "left out"),

@@ -24,6 +24,7 @@ const PRICES: [(&str, &str); 8] = [
     ("input_cost_per_audio_token", "audioInput"),
     ("output_cost_per_audio_token", "audioOutput"),
 ];
+const CACHE_PRICES: [&str; 3] = ["cachedInput", "cacheCreationInput", "hourCacheInput"];
 /// The limits of a PriceList.
 const MAX_ENTRIES: usize = 1_024;
 const MAX_BACKENDS: usize = 64;
@@ -32,7 +33,7 @@ const MAX_PRICE_USD: f64 = 1e6;
 const FALLBACK_USD: (&str, &str) = ("5", "25");
 
 /// Returns a deployment's entry for a PriceList, without its model and backend.
-pub(super) fn read(params: &mut Fields<'_>, info: &mut Fields<'_>) -> Option<Value> {
+pub(super) fn read(model: &str, params: &mut Fields<'_>, info: &mut Fields<'_>) -> Option<Value> {
     let mut number = |name: &str| [params.number(name), info.number(name)].into_iter().flatten().next();
     let mut tokens: Map<String, Value> = PRICES
         .iter()
@@ -42,10 +43,7 @@ pub(super) fn read(params: &mut Fields<'_>, info: &mut Fields<'_>) -> Option<Val
         .collect();
     let mut entry = Map::new();
     let is_custom = !tokens.is_empty();
-    if is_custom {
-        tokens.entry("input").or_insert_with(|| "0".into());
-        entry.insert("perMillionTokens".to_owned(), tokens.into());
-    }
+
     for (from, to) in [("max_input_tokens", "contextWindow"), ("max_output_tokens", "maxOutputTokens")] {
         let count = number(from)
             .and_then(|count| format!("{count:.0}").parse::<u32>().ok())
@@ -54,13 +52,31 @@ pub(super) fn read(params: &mut Fields<'_>, info: &mut Fields<'_>) -> Option<Val
     }
     let prices = |name: &Value| built_in(name.as_str()?);
     let base = [params.take_if("base_model", prices), info.take_if("base_model", prices)];
-    for (field, value) in base.into_iter().flatten().flatten().filter(|_| !is_custom) {
-        entry.entry(field).or_insert(value);
+    let base = base.into_iter().flatten().next();
+    if is_custom {
+        // `_inherited_cache_pricing` in `router_rust/surface/registry.py`.
+        let inherited = base.or_else(|| built_in(model)).filter(|_| tokens.contains_key("input"));
+        for name in CACHE_PRICES {
+            if let Some(price) = inherited.as_ref().and_then(|base| base.get("perMillionTokens")?.get(name)) {
+                tokens.entry(name).or_insert_with(|| price.clone());
+            }
+        }
+        tokens.entry("input").or_insert_with(|| "0".into());
+        entry.insert("perMillionTokens".to_owned(), tokens.into());
+    } else {
+        for (field, value) in base.into_iter().flatten() {
+            entry.entry(field).or_insert(value);
+        }
     }
     (!entry.is_empty()).then(|| entry.into())
 }
 
-/// The built-in prices and limits of a `base_model`, which names the model behind an Azure deployment.
+/// Whether this is a provider's own name for a model.
+pub(super) fn is_built_in(name: &str) -> bool {
+    !name.contains('/') && built_in(name).is_some()
+}
+
+/// The built-in prices and limits of a model, such as the `base_model` behind an Azure deployment.
 fn built_in(model: &str) -> Option<Map<String, Value>> {
     static ENTRIES: LazyLock<Vec<Value>> = LazyLock::new(|| {
         let models = Catalog::built_in(&clock::now().strftime("%Y-%m-%d").to_string()).to_entries();
