@@ -217,6 +217,10 @@ fn bound_with(
         }
         input = input.saturating_add(field_cost(name, value, &|| *max_tokens, &mut counter));
     });
+    if endpoint == Endpoint::Embeddings {
+        let texts = request.member("input").unwrap_or(request);
+        input = input.saturating_add(repeated_titles(texts, title_bytes(request), 2));
+    }
     let mut bound = counter.found;
     if let Some(max) = max_tool_calls.filter(|_| endpoint == Endpoint::Responses) {
         tools::limit_calls(&mut bound.hosted, max);
@@ -275,6 +279,29 @@ fn field_cost(
     }
     // Any string, object or array may become part of the prompt.
     if matches!(value.peek_byte(), Some(b'"' | b'{' | b'[')) { counter.raw_json(value) } else { skip(value) }
+}
+
+/// The bytes of the titles that Google embeds with the texts of `input`. A title applies to every text below it.
+fn repeated_titles(mut input: JsonCursor<'_>, title: u64, depth: usize) -> u64 {
+    match input.peek_byte() {
+        Some(b'[') if depth > 0 => {
+            let mut sum = 0;
+            input.elements(|element| {
+                sum = repeated_titles(*element, title, depth - 1).saturating_add(sum);
+                element.take_raw();
+            });
+            sum
+        }
+        Some(b'{') if depth > 0 => {
+            let title = title.max(title_bytes(input));
+            input.member("content").map_or(0, |content| repeated_titles(content, title, 1))
+        }
+        _ => title,
+    }
+}
+
+fn title_bytes(object: JsonCursor<'_>) -> u64 {
+    object.member("title").map_or(0, |mut title| length(title.take_raw().as_bytes()))
 }
 
 /// Consumes a value that costs no tokens.

@@ -29,6 +29,8 @@ const DEFAULT_MODERATION_MODEL: &str = "omni-moderation-latest";
 pub struct Peek {
     /// The requested model, never empty. If the request has only a prompt stored at OpenAI, this is the prompt's ID.
     pub model: String,
+    /// The name that the client wrote, if it is an alias for `model`.
+    pub alias: Option<Box<str>>,
     /// The client requests a streamed response.
     pub stream: bool,
     /// The client's output token cap: `max_output_tokens`, or the larger of `max_tokens` and `max_completion_tokens`.
@@ -63,6 +65,11 @@ pub struct Peek {
 }
 
 impl Peek {
+    /// The model as the client named it.
+    pub fn written_model(&self) -> &str {
+        self.alias.as_deref().unwrap_or(&self.model)
+    }
+
     /// Finds the fields of a form again after their values were changed.
     pub fn reread_form(&mut self, content_type: &str, body: &[u8]) -> Result<(), Malformed> {
         self.form = self.form.as_ref().map(|_| Form::read(content_type, body)).transpose()?;
@@ -163,6 +170,7 @@ pub fn peek(endpoint: Endpoint, body: &[u8]) -> Result<Peek, Malformed> {
     let end_user = fields.end_user(endpoint, body);
     Ok(Peek {
         model,
+        alias: None,
         stream,
         output_cap,
         has_output_cap_field,

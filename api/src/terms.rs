@@ -5,6 +5,7 @@
 //! | OpenAI | `service_tier`, `background_options.completion_window` | `service_tier`, also in each chunk |
 //! | Anthropic | `speed`, `inference_geo` | `usage.speed`, `usage.service_tier`, `usage.inference_geo` |
 //! | Gemini | `serviceTier` | `usageMetadata.serviceTier`, or `usageMetadata.trafficType` on Vertex AI |
+//! | Bedrock | `serviceTier.type` | `serviceTier.type` |
 //!
 //! Default values such as `default`, `standard` and `global` are normalized to the empty string.
 

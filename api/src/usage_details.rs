@@ -83,7 +83,7 @@ const FIELDS: &[(UsageClass, &[&str], &[&str])] = {
     &[
         // OpenAI and Anthropic
         (Priced, &[""], &["prompt_tokens", "completion_tokens", "total_tokens", "input_tokens", "output_tokens", "cache_read_input_tokens", "cache_creation_input_tokens", "seconds"]),
-        (Priced, INPUT_DETAILS, &["cached_tokens", "cache_write_tokens", "audio_tokens", "image_tokens", "cache_write_tokens_details.ttl_12h_tokens", "cached_tokens_details.audio_tokens", "cached_tokens_details.image_tokens"]),
+        (Priced, INPUT_DETAILS, &["cached_tokens", "cache_write_tokens", "cache_creation_input_tokens", "audio_tokens", "image_tokens", "cache_write_tokens_details.ttl_12h_tokens", "cached_tokens_details.audio_tokens", "cached_tokens_details.image_tokens"]),
         (Free, INPUT_DETAILS, &["text_tokens", "cache_write_tokens_details.ttl_30m_tokens", "cached_tokens_details.text_tokens"]),
         (Priced, OUTPUT_DETAILS, &["reasoning_tokens", "thinking_tokens", "audio_tokens", "image_tokens"]),
         (Free, OUTPUT_DETAILS, &["text_tokens", "accepted_prediction_tokens", "rejected_prediction_tokens"]),
@@ -167,6 +167,9 @@ pub(crate) fn record(wire: Wire, data: &[u8], stats: &mut ResponseStats) {
                     lookahead.member_text("trafficType").is_some_and(|kind| kind == "PROVISIONED_THROUGHPUT");
             }
             "tool_usage" => record_tools(lookahead, full_response, stats),
+            "serviceTier" if wire == Wire::Converse => {
+                stats.record_tier(lookahead.member_text("type").map(|tier| TermValue::new(&tier)));
+            }
             "service_tier" => {
                 stats.record_tier(slice::string({ lookahead }.take_raw()).map(|tier| TermValue::new(&tier)));
             }

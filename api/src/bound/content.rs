@@ -97,7 +97,7 @@ fn object_cost(object: &mut JsonCursor<'_>, counter: &mut TextCounter<'_>, depth
             _ => {
                 match name {
                     "id" => part.has_id = true,
-                    "data" => part.has_content = true,
+                    "data" | "redactedContent" => part.has_content = true,
                     "detail" => part.detail = slice::string({ lookahead }.take_raw()),
                     "audio" => counter.found.has_references = true, // An earlier spoken response, stored at OpenAI.
                     _ => {}
@@ -136,7 +136,10 @@ impl Part<'_> {
             Some(ContentClass::Image) => {
                 let image = self.file;
                 let detail = self.detail.or_else(|| image?.member_text("detail"));
-                counter.add_image(image.and_then(inline_data).as_deref(), detail.as_deref());
+                match image.and_then(inline_data) {
+                    Some(data) if data.starts_with("data:application/pdf") => counter.add_file(&data, ""),
+                    data => counter.add_image(data.as_deref(), detail.as_deref()),
+                }
                 0
             }
             Some(class @ (ContentClass::Audio | ContentClass::File)) => {

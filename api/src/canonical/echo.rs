@@ -18,6 +18,8 @@ pub(crate) struct Echo {
     pub(crate) input_tokens: u64,
     /// The original names of tools that were renamed because the upstream rejects them, keyed by the new name.
     pub(crate) original_names: BTreeMap<String, String>,
+    /// The upstream writes the text as a JSON string, and the client expects it without quotes.
+    pub(crate) is_text_quoted: bool,
     /// The request fields that did not reach the upstream.
     pub(crate) dropped: Dropped,
     /// The common part of the IDs of output items. The default is the response's ID.

@@ -7,7 +7,7 @@
 //! `Usage` can occur at any time and is cumulative, so the last one applies. `Failed` can replace any event after
 //! `Started` and ends the stream. Encoders must handle a stream that lacks `Started` or `Stopped`.
 
-use super::{ChosenToken, Image, Stop, Usage};
+use super::{ChosenToken, Extras, Image, Stop, Usage};
 use crate::error::ApiError;
 
 /// One event of a streamed response.
@@ -39,6 +39,8 @@ pub(crate) enum Event {
         index: usize,
         text: String,
     },
+    /// Sent at most once, near the end.
+    Extras(Extras),
     /// Cumulative usage, not a delta.
     Usage(Usage),
     Stopped(Stop),

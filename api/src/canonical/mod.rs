@@ -18,9 +18,9 @@ pub(crate) use extension::{ExtensionKind, Vendor, VendorExtension};
 pub(crate) use image::{Image, ImageOutput};
 pub(crate) use json::{Json, JsonPath};
 pub(crate) use logprobs::{ChosenToken, LogprobsRequest, TokenLogprob};
-pub(crate) use reply::{Block, Reply, Stop, StopReason, ToolsCalled};
+pub(crate) use reply::{Block, Extras, Reply, Stop, StopReason, ToolsCalled};
 pub(crate) use request::{
-    Audio, Content, Document, Effort, JsonSchema, OutputFormat, Part, Reasoning, ReasoningMode, Request,
-    Role, Sampling, Source, Tier, Tool, ToolChoice, Turn,
+    Audio, Content, Document, Effort, ImageDetail, JsonSchema, OutputFormat, Part, Reasoning, ReasoningMode,
+    Request, Role, Sampling, Source, TextConstraint, TextRule, Tier, Tool, ToolChoice, Turn,
 };
 pub use usage::Usage;

@@ -1,6 +1,6 @@
 //! The canonical form of a complete response.
 
-use super::{ChosenToken, Image, Usage};
+use super::{ChosenToken, Image, Json, Usage};
 
 /// A complete response, decoded from one dialect to be encoded in another.
 #[derive(Clone, Debug, Default, PartialEq)]
@@ -15,6 +15,19 @@ pub(crate) struct Reply {
     pub(crate) usage: Option<Usage>,
     /// Logprobs of the text's tokens in order, if the client requested them.
     pub(crate) logprobs: Vec<ChosenToken>,
+    pub(crate) extras: Extras,
+    /// The choices after the first. Only their blocks, stop, logprobs and extras are set.
+    pub(crate) other_choices: Vec<Reply>,
+}
+
+/// Vendor-specific response fields. Chat clients get them under the names that Envoy AI Gateway uses.
+#[derive(Clone, Debug, Default, PartialEq)]
+pub(crate) struct Extras {
+    /// The sources of a Google search.
+    pub(crate) grounding_metadata: Option<Json>,
+    pub(crate) safety_ratings: Option<Json>,
+    /// The tier in which Bedrock served the request.
+    pub(crate) service_tier: Option<String>,
 }
 
 /// A content block of a response.

@@ -25,6 +25,9 @@ pub(crate) struct Request {
     pub(crate) parallel_tool_calls: Option<bool>,
     pub(crate) reasoning: Reasoning,
     pub(crate) format: Option<OutputFormat>,
+    pub(crate) constraint: Option<TextConstraint>,
+    /// The number of choices to generate, if it is more than one.
+    pub(crate) choices: Option<u64>,
     /// An opaque end-user ID, for abuse detection at the provider.
     pub(crate) user: Option<String>,
     pub(crate) tier: Option<Tier>,
@@ -77,6 +80,8 @@ pub(crate) struct Part {
     pub(crate) content: Content,
     /// Anthropic's `cache_control`, unparsed.
     pub(crate) cache: Option<Json>,
+    /// The resolution at which the model should see an image.
+    pub(crate) detail: Option<ImageDetail>,
     /// The part's path in the client's request, for error messages.
     pub(crate) path: JsonPath,
 }
@@ -84,7 +89,7 @@ pub(crate) struct Part {
 impl Part {
     /// A part without a cache marker.
     pub(crate) fn new(content: Content, path: JsonPath) -> Self {
-        Self { content, cache: None, path }
+        Self { content, cache: None, detail: None, path }
     }
 
     /// The part's cache marker. A marker inside a tool result moves to the result itself, because Anthropic and Bedrock
@@ -93,6 +98,14 @@ impl Part {
         let Content::ToolResult { parts, .. } = &self.content else { return self.cache.as_ref() };
         self.cache.as_ref().or(parts.iter().rev().find_map(|part| part.cache.as_ref()))
     }
+}
+
+/// OpenAI's `detail`, and Google's `mediaResolution`.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum ImageDetail {
+    Low,
+    Medium,
+    High,
 }
 
 /// The content of a part.
@@ -158,6 +171,8 @@ pub(crate) struct Tool {
     pub(crate) schema: Option<Json>,
     /// Arguments must match the schema exactly.
     pub(crate) strict: Option<bool>,
+    /// Anthropic's `eager_input_streaming`: arguments are streamed before they are validated.
+    pub(crate) streams_input: Option<bool>,
     pub(crate) cache: Option<Json>,
 }
 
@@ -256,6 +271,21 @@ pub(crate) enum OutputFormat {
     JsonSchema(JsonSchema),
 }
 
+/// A constraint on plain response text.
+#[derive(Clone, Debug, PartialEq)]
+pub(crate) struct TextConstraint {
+    pub(crate) rule: TextRule,
+    /// The field's path in the client's request, for error messages.
+    pub(crate) path: JsonPath,
+}
+
+/// What a constrained text must be.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(crate) enum TextRule {
+    OneOf(Vec<String>),
+    Regex(String),
+}
+
 /// A JSON Schema for structured output.
 #[derive(Clone, Debug, PartialEq)]
 pub(crate) struct JsonSchema {
@@ -272,4 +302,6 @@ pub(crate) enum Tier {
     Auto,
     /// Standard capacity only.
     Standard,
+    /// A tier with its own prices, by the name that OpenAI and Bedrock share.
+    Priced(&'static str),
 }

@@ -310,7 +310,7 @@ pub(super) static REQUESTS: [Probe; 34] = [
         "",
         r#""generationConfig":{"candidateCount":2}"#,
         "",
-    ], |_| true),
+    ], |r| r.choices == Some(2)),
     probe("end user ID", [
         r#""user":"u""#,
         r#""safety_identifier":"u""#,
@@ -339,7 +339,7 @@ fn reply(blocks: Vec<Block>, reason: StopReason, usage: Usage) -> Reply {
         blocks,
         stop,
         usage: Some(usage),
-        logprobs: Vec::new(),
+        ..Reply::default()
     }
 }
 

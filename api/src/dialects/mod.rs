@@ -21,7 +21,7 @@
 //! | --- | --- |
 //! | `system` and `developer` messages | `system`, if at the start; later ones become user text at the same position |
 //! | consecutive messages of one role; `tool` messages and the next user message | one turn, with tool results first |
-//! | images as data or http(s) URL; files as PDF data | `image`, `document`; `detail` is dropped, `image/jpg` becomes `image/jpeg` |
+//! | images as data or http(s) URL; files as PDF data | `image`, `document`; `detail` is dropped (Gemini 3 takes it), `image/jpg` becomes `image/jpeg` |
 //! | tools, `tool_choice`, `parallel_tool_calls: false`, `strict` | the same; a tool without parameters gets an empty schema, and a schema without a type gets `object` |
 //! | empty call arguments; arguments that are not a JSON object | `{}`; `{"raw_arguments": "…"}` |
 //! | whitespace-only text, and turns with nothing else; `tool_choice` without tools | dropped: Anthropic rejects them |
@@ -32,10 +32,10 @@
 //! | `temperature`, `top_k`, `top_p` below 0.95 while thinking; all three after Claude 4.6; `top_p` with `temperature` from Claude 4.1 | dropped: Anthropic rejects them |
 //! | `temperature` above 1; penalties | 1; dropped (as at Anthropic's OpenAI-compatible endpoint) |
 //! | `response_format`: `json_schema`; `text`; `json_object` | `output_config.format` with the supported part of the schema (`anthropic_messages/schema_rules.rs`); nothing; an instruction at the end of `system` |
-//! | `stop`, `user` or `safety_identifier`, `service_tier: auto, default` | `stop_sequences`, `metadata.user_id`, `service_tier: auto, standard_only`; other tiers are refused |
+//! | `stop`, `user` or `safety_identifier`, `service_tier: auto, default` | `stop_sequences`, `metadata.user_id`, `service_tier: auto, standard_only`; other tiers are refused (Converse takes them) |
 //! | unsigned thinking (only `reasoning_content`) | dropped: Anthropic accepts only signed thinking |
 //! | `seed`, `metadata`, `store`, `prediction`, `verbosity`, `stream_options`, `prompt_cache_*`, participant names | dropped: the API documents them as hints |
-//! | `n` above 1, `logprobs` and audio (Gemini supports these two), `logit_bias`, `functions`, custom tools, `allowed_tools`, file IDs | refused, with the field's path |
+//! | `n` above 1, `logprobs`, audio, `guided_choice`, `guided_regex` and `gs://` images (Gemini supports these), `logit_bias`, `functions`, custom tools, `allowed_tools`, file IDs | refused, with the field's path |
 //!
 //! # Messages client, chat upstream
 //!
@@ -168,6 +168,7 @@ mod image_output;
 mod json_depth;
 mod logprobs;
 mod open_calls;
+mod rare_features;
 mod schema;
 mod signature_envelope;
 mod thinking;

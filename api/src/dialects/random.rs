@@ -102,7 +102,7 @@ pub(super) fn reply(rng: &mut SeededRng) -> Reply {
         blocks,
         stop: Stop { reason, sequence: None },
         usage: Some(rng.usage()),
-        logprobs: Vec::new(),
+        ..Reply::default()
     }
 }
 
@@ -135,6 +135,8 @@ pub(super) fn request(rng: &mut SeededRng, wire_format: WireFormat) -> Request {
         reasoning,
         format: rng.maybe(|rng| format(rng, wire_format)),
         user: rng.maybe(|rng| rng.identifier("user")).filter(|_| has_user_field),
+        constraint: None,
+        choices: None,
         tier: rng.maybe(|rng| rng.pick(&[Tier::Auto, Tier::Standard])).filter(|_| has_user_field),
         logprobs: logprobs(rng, wire_format),
         extensions: Vec::new(),
@@ -166,6 +168,7 @@ fn tool(rng: &mut SeededRng, wire_format: WireFormat) -> Tool {
             WireFormat::Responses => Some(rng.coin()),
             WireFormat::Chat | WireFormat::Anthropic | WireFormat::Converse => rng.maybe(SeededRng::coin),
         },
+        streams_input: None,
         cache: cache(rng, wire_format),
     }
 }
@@ -321,7 +324,7 @@ fn results(rng: &mut SeededRng, turn: &Turn) -> Vec<Part> {
 }
 
 fn part(content: Content, cache: Option<Json>) -> Part {
-    Part { content, cache, path: JsonPath::default() }
+    Part { cache, ..Part::new(content, JsonPath::default()) }
 }
 
 fn text(rng: &mut SeededRng, wire_format: WireFormat) -> Part {

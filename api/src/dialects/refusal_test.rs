@@ -63,7 +63,9 @@ fn a_chat_client_and_an_anthropic_upstream() {
         (r#""tools":[{"type":"custom","custom":{"name":"x"}}]"#, "tools[0].type",     "custom"),
         (r#""tools":[{"type":"function","function":{"name":"f","x":1}}]"#, "-", ""),
         (r#""chat_template_kwargs":{}"#,                         "-",                 ""),
-        (r#""guided_json":{"type":"object"}"#,                   "guided_json",       "no such field"),
+        (r#""guided_grammar":"root ::= 'a'""#,                   "guided_grammar",    "no such field"),
+        (r#""guided_regex":"a""#,                                "guided_regex",      "JSON Schema"),
+        (r#""guided_json":{},"guided_choice":["a"]"#,            "guided_choice",     "another constraint"),
         (r#""system":"Be brief.""#,                              "system",            "no such field"), // another API's content
         (r#""seed":1,"store":true,"metadata":{},"prediction":{},"verbosity":"low","prompt_cache_key":"k","safety_identifier":"s","stream_options":{}"#, "-", ""),
         (r#""unheard_of":null"#,                                 "-",                 ""),           // null is ignored
@@ -221,7 +223,7 @@ fn a_converse_upstream() {
         (r#""messages":[{"role":"user","content":[{"type":"image_url","image_url":{"url":"https://x/y.png"}}]}]"#, "messages[0].content[0]", "send the data"),
         (r#""messages":[{"role":"user","content":[{"type":"image_url","image_url":{"url":"data:image/tiff;base64,eA=="}}]}]"#, "messages[0].content[0]", "image/tiff"),
         (r#""messages":[{"role":"system","content":[{"type":"image_url","image_url":{"url":"data:image/png;base64,eA=="}}]}]"#, "messages[0].content[0]", "text only"),
-        (r#""messages":[],"service_tier":"flex""#,                                              "service_tier",      "flex"),
+        (r#""messages":[],"service_tier":"scale""#,                                             "service_tier",      "scale"),
         (r#""messages":[],"frequency_penalty":1,"seed":7,"user":"u","service_tier":"auto""#,     "-",                 ""),  // as with Anthropic
     ]);
     check(&anthropic_messages::CODEC, &bedrock_converse::CODEC, r#""model":"m","max_tokens":9"#, &[

@@ -246,7 +246,7 @@ pub(super) fn collected(events: &[Event]) -> Reply {
             Event::Logprobs(chosen) => reply.logprobs.extend(chosen.iter().cloned()),
             Event::Usage(usage) => reply.usage = Some(*usage),
             Event::Stopped(stop) => reply.stop = stop.clone(),
-            Event::Ended => {}
+            Event::Extras(_) | Event::Ended => {}
             Event::Failed(error) => panic!("{error}"),
         }
     }

@@ -18,7 +18,9 @@ pub(super) fn decode_settings(request: &mut Fields<'_>) -> Result<Reasoning, Unt
         "enabled" => ReasoningMode::Budget(fields.required("budget_tokens")?),
         _ => return Err(fields.refuse("type", &format!("thinking of type `{kind}` is not supported."))),
     };
-    let display = fields.optional("display")?;
+    // Envoy AI Gateway takes Google's `includeThoughts` here.
+    let omitted = (fields.optional("includeThoughts")? == Some(false)).then(|| "omitted".to_owned());
+    let display = fields.optional("display")?.or(omitted);
     fields.finish()?;
     Ok(Reasoning { mode: Some(mode), effort: None, display })
 }
@@ -32,18 +34,17 @@ pub(super) fn decode_effort(fields: &mut Fields<'_>, name: &str) -> Result<Optio
 
 /// Decodes a block of type `kind`. Returns `None` if it is not a thinking block.
 pub(super) fn content(kind: &str, fields: &mut Fields<'_>) -> Result<Option<Content>, Untranslatable> {
-    let content = match kind {
-        "thinking" => {
-            let signature: Option<String> = fields.optional("signature")?;
-            Content::Thinking {
-                text: fields.required("thinking")?,
-                signature: signature.filter(|signature| !signature.is_empty()),
-            }
-        }
-        "redacted_thinking" => Content::RedactedThinking { data: fields.required("data")? },
-        _ => return Ok(None),
-    };
-    Ok(Some(content))
+    if !matches!(kind, "thinking" | "redacted_thinking") {
+        return Ok(None);
+    }
+    // The second names are those of Envoy AI Gateway's content parts.
+    let name = |first, second| if fields.has(first) || !fields.has(second) { first } else { second };
+    let (text, data) = (name("thinking", "text"), name("data", "redactedContent"));
+    if kind == "redacted_thinking" {
+        return Ok(Some(Content::RedactedThinking { data: fields.required(data)? }));
+    }
+    let signature = fields.optional::<String>("signature")?.filter(|signature| !signature.is_empty());
+    Ok(Some(Content::Thinking { text: fields.required(text)?, signature }))
 }
 
 /// Decodes one element of a chat message's `thinking_blocks`. Elements from a stream have an `index`.
@@ -52,7 +53,7 @@ pub(super) fn block(mut fields: Fields<'_>) -> Result<Part, Untranslatable> {
     let Some(content) = content(&kind, &mut fields)? else {
         return Err(fields.refuse("type", &format!("`{kind}` is not a thinking block type.")));
     };
-    let part = Part { content, cache: fields.json("cache_control")?, path: fields.path() };
+    let part = Part { cache: fields.json("cache_control")?, ..Part::new(content, fields.path()) };
     fields.ignore(&["index"]);
     fields.finish()?;
     Ok(part)

@@ -21,7 +21,7 @@ use std::borrow::Cow;
 use std::collections::BTreeMap;
 
 use super::{billing_line, image_history, turn_order};
-use crate::canonical::{Content, Part, Request, Role, Tool, ToolChoice, Turn};
+use crate::canonical::{Content, Part, Request, Role, TextRule, Tool, ToolChoice, Turn};
 use crate::dialects::anthropic_messages::{JSON_OBJECT_INSTRUCTION, adapt_schemas, rejects_prefill};
 use crate::dialects::bedrock_converse::{accepts_result_images, accepts_tool_choice_none};
 use crate::dialects::is_closed;
@@ -88,6 +88,8 @@ pub(super) fn adapt(
         let is_open = |tool: &&mut Tool| tool.schema.as_ref().is_some_and(|schema| !is_closed(schema));
         request.tools.iter_mut().filter(is_open).for_each(|tool| tool.strict = None);
     }
+    request.echo.is_text_quoted =
+        request.constraint.as_ref().is_some_and(|constraint| matches!(constraint.rule, TextRule::Regex(_)));
     if wire == Wire::CohereChat && request.format.is_some() {
         add_json_instruction(&mut request.turns);
     }
@@ -223,7 +225,7 @@ fn add_continue_turn(turns: &mut Vec<Turn>) {
 fn tool_calls_to_text(turns: &mut [Turn]) {
     for turn in turns {
         let parts = std::mem::take(&mut turn.parts);
-        for Part { content, cache, path } in parts {
+        for Part { content, cache, detail, path } in parts {
             let (text, rest) = match content {
                 Content::ToolCall { name, arguments, .. } => {
                     (format!("[tool {name} was called with {arguments}]"), None)
@@ -238,7 +240,7 @@ fn tool_calls_to_text(turns: &mut [Turn]) {
                 | Content::Audio(_)
                 | Content::Thinking { .. }
                 | Content::RedactedThinking { .. }) => {
-                    turn.parts.push(Part { content: other, cache, path });
+                    turn.parts.push(Part { content: other, cache, detail, path });
                     continue;
                 }
             };

@@ -5,7 +5,7 @@ use std::collections::BTreeSet;
 
 use memchr::memmem;
 
-use crate::canonical::{Effort, Request};
+use crate::canonical::{Content, Effort, Part, Request};
 use crate::dropped::{self, Dropped};
 use crate::scan;
 
@@ -31,7 +31,7 @@ const SETTINGS: [&str; 6] =
     ["additionalmodelrequestfields", "generationconfig", "inferenceconfig", "metadata", "outputconfig", "toolchoice"];
 
 #[rustfmt::skip]
-static HINTS: [Hint; 12] = {
+static HINTS: [Hint; 14] = {
     use Sign::{Member, Text};
     [
         Hint { name: "temperature",         is_set: |request| request.sampling.temperature.is_some(),       sign: Member(&["temperature"]) },
@@ -46,6 +46,8 @@ static HINTS: [Hint; 12] = {
         Hint { name: "reasoning_effort",    is_set: asks_for_reasoning,                                     sign: Member(&["effort", "reasoning", "reasoningconfig", "reasoningeffort", "thinking", "thinkingconfig"]) },
         Hint { name: "tools[].strict",      is_set: has_strict_tool,                                        sign: Text(&[r#""strict":true"#, r#""strict_tools":true"#]) },
         Hint { name: "cache_control",       is_set: has_cache_marker,                                       sign: Text(&[r#""cache_control":"#, r#""cachePoint":"#]) },
+        Hint { name: "tools[].function.eager_input_streaming", is_set: streams_tool_input,                  sign: Text(&[r#""eager_input_streaming":"#]) },
+        Hint { name: "messages[].content[].image_url.detail",  is_set: has_image_detail,                    sign: Text(&[r#""mediaResolution":{"#]) },
     ]
 };
 
@@ -55,6 +57,18 @@ fn asks_for_reasoning(request: &Request) -> bool {
 
 fn has_strict_tool(request: &Request) -> bool {
     request.tools.iter().any(|tool| tool.strict == Some(true))
+}
+
+fn streams_tool_input(request: &Request) -> bool {
+    request.tools.iter().any(|tool| tool.streams_input.is_some())
+}
+
+fn has_image_detail(request: &Request) -> bool {
+    let has_detail = |part: &Part| part.detail.is_some();
+    request.turns.iter().flat_map(|turn| &turn.parts).any(|part| {
+        has_detail(part)
+            || matches!(&part.content, Content::ToolResult { parts, .. } if parts.iter().any(has_detail))
+    })
 }
 
 fn has_cache_marker(request: &Request) -> bool {

@@ -19,6 +19,7 @@ mod reply;
 mod stream_writer;
 mod translation;
 mod turn_order;
+mod unquote;
 mod warmup;
 mod wire_choice;
 
@@ -49,6 +50,8 @@ mod cohere_test;
 mod counting_test;
 #[cfg(test)]
 mod embeddings_test;
+#[cfg(test)]
+mod envoy_fields_test;
 #[cfg(test)]
 mod gemini_test;
 #[cfg(test)]

@@ -43,10 +43,14 @@ pub fn parts(
         return Ok(None);
     }
     let input = Draft::read(body.clone()).value("input").unwrap_or_default();
+    let other_bytes = body.len() - input.len();
+    let has_items = wire != Some(Wire::Embeddings)
+        && std::str::from_utf8(&input).is_ok_and(embeddings::openai::has_items);
+    let input = if has_items { embeddings::openai::single_items(body)?.into() } else { input };
     // Anything but an array of inputs, such as one string or one token array, is left for the upstream to validate.
     let list = input.starts_with(b"[").then(|| serde_json::from_slice::<Vec<&RawValue>>(&input));
     let Some(Ok(texts)) = list else { return Ok(None) };
-    if texts.iter().any(|text| !text.get().starts_with(['"', '['])) {
+    if !has_items && texts.iter().any(|text| !text.get().starts_with(['"', '['])) {
         return Ok(None);
     }
     let batches = into_batches(&texts, batch);
@@ -58,7 +62,7 @@ pub fn parts(
         );
         return Err(Untranslatable::at("input", message));
     }
-    if (batches.len().saturating_sub(1)).saturating_mul(body.len() - input.len()) > MAX_REPEATED_BYTES {
+    if (batches.len().saturating_sub(1)).saturating_mul(other_bytes) > MAX_REPEATED_BYTES {
         let calls = batches.len();
         return Err(Untranslatable::new(format!(
             "the fields besides `input` are too long to repeat in {calls} calls to this model; the limit is \
@@ -110,17 +114,18 @@ fn into_batches<'a>(texts: &[&'a RawValue], batch: BatchLimit) -> Vec<Vec<&'a st
 #[derive(Deserialize)]
 struct EmbeddingsResponse<'a> {
     #[serde(borrow)]
-    data: Vec<Embedding<'a>>,
+    data: Vec<Item<'a>>,
     #[serde(default)]
     model: Value,
 }
 
 #[derive(Deserialize)]
-struct Embedding<'a> {
+struct Item<'a> {
     #[serde(default)]
     index: usize,
     #[serde(borrow)]
     embedding: &'a RawValue,
+    truncated: Option<bool>,
 }
 
 /// Joins the responses to all parts, in order, into one response. Each part is a finished processor and its body.
@@ -133,9 +138,10 @@ pub fn join(parts: &[(ResponseProcessor, Bytes)]) -> Result<(ResponseProcessor, 
             |error| Malformed::new(format!("the upstream's embeddings response is invalid: {error}"));
         let mut response: EmbeddingsResponse<'_> = serde_json::from_slice(body).map_err(invalid)?;
         response.data.sort_by_key(|item| item.index);
-        for Embedding { embedding, .. } in response.data {
+        for Item { embedding, truncated, .. } in response.data {
+            let flag = if truncated == Some(true) { r#","truncated":true"# } else { "" };
             let comma = if index == 0 { "" } else { "," };
-            write!(out, r#"{comma}{{"object":"embedding","index":{index},"embedding":{embedding}}}"#)
+            write!(out, r#"{comma}{{"object":"embedding","index":{index},"embedding":{embedding}{flag}}}"#)
                 .expect("writing to a string cannot fail");
             index += 1;
         }

@@ -228,7 +228,7 @@ fn passthrough_draft(
     target: &Target<'_>,
 ) -> Result<Draft, Untranslatable> {
     let mut draft = Draft::read(body.clone());
-    if peek.model != target.model {
+    if peek.written_model() != target.model {
         draft.set("model", json_string(target.model));
     }
     if matches!(wire, Wire::Messages | Wire::CountTokens) {
@@ -310,7 +310,7 @@ fn pass_form(
     let wire = (provider.wire)(endpoint).ok_or_else(|| unsupported_endpoint(endpoint, target.schema))?;
     let address = Address { client: Some(client_headers), ..target.address(wire, peek) };
     let mut draft = FormDraft::new(form, body);
-    if peek.model != target.model {
+    if peek.written_model() != target.model {
         draft.set("model", Bytes::from(target.model.to_owned()));
     }
     draft.mutate(target.edits);
@@ -346,6 +346,8 @@ fn encode_body(
         let google = providers::gcp_vertex_ai::api(target.project, target.prefix);
         let embeddings_target = embeddings::Target { model: target.model, google };
         return Some(embeddings::openai::decode_request(body).and_then(|request| {
+            let request =
+                if wire == Wire::GoogleEmbeddings { request } else { request.without_google_fields()? };
             let body = (codec.encode_request)(&request, &embeddings_target)?;
             Ok((
                 Bytes::from(body),

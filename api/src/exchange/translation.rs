@@ -4,6 +4,7 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 
+use super::unquote::Unquoter;
 use crate::canonical::{Echo, Event, Stop, StopReason, Usage};
 use crate::dialects::{EncoderOptions, EventDecoder, EventEncoder};
 use crate::error::{ApiError, Malformed};
@@ -30,6 +31,7 @@ pub(super) struct TranslatedStream {
     model: String,
     /// Request data needed to encode the response.
     echo: Arc<Echo>,
+    unquoter: Unquoter,
 }
 
 impl TranslatedStream {
@@ -46,6 +48,7 @@ impl TranslatedStream {
             id: String::new(),
             model: String::new(),
             echo: Arc::clone(&options.echo),
+            unquoter: Unquoter::default(),
         })
     }
 
@@ -140,6 +143,9 @@ impl TranslatedStream {
                     let input = self.echo.input_tokens;
                     usage.get_or_insert(Usage { input, total: input, ..Usage::default() });
                 }
+                if let (Event::Text(text), true) = (&mut event, self.echo.is_text_quoted) {
+                    self.unquoter.decode(text);
+                }
                 if let Event::ToolCallStarted { name, .. } = &mut event {
                     self.echo.restore_tool_name(name);
                 }
@@ -178,6 +184,7 @@ fn record_event(event: &Event, stats: &mut ResponseStats) {
         Event::Signature(_)
         | Event::RedactedThinking { .. }
         | Event::Logprobs(_)
+        | Event::Extras(_)
         | Event::ToolCallStarted { .. } => {}
     }
 }

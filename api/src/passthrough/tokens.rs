@@ -39,6 +39,8 @@ pub(crate) struct GroqMetadata {
 struct InputDetails {
     cached_tokens: Count,
     cache_write_tokens: Count,
+    /// The same count, as Envoy AI Gateway names it.
+    cache_creation_input_tokens: Count,
     cache_write_tokens_details: Option<CacheWrites>,
 }
 
@@ -73,7 +75,10 @@ impl OpenAiTokens {
         Usage {
             input: input + unlisted_input,
             cached_input,
-            cache_creation_input: first([input_details.cache_write_tokens]),
+            cache_creation_input: first([
+                input_details.cache_write_tokens,
+                input_details.cache_creation_input_tokens,
+            ]),
             hour_cache_input: first([input_details
                 .cache_write_tokens_details
                 .unwrap_or_default()

@@ -13,6 +13,8 @@ use super::{Replacement, Span, Visited, Visitor, splice};
 use crate::{scan, slice};
 
 const MAX_DEPTH: usize = 128;
+/// The depth within `messages[].content[]`.
+const MAX_PART_DEPTH: usize = 5;
 /// Members that hold signatures, IDs or keywords. A change would invalidate the request.
 #[rustfmt::skip]
 const OPAQUE: [&str; 18] = [
@@ -150,6 +152,15 @@ impl<'w, 'v> Walker<'w, 'v> {
 
     /// The place within the object that starts here.
     fn enter<'n>(&self, place: Place<'n>) -> Place<'n> {
+        // A thinking part of a chat message has its text in `text`. The depth keeps the cost linear.
+        if place.name == "content"
+            && place.depth <= MAX_PART_DEPTH
+            && !place.is_free_form
+            && !place.is_signed
+            && self.is_thinking_part()
+        {
+            return Place { is_signed: true, ..place };
+        }
         if place.is_in_item || place.is_free_form || !ITEMS.contains(&place.name) {
             return place;
         }
@@ -158,6 +169,11 @@ impl<'w, 'v> Walker<'w, 'v> {
                 || member.is("thought") && member.value == b"true"
         });
         Place { is_in_item: true, is_signed: place.is_signed || is_signed, ..place }
+    }
+
+    fn is_thinking_part(&self) -> bool {
+        let kind = scan::members(&self.json.as_bytes()[self.at..]).find(|member| member.is("type"));
+        kind.is_some_and(|kind| kind.value == br#""thinking""#)
     }
 
     fn skip(&mut self) -> Result<Range<usize>, InvalidBody> {

@@ -84,13 +84,17 @@ fn escapes_hide_nothing_and_stay_as_they_are() {
 
 #[test]
 fn signed_text_is_shown_but_never_changed() {
-    let body = json!({"messages": [{}, {"content": [{"type": "thinking", "thinking": SECRET, "signature": SECRET}]}]}).to_string();
-    let mut seen = Vec::new();
-    let visited = visit(&body, &mut |span| {
-        seen.push((span.message, span.is_signed));
-        mask(span)
-    });
-    assert_eq!((visited, seen), (Some(Visit::default()), vec![(Some(1), true)]));
+    for name in ["thinking", "text"] {
+        let body =
+            json!({"messages": [{}, {"content": [{"type": "thinking", name: SECRET, "signature": SECRET}]}]})
+                .to_string();
+        let mut seen = Vec::new();
+        let visited = visit(&body, &mut |span| {
+            seen.push((span.message, span.is_signed));
+            mask(span)
+        });
+        assert_eq!((visited, seen), (Some(Visit::default()), vec![(Some(1), true)]));
+    }
 }
 
 #[test]

@@ -60,7 +60,7 @@ fn part(
         return Ok(None);
     }
     let content = decode_block(&kind, &mut fields)?;
-    let part = Part { content, cache: fields.json("cache_control")?, path: fields.path() };
+    let part = Part { cache: fields.json("cache_control")?, ..Part::new(content, fields.path()) };
     fields.ignore(IGNORED_BLOCK_FIELDS);
     fields.finish()?;
     Ok(Some(part))

@@ -84,6 +84,7 @@ fn tool(mut fields: Fields<'_>) -> Result<Option<Tool>, Untranslatable> {
         description: fields.optional("description")?,
         schema: fields.json("input_schema")?,
         strict: fields.optional("strict")?,
+        streams_input: None,
         cache: fields.json("cache_control")?,
     };
     fields.drop_hints(TOOL_HINTS);

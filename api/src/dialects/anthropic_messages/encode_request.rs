@@ -10,8 +10,9 @@ use super::models::{self, SamplingSupport, ThinkingSupport};
 use crate::canonical::{
     Json, OutputFormat, Reasoning, ReasoningMode, Request, Sampling, Tier, Tool, ToolChoice,
 };
-use crate::dialects::{EncodeTarget, image_output, logprobs, schema, to_sized_json};
+use crate::dialects::{EncodeTarget, image_output, logprobs, rare_features, schema, to_sized_json};
 use crate::error::Untranslatable;
+use crate::wire::Wire;
 
 /// Anthropic rejects a lower `top_p` while thinking is enabled.
 const MIN_TOP_P_WHILE_THINKING: f64 = 0.95;
@@ -64,6 +65,8 @@ struct WireTool<'a> {
     input_schema: Schema<'a>,
     #[serde(skip_serializing_if = "Option::is_none")]
     strict: Option<bool>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    eager_input_streaming: Option<bool>,
     #[serde(skip_serializing_if = "Option::is_none")]
     cache_control: Option<&'a Json>,
 }
@@ -119,6 +122,7 @@ struct Metadata<'a> {
 }
 
 pub(super) fn encode(request: &Request, target: &EncodeTarget<'_>) -> Result<Vec<u8>, Untranslatable> {
+    rare_features::refuse_unsupported(request, Wire::Messages)?;
     image_output::refuse(request)?;
     logprobs::refuse(request)?;
     let conversation = encode_message::conversation(&request.turns)?;
@@ -148,6 +152,7 @@ pub(super) fn encode(request: &Request, target: &EncodeTarget<'_>) -> Result<Vec
         service_tier: request.tier.map(|tier| match tier {
             Tier::Auto => "auto",
             Tier::Standard => "standard_only",
+            Tier::Priced(name) => name,
         }),
     };
     Ok(to_sized_json(&body, target.capacity))
@@ -224,7 +229,7 @@ pub(in crate::dialects) fn sampling(
 }
 
 fn tool(tool: &Tool) -> WireTool<'_> {
-    let Tool { name, description, schema: parameters, strict, cache } = tool;
+    let Tool { name, description, schema: parameters, strict, streams_input, cache } = tool;
     WireTool {
         name,
         description: description.as_deref(),
@@ -233,6 +238,7 @@ fn tool(tool: &Tool) -> WireTool<'_> {
             None => Schema::Empty(serde_json::from_str(NO_PARAMETERS).expect("NO_PARAMETERS is valid JSON")),
         },
         strict: *strict,
+        eager_input_streaming: *streams_input,
         cache_control: cache.as_ref(),
     }
 }

@@ -23,7 +23,7 @@ pub(super) fn decode(body: &[u8]) -> Result<Reply, Malformed> {
             sequence: non_empty(message.stop_sequence),
         },
         usage: message.usage.map(|tokens| tokens.usage()),
-        logprobs: Vec::new(),
+        ..Reply::default()
     })
 }
 

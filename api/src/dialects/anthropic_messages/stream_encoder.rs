@@ -108,7 +108,7 @@ impl EventEncoder for Encoder {
                 self.sequencer = sequencer;
             }
             // The Messages API has no logprobs.
-            Event::Logprobs(_) => {}
+            Event::Logprobs(_) | Event::Extras(_) => {}
             Event::Usage(usage) => self.usage = *usage,
             Event::Stopped(stop) => {
                 self.start("", "", out);
@@ -182,6 +182,7 @@ impl Encoder {
             Event::Started { .. }
             | Event::Usage(_)
             | Event::Logprobs(_)
+            | Event::Extras(_)
             | Event::Stopped(_)
             | Event::Ended
             | Event::Failed(_) => {}

@@ -93,6 +93,7 @@ fn tool(mut spec: Fields<'_>) -> Result<Tool, Untranslatable> {
         description: spec.optional("description")?,
         schema,
         strict: spec.optional("strict")?,
+        streams_input: None,
         cache: None,
     };
     spec.finish()?;

@@ -8,14 +8,19 @@ use serde::Serialize;
 
 use super::encode_message::{self, Block, CachePoint, Message};
 use super::family::Family;
+use super::wire::ServiceTier;
 use crate::canonical::{
-    Effort, Json, JsonSchema, OutputFormat, Reasoning, ReasoningMode, Request, Sampling, Tool, ToolChoice,
+    Effort, Json, JsonSchema, OutputFormat, Reasoning, ReasoningMode, Request, Sampling, Tier, Tool,
+    ToolChoice,
 };
 use crate::dialects::anthropic_messages::{
     self, Budget, JSON_OBJECT_INSTRUCTION, OutputLimits, SamplingSupport, WireChoice, WireThinking,
 };
-use crate::dialects::{EncodeTarget, image_output, logprobs, max_output, schema, to_sized_json};
+use crate::dialects::{
+    EncodeTarget, image_output, logprobs, max_output, rare_features, schema, to_sized_json,
+};
 use crate::error::Untranslatable;
+use crate::wire::Wire;
 
 #[derive(Serialize)]
 #[serde(rename_all = "camelCase")]
@@ -31,6 +36,8 @@ struct Body<'a> {
     output_config: OutputConfig<'a>,
     #[serde(skip_serializing_if = "Additional::is_empty")]
     additional_model_request_fields: Additional<'a>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    service_tier: Option<ServiceTier>,
 }
 
 #[derive(Serialize)]
@@ -169,6 +176,7 @@ struct NovaInference {
 }
 
 pub(super) fn encode(request: &Request, target: &EncodeTarget<'_>) -> Result<Vec<u8>, Untranslatable> {
+    rare_features::refuse_unsupported(request, Wire::Converse)?;
     image_output::refuse(request)?;
     logprobs::refuse(request)?;
     let family = Family::of(target.model);
@@ -201,6 +209,11 @@ pub(super) fn encode(request: &Request, target: &EncodeTarget<'_>) -> Result<Vec
             tool_choice,
             ..additional(request, sampling.top_k, family)
         },
+        service_tier: request.tier.and_then(|tier| match tier {
+            Tier::Auto => None,
+            Tier::Standard => Some(ServiceTier { r#type: "default".to_owned() }),
+            Tier::Priced(name) => Some(ServiceTier { r#type: name.to_owned() }),
+        }),
     };
     Ok(to_sized_json(&body, target.capacity))
 }
@@ -254,7 +267,7 @@ fn tools(
 }
 
 fn tool_blocks(tool: &Tool, family: Family) -> impl Iterator<Item = WireTool<'_>> {
-    let Tool { name, description, schema: _, strict, cache } = tool;
+    let Tool { name, description, schema: _, strict, streams_input: _, cache } = tool;
     let spec = WireTool::ToolSpec {
         name,
         description: description.as_deref().filter(|text| !text.is_empty()),

@@ -6,7 +6,7 @@ use serde::{Deserialize, Serialize};
 use serde_json::value::RawValue;
 
 use super::encode_message::ReasoningBlock;
-use super::wire::{BlockRead, Metrics, ReasoningRead, ToolUseRead, UsageRead, UsageWritten};
+use super::wire::{BlockRead, Metrics, ReasoningRead, ServiceTier, ToolUseRead, UsageRead, UsageWritten};
 use super::{stop_reason, stop_reason_name};
 use crate::borrowed::Text;
 use crate::canonical::{Block, Reply, Stop, Usage};
@@ -20,6 +20,7 @@ struct ResponseRead<'a> {
     output: Option<Output<'a>>,
     stop_reason: Option<Text<'a>>,
     usage: Option<UsageRead>,
+    service_tier: Option<ServiceTier>,
 }
 
 #[derive(Deserialize)]
@@ -44,6 +45,7 @@ pub(super) fn decode(body: &[u8]) -> Result<Reply, Malformed> {
         blocks: message.content.into_iter().filter_map(decode_block).collect(),
         stop: Stop { reason: stop_reason(&response.stop_reason.unwrap_or_default())?, sequence: None },
         usage: response.usage.as_ref().map(Usage::from),
+        extras: response.service_tier.map(Into::into).unwrap_or_default(),
         // A Converse response has no ID, model name or timestamp.
         ..Reply::default()
     })

@@ -5,7 +5,7 @@ use serde::Deserialize;
 use serde_json::value::RawValue;
 
 use super::stop_reason;
-use super::wire::{BlockRead, ReasoningRead, ToolUseRead, UsageRead};
+use super::wire::{BlockRead, ReasoningRead, ServiceTier, ToolUseRead, UsageRead};
 use crate::borrowed::{Count, Text};
 use crate::canonical::{Event, Stop, Usage};
 use crate::dialects::open_calls::OpenCalls;
@@ -30,6 +30,7 @@ struct EventRead<'a> {
     delta: Option<BlockRead<'a>>,
     stop_reason: Option<Text<'a>>,
     usage: Option<UsageRead>,
+    service_tier: Option<ServiceTier>,
 }
 
 impl EventDecoder for Decoder {
@@ -52,6 +53,7 @@ impl EventDecoder for Decoder {
                 Err(error) => self.failure = Some(error),
             },
             "metadata" => {
+                out.extend(read.service_tier.map(|tier| Event::Extras(tier.into())));
                 out.extend(read.usage.as_ref().map(|usage| Event::Usage(Usage::from(usage))));
                 out.push(self.failure.take().map_or(Event::Ended, Event::Failed));
             }

@@ -5,7 +5,7 @@ use serde::{Deserialize, Serialize};
 use serde_json::value::RawValue;
 
 use crate::borrowed::{Count, Text};
-use crate::canonical::Usage;
+use crate::canonical::{Extras, Usage};
 
 /// A content block, or its start or delta in a stream. The field that is present determines the type.
 #[derive(Deserialize)]
@@ -138,4 +138,17 @@ pub(super) struct Metrics {
 
 impl Metrics {
     pub(super) const UNKNOWN: Self = Self { latency_ms: 0 };
+}
+
+/// The tier of a request or a response.
+#[derive(Deserialize, Serialize)]
+pub(super) struct ServiceTier {
+    #[serde(default)]
+    pub(super) r#type: String,
+}
+
+impl From<ServiceTier> for Extras {
+    fn from(tier: ServiceTier) -> Self {
+        Self { service_tier: Some(tier.r#type), ..Self::default() }
+    }
 }

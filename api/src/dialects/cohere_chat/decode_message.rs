@@ -48,7 +48,11 @@ fn part(mut fields: Fields<'_>) -> Result<Part, Untranslatable> {
     let content = match &*kind {
         "text" => Content::Text(fields.required("text")?),
         "thinking" => Content::Thinking { text: fields.required("thinking")?, signature: None },
-        "image_url" => Content::Image(openai_chat::image(&mut fields)?),
+        "image_url" => {
+            let (content, detail) = openai_chat::image_or_pdf(&mut fields)?;
+            let part = Part { detail, ..Part::new(content, fields.path()) };
+            return fields.finish().map(|()| part);
+        }
         "document" => Content::Text(document_data(fields.required_object("document")?)?.text),
         _ => return Err(fields.refuse("type", &format!("parts of type `{kind}` are not supported."))),
     };

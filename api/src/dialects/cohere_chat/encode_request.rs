@@ -8,8 +8,9 @@ use crate::canonical::{
 };
 use crate::dialects::anthropic_messages::budget_for_effort;
 use crate::dialects::openai_chat::{Function, WireTool};
-use crate::dialects::{EncodeTarget, image_output, max_output, schema, to_sized_json};
+use crate::dialects::{EncodeTarget, image_output, max_output, rare_features, schema, to_sized_json};
 use crate::error::Untranslatable;
+use crate::wire::Wire;
 
 /// Cohere's ranges for sampling parameters. The parameters are hints, so values outside a range are clamped.
 const MAX_TEMPERATURE: f64 = 1.0;
@@ -79,6 +80,7 @@ struct Format<'a> {
 }
 
 pub(super) fn encode(request: &Request, target: &EncodeTarget<'_>) -> Result<Vec<u8>, Untranslatable> {
+    rare_features::refuse_unsupported(request, Wire::CohereChat)?;
     image_output::refuse(request)?;
     if let Some(logprobs) = request.logprobs.as_ref().filter(|logprobs| logprobs.top_count > 0) {
         let reason = "log probabilities are available only for the chosen tokens.";

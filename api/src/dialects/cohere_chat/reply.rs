@@ -49,6 +49,7 @@ pub(super) fn decode(body: &[u8]) -> Result<Reply, Malformed> {
         stop: Stop { reason: stop_reason(&response.finish_reason)?.or_tool_use(tool_use), sequence: None },
         usage: response.usage.map(Usage::from),
         logprobs: response.logprobs.into_iter().flatten().map(ChosenToken::from).collect(),
+        ..Reply::default()
     })
 }
 

@@ -71,6 +71,7 @@ impl EventEncoder for Encoder {
             | Event::Signature(_)
             | Event::RedactedThinking { .. }
             | Event::Logprobs(_)
+            | Event::Extras(_)
             | Event::ToolCallStarted { .. }
             | Event::ToolCallArguments { .. } => {
                 self.start("", out);
@@ -131,6 +132,7 @@ impl Encoder {
             | Event::Usage(_)
             | Event::Stopped(_)
             | Event::Ended
+            | Event::Extras(_)
             | Event::Failed(_) => {}
         }
     }

@@ -22,7 +22,7 @@ const DEFAULT_INPUT_TYPE: &str = "search_document";
 const FIXED_DIMENSION_VERSIONS: [&str; 2] = ["-v2", "-v3"];
 
 pub(super) fn encode_request(request: &Request, target: &Target<'_>) -> Result<Vec<u8>, Untranslatable> {
-    let requested = request.input_type.as_deref().unwrap_or(DEFAULT_INPUT_TYPE);
+    let requested = request.input_type().unwrap_or(DEFAULT_INPUT_TYPE);
     let (input_type, _) = super::input_type_names(requested).ok_or_else(|| {
         let message = format!(
             "`input_type` must be search_document, search_query, classification or clustering for this model, not \
@@ -87,6 +87,7 @@ pub(super) fn decode_reply(body: &[u8]) -> Result<Reply<'_>, Malformed> {
     let vectors = vectors.map_err(|error| super::invalid_response(&error))?;
     Ok(Reply {
         vectors: vectors.into_iter().map(Cow::Borrowed).collect(),
+        truncated: Vec::new(),
         input_tokens: billed.and_then(|billed| billed.input_tokens.0),
     })
 }

@@ -8,8 +8,9 @@ use serde::{Deserialize, Serialize, Serializer};
 use serde_json::value::RawValue;
 use serde_json::{Value, json};
 
-use super::{BatchLimit, Codec, Reply, Request, Target};
+use super::{BatchLimit, Codec, Labels, Reply, Request, Target};
 use crate::borrowed::Count;
+use crate::dialects::{gemini, to_sized_json};
 use crate::error::{Malformed, Untranslatable};
 
 pub(crate) const CODEC: Codec = Codec { encode_request, decode_reply, max_batch };
@@ -66,35 +67,61 @@ fn max_batch(target: &Target<'_>) -> BatchLimit {
 }
 
 fn encode_request(request: &Request, target: &Target<'_>) -> Result<Vec<u8>, Untranslatable> {
-    let input_type = request.input_type.as_deref();
-    let task = input_type.map(|input_type| {
-        super::input_type_names(input_type).map_or(input_type, |(_, google_name)| google_name)
-    });
+    let method = EmbedMethod::of(target.google, target.model);
     let content = |text: &String| json!({"parts": [{"text": text}]});
-    Ok(match EmbedMethod::of(target.google, target.model) {
-        EmbedMethod::Predict => {
-            let instance = |text: &String| with_optional(json!({"content": text}), "task_type", task);
+    let config = |labels: &Labels| {
+        let config = with_labels(json!({}), "taskType", labels);
+        with_optional(config, "outputDimensionality", request.dimensions)
+    };
+    let batch_item = |content: Value, labels: &Labels| {
+        let item = with_optional(config(labels), "model", Some(format!("models/{}", target.model)));
+        with_optional(item, "content", Some(content))
+    };
+    let mixed = || {
+        let written = to_sized_json(&gemini::single_content(&request.messages)?, 0); // Only this writer takes long strings.
+        Ok::<Value, Untranslatable>(serde_json::from_slice(&written).expect("the writer's output is JSON"))
+    };
+    let (_, first_labels) = &request.groups[0];
+    Ok(match (method, request.texts.as_slice()) {
+        (EmbedMethod::Predict, []) => {
+            return Err(Untranslatable::unsupported("messages", "this model embeds only `input`."));
+        }
+        (EmbedMethod::Predict, _) => {
+            let instance =
+                |text: &String, labels: &Labels| with_labels(json!({"content": text}), "task_type", labels);
             let parameters = with_optional(json!({}), "outputDimensionality", request.dimensions);
-            request.encode(&Predict { instances: Each(&request.texts, &instance), parameters })
+            let parameters = with_optional(parameters, "autoTruncate", request.auto_truncate);
+            request.encode(&Predict { instances: Each(request, &instance), parameters })
         }
-        EmbedMethod::EmbedContent => {
-            let [text] = request.texts.as_slice() else {
-                return Err(Untranslatable::at("input", "`input` must be a single string for this model."));
-            };
-            let config = with_optional(json!({}), "taskType", task);
-            let config = with_optional(config, "outputDimensionality", request.dimensions);
-            request.encode(&BTreeMap::from([("content", content(text)), ("embedContentConfig", config)]))
+        (EmbedMethod::EmbedContent, texts @ ([] | [_])) => {
+            let content = texts.first().map_or_else(mixed, |text| Ok(content(text)))?;
+            let config = with_optional(config(first_labels), "autoTruncate", request.auto_truncate);
+            request.encode(&BTreeMap::from([("content", content), ("embedContentConfig", config)]))
         }
-        EmbedMethod::BatchEmbedContents => {
-            let one = |text: &String| {
-                let one = json!({"model": format!("models/{}", target.model)});
-                let one = with_optional(one, "content", Some(content(text)));
-                let one = with_optional(one, "taskType", task);
-                with_optional(one, "outputDimensionality", request.dimensions)
-            };
-            request.encode(&BTreeMap::from([("requests", Each(&request.texts, &one))]))
+        (EmbedMethod::EmbedContent, _) => {
+            return Err(Untranslatable::at("input", "`input` must be a single string for this model."));
+        }
+        // This API always truncates.
+        (EmbedMethod::BatchEmbedContents, _) if request.auto_truncate == Some(false) => {
+            return Err(Untranslatable::unsupported("auto_truncate", "only Vertex AI can disable it."));
+        }
+        (EmbedMethod::BatchEmbedContents, []) => {
+            request.encode(&BTreeMap::from([("requests", [batch_item(mixed()?, first_labels)])]))
+        }
+        (EmbedMethod::BatchEmbedContents, _) => {
+            let one = |text: &String, labels: &Labels| batch_item(content(text), labels);
+            request.encode(&BTreeMap::from([("requests", Each(request, &one))]))
         }
     })
+}
+
+/// Adds the task type and the title. Google rejects a title for any task but documents.
+fn with_labels(object: Value, task_member: &str, labels: &Labels) -> Value {
+    let task = labels.input_type.as_deref().map(|input_type| {
+        super::input_type_names(input_type).map_or(input_type, |(_, google_name)| google_name)
+    });
+    let title = labels.title.as_deref().filter(|_| task == Some("RETRIEVAL_DOCUMENT"));
+    with_optional(with_optional(object, task_member, task), "title", title)
 }
 
 #[derive(Serialize)]
@@ -104,11 +131,11 @@ struct Predict<'a> {
 }
 
 /// A list with an object for each text. Only one exists at a time, because it is far larger than a short text.
-struct Each<'a>(&'a [String], &'a dyn Fn(&String) -> Value);
+struct Each<'a>(&'a Request, &'a dyn Fn(&String, &Labels) -> Value);
 
 impl Serialize for Each<'_> {
     fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
-        serializer.collect_seq(self.0.iter().map(self.1))
+        serializer.collect_seq(self.0.labelled_texts().map(|(text, labels)| self.1(text, labels)))
     }
 }
 
@@ -128,6 +155,8 @@ struct ResponseRead<'a> {
     embedding: Option<Vector<'a>>,
     embeddings: Option<Vec<Vector<'a>>>,
     usage_metadata: Option<UsageMetadata>,
+    /// Only from `:embedContent`.
+    truncated: Option<bool>,
 }
 
 #[derive(Deserialize)]
@@ -147,6 +176,7 @@ struct Vector<'a> {
 struct Statistics {
     #[serde(default)]
     token_count: Count,
+    truncated: Option<bool>,
 }
 
 #[derive(Deserialize)]
@@ -165,7 +195,12 @@ fn decode_reply(body: &[u8]) -> Result<Reply<'_>, Malformed> {
     let counts = vectors.iter().filter_map(|vector| vector.statistics.as_ref()?.token_count.0);
     let counted = counts.reduce(u64::saturating_add);
     let input_tokens = response.usage_metadata.and_then(|usage| usage.prompt_token_count.0).or(counted);
+    let is_truncated = |index: &usize| {
+        let statistics = vectors[*index].statistics.as_ref();
+        statistics.and_then(|statistics| statistics.truncated).or(response.truncated) == Some(true)
+    };
     Ok(Reply {
+        truncated: (0..vectors.len()).filter(is_truncated).collect(),
         vectors: vectors.into_iter().map(|vector| Cow::Borrowed(vector.values)).collect(),
         input_tokens,
     })

@@ -12,6 +12,9 @@
 //! | client field | Google | Amazon Titan | Cohere, also on Bedrock |
 //! | --- | --- | --- | --- |
 //! | `input`: a string or a list of strings | `content` | `inputText` | `texts` |
+//! | `input` as objects with `content`, `task_type` and `title` | each text has its own | one type for all | the same |
+//! | `messages`, for text and images in one vector | `content`; refused by `:predict` models | refused | refused |
+//! | `title`, `auto_truncate` | the same | dropped | dropped |
 //! | `input` as token IDs | refused | refused | refused |
 //! | `dimensions` | `outputDimensionality` | `dimensions`; refused for version 1 | `output_dimension`; refused before version 4 |
 //! | `input_type`, `task_type` (Cohere's or Google's name for the intended use; OpenAI has none) | `taskType` | dropped: Titan makes no distinction | `input_type`; default `search_document` |
@@ -28,6 +31,7 @@ use std::borrow::Cow;
 
 use serde_json::value::RawValue;
 
+use crate::canonical::Turn;
 use crate::dropped::Dropped;
 use crate::error::{Malformed, Untranslatable};
 
@@ -65,17 +69,59 @@ pub(crate) struct Target<'a> {
 }
 
 /// A canonical embedding request.
-#[derive(Clone, Debug, Default, PartialEq, Eq)]
+#[derive(Debug)]
 pub(crate) struct Request {
     pub(crate) texts: Vec<String>,
+    /// The labels of consecutive texts, with the index after the last text of each group.
+    groups: Vec<(usize, Labels)>,
+    /// What is embedded as one vector if there are no texts.
+    messages: Vec<Turn>,
     pub(crate) dimensions: Option<u64>,
-    /// The intended use of the vectors, as the client named it.
-    pub(crate) input_type: Option<String>,
+    /// Whether a text that is too long is truncated instead of rejected.
+    auto_truncate: Option<bool>,
     pub(crate) encoding: Encoding,
     pub(crate) dropped: Dropped,
 }
 
+/// What a client says about a text.
+#[derive(Clone, Debug, Default)]
+struct Labels {
+    /// The intended use of the vector, as the client named it.
+    input_type: Option<String>,
+    title: Option<String>,
+}
+
 impl Request {
+    /// Drops or refuses what only Google takes.
+    pub(crate) fn without_google_fields(mut self) -> Result<Self, Untranslatable> {
+        if !self.messages.is_empty() {
+            return Err(Untranslatable::unsupported("messages", "this model embeds only `input`."));
+        }
+        if self.groups.iter().any(|(_, labels)| labels.input_type.as_deref() != self.input_type()) {
+            return Err(Untranslatable::unsupported(
+                "input",
+                "this model takes one `task_type` for all texts.",
+            ));
+        }
+        if self.groups.iter().any(|(_, labels)| labels.title.is_some()) {
+            self.dropped.hint("title");
+        }
+        if self.auto_truncate.is_some() {
+            self.dropped.hint("auto_truncate");
+        }
+        Ok(self)
+    }
+
+    /// The input type of the first text.
+    fn input_type(&self) -> Option<&str> {
+        self.groups.first()?.1.input_type.as_deref()
+    }
+
+    fn labelled_texts(&self) -> impl Iterator<Item = (&String, &Labels)> {
+        let labels = |index| &self.groups[self.groups.partition_point(|(end, _)| *end <= index)].1;
+        self.texts.iter().enumerate().map(move |(index, text)| (text, labels(index)))
+    }
+
     /// Serializes this request's `body` in an upstream's format.
     fn encode(&self, body: &impl serde::Serialize) -> Vec<u8> {
         let capacity: usize = self.texts.iter().map(|text| text.len() + text.len() / 16 + 128).sum();
@@ -100,6 +146,8 @@ pub(crate) enum Encoding {
 pub(crate) struct Reply<'a> {
     /// JSON arrays as the provider sent them, unless they had to be normalized.
     pub(crate) vectors: Vec<Cow<'a, RawValue>>,
+    /// The indexes of the texts that the provider truncated, in ascending order.
+    pub(crate) truncated: Vec<usize>,
     /// As reported by the provider.
     pub(crate) input_tokens: Option<u64>,
 }

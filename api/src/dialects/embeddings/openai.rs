@@ -6,8 +6,9 @@ use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
 use serde_json::value::RawValue;
 
-use super::super::fields::Fields;
-use super::{BatchLimit, Encoding, Reply, Request};
+use super::{BatchLimit, Encoding, Labels, Reply, Request};
+use crate::dialects::fields::Fields;
+use crate::dialects::openai_chat;
 use crate::error::{Malformed, Untranslatable};
 
 /// OpenAI's limit for one request.
@@ -15,16 +16,44 @@ pub(crate) const MAX_BATCH: BatchLimit = BatchLimit { texts: 2_048, tokens: 300_
 
 /// Google's format repeats the input type for each text.
 const MAX_INPUT_TYPE_BYTES: usize = 64;
+/// The same holds for the title. The limit is on all copies together.
+const MAX_TITLE_BYTES: usize = 2 * 1024 * 1024;
 
 /// Decodes a client's request.
 pub(crate) fn decode_request(body: &[u8]) -> Result<Request, Untranslatable> {
     let mut fields = Fields::of_body(body)?;
     fields.ignore(&["model"]);
     fields.drop_hints(&["user"]);
-    let texts = match fields.raw("input") {
-        Some(input) => texts(input.json)?,
-        None => return Err(Untranslatable::at("input", "`input` is missing.")),
-    };
+    let labels = labels(&mut fields)?;
+    let (mut texts, mut groups, mut messages) = (Vec::new(), Vec::new(), Vec::new());
+    match fields.peek("input") {
+        Some(input) if has_items(input) => {
+            for item in fields.one_or_more("input")? {
+                let mut item = item?;
+                let content = item.raw("content").ok_or_else(|| item.missing("content"))?;
+                texts.extend(self::texts(content.json, &item.path_of("content").to_string())?);
+                // The fields of the request override those of an item, as in Envoy AI Gateway.
+                let own = self::labels(&mut item)?;
+                let input_type = labels.input_type.clone().or(own.input_type);
+                groups.push((texts.len(), Labels { input_type, title: labels.title.clone().or(own.title) }));
+                item.finish()?;
+                if labels.title.as_ref().is_some_and(|title| title.len() * groups.len() > MAX_TITLE_BYTES) {
+                    break; // The request is refused below.
+                }
+            }
+        }
+        Some(_) => {
+            texts = self::texts(fields.raw("input").map_or("", |input| input.json), "input")?;
+            groups.push((texts.len(), labels));
+        }
+        None => {
+            messages = openai_chat::turns(fields.objects("messages")?)?;
+            if messages.is_empty() {
+                return Err(fields.missing("input"));
+            }
+            groups.push((0, labels));
+        }
+    }
     let encoding = match fields.optional::<String>("encoding_format")?.as_deref() {
         None | Some("float") => Encoding::Floats,
         Some("base64") => Encoding::Base64,
@@ -34,26 +63,61 @@ pub(crate) fn decode_request(body: &[u8]) -> Result<Request, Untranslatable> {
         }
     };
     let dimensions = fields.optional("dimensions")?;
+    let auto_truncate = fields.optional("auto_truncate")?;
+    let request = Request {
+        texts,
+        groups,
+        messages,
+        dimensions,
+        auto_truncate,
+        encoding,
+        dropped: fields.finish_body()?,
+    };
+    let titles = request.labelled_texts().filter_map(|(_, labels)| labels.title.as_ref());
+    if titles.map(String::len).sum::<usize>() > MAX_TITLE_BYTES {
+        let reason = format!("repeated for each text, the titles are longer than {MAX_TITLE_BYTES} bytes.");
+        return Err(Untranslatable::unsupported("title", &reason));
+    }
+    Ok(request)
+}
+
+/// Whether `input` is an object with `content`, or a list of such objects.
+pub(crate) fn has_items(input: &str) -> bool {
+    input.strip_prefix('[').unwrap_or(input).trim_start().starts_with('{')
+}
+
+/// The `input` of a request as objects with one text each, so that it can be split anywhere.
+pub(crate) fn single_items(body: &[u8]) -> Result<Vec<u8>, Untranslatable> {
+    let request = decode_request(body)?;
+    let items = request.labelled_texts().map(|(text, Labels { input_type, title })| {
+        serde_json::json!({"content": text, "task_type": input_type, "title": title}).to_string()
+    });
+    Ok(format!("[{}]", items.collect::<Vec<_>>().join(",")).into_bytes())
+}
+
+fn labels(fields: &mut Fields<'_>) -> Result<Labels, Untranslatable> {
     let input_type: Option<String> = fields.optional("input_type")?.or(fields.optional("task_type")?);
     if input_type.as_ref().is_some_and(|name| name.len() > MAX_INPUT_TYPE_BYTES) {
         return Err(fields.refuse("input_type", &format!("it is longer than {MAX_INPUT_TYPE_BYTES} bytes.")));
     }
-    Ok(Request { texts, dimensions, input_type, encoding, dropped: fields.finish_body()? })
+    Ok(Labels { input_type, title: fields.optional("title")? })
 }
 
-fn texts(input: &str) -> Result<Vec<String>, Untranslatable> {
+fn texts(input: &str, path: &str) -> Result<Vec<String>, Untranslatable> {
     if !input.starts_with('[') {
-        return Ok(vec![text(input, "input".to_owned())?]);
+        return Ok(vec![text(input, path.to_owned())?]);
     }
     let items: Vec<&RawValue> = serde_json::from_str(input)
-        .map_err(|error| Untranslatable::at("input", format!("`input` is invalid: {error}.")))?;
+        .map_err(|error| Untranslatable::at(path, format!("`{path}` is invalid: {error}.")))?;
     match items.first() {
-        None => Err(Untranslatable::at("input", "`input` is empty: it must contain at least one string.")),
+        None => {
+            Err(Untranslatable::at(path, format!("`{path}` is empty: it must contain at least one string.")))
+        }
         // A list of numbers is a single tokenized text.
-        Some(first) if is_number(first) => Err(token_input_error("input")),
+        Some(first) if is_number(first) => Err(token_input_error(path)),
         Some(_) => {
             let texts = items.into_iter().enumerate();
-            texts.map(|(index, item)| text(item.get(), format!("input[{index}]"))).collect()
+            texts.map(|(index, item)| text(item.get(), format!("{path}[{index}]"))).collect()
         }
     }
 }
@@ -88,6 +152,9 @@ pub(crate) fn encode_reply(reply: &Reply<'_>, encoding: Encoding, model: &str) -
             // Google puts each number on its own line.
             Encoding::Floats | Encoding::Unscaled => out.extend(vector.get().split_ascii_whitespace()),
             Encoding::Base64 => push(&mut out, format_args!("\"{}\"", to_base64(vector)?)),
+        }
+        if reply.truncated.binary_search(&index).is_ok() {
+            out.push_str(r#","truncated":true"#);
         }
         out.push('}');
     }

@@ -75,6 +75,7 @@ fn tool(mut function: Fields<'_>) -> Result<Tool, Untranslatable> {
         description: function.optional("description")?,
         schema: function.json_as("parametersJsonSchema", openapi::json_schema)?.or(openapi),
         strict: None,
+        streams_input: None,
         cache: None,
     };
     // The response schema matters only to the client's code.

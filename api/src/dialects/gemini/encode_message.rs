@@ -10,10 +10,11 @@
 
 use std::collections::HashMap;
 
-use super::models::SignaturePolicy;
+use super::models::{self, SignaturePolicy};
 use super::signature;
 use super::wire::{
-    ContentWritten, FileData, FunctionResponseWritten, FunctionResult, InlineData, PartWritten,
+    ContentWritten, FileData, FunctionResponseWritten, FunctionResult, InlineData, MediaResolution,
+    PartWritten,
 };
 use crate::canonical::{Audio, Content, Document, Part, Role, Source, Turn};
 use crate::dialects::{normalize_media_type, refuse};
@@ -30,10 +31,8 @@ pub(super) struct Conversation<'a> {
     pub(super) contents: Vec<ContentWritten<'a>>,
 }
 
-pub(super) fn conversation(
-    turns: &[Turn],
-    signatures: SignaturePolicy,
-) -> Result<Conversation<'_>, Untranslatable> {
+pub(super) fn conversation<'a>(turns: &'a [Turn], model: &str) -> Result<Conversation<'a>, Untranslatable> {
+    let signatures = models::signature_policy(model);
     let mut builder = ContentsBuilder {
         function_names: function_names(turns),
         contents: Vec::with_capacity(turns.len()),
@@ -56,7 +55,21 @@ pub(super) fn conversation(
             }
         }
     }
+    if !models::accepts_part_resolution(model) {
+        let parts = builder.contents.iter_mut().flat_map(|content| &mut content.parts);
+        parts.for_each(|part| part.media_resolution = None);
+    }
     Ok(Conversation { system, contents: builder.contents })
+}
+
+/// All parts of `turns` as one content, for a model that embeds text and images together.
+pub(in crate::dialects) fn single_content(turns: &[Turn]) -> Result<ContentWritten<'_>, Untranslatable> {
+    let parts = turns.iter().flat_map(|turn| &turn.parts).map(|part| {
+        let encoded = encode_part(part)?.filter(|encoded| encoded.function_call.is_none());
+        let encoded = encoded.ok_or_else(|| refuse(part, "only text and files can be embedded."))?;
+        Ok(PartWritten { media_resolution: None, ..encoded })
+    });
+    Ok(ContentWritten { role: None, parts: parts.collect::<Result<_, _>>()? })
 }
 
 /// Maps call IDs to function names.
@@ -225,7 +238,10 @@ fn encode_part(part: &Part) -> Result<Option<PartWritten<'_>>, Untranslatable> {
     Ok(Some(match &part.content {
         Content::Text(text) if text.is_empty() => return Ok(None),
         Content::Text(text) => PartWritten::text(text),
-        Content::Image(source) => file(part, source, "image/")?,
+        Content::Image(source) => PartWritten {
+            media_resolution: part.detail.map(MediaResolution::from),
+            ..file(part, source, "image/")?
+        },
         Content::Document(Document { source: Source::Text(text), title }) => {
             match title.as_deref().filter(|title| !title.is_empty()) {
                 Some(title) => PartWritten::text(format!("{title}\n\n{text}")),

@@ -7,9 +7,10 @@ use super::encode_message;
 use super::models;
 use super::thinking::{self, ThinkingConfig};
 use super::wire::ContentWritten;
-use crate::canonical::{Json, OutputFormat, Request, Tool, ToolChoice};
-use crate::dialects::{EncodeTarget, image_output, max_output, to_sized_json};
+use crate::canonical::{Json, OutputFormat, Request, TextRule, Tool, ToolChoice};
+use crate::dialects::{EncodeTarget, image_output, max_output, rare_features, to_sized_json};
 use crate::error::Untranslatable;
+use crate::wire::Wire;
 
 #[derive(Serialize)]
 #[serde(rename_all = "camelCase")]
@@ -79,6 +80,10 @@ struct GenerationConfig<'a> {
     #[serde(skip_serializing_if = "Option::is_none")]
     response_json_schema: Option<&'a Json>,
     #[serde(skip_serializing_if = "Option::is_none")]
+    response_schema: Option<serde_json::Value>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    candidate_count: Option<u64>,
+    #[serde(skip_serializing_if = "Option::is_none")]
     thinking_config: Option<ThinkingConfig>,
     #[serde(skip_serializing_if = "Option::is_none")]
     response_logprobs: Option<bool>,
@@ -97,10 +102,11 @@ struct ImageConfig {
 }
 
 pub(super) fn encode(request: &Request, target: &EncodeTarget<'_>) -> Result<Vec<u8>, Untranslatable> {
+    rare_features::refuse_unsupported(request, Wire::GenerateContent)?;
     if !models::generates_images(target.model) {
         image_output::refuse(request)?;
     }
-    let conversation = encode_message::conversation(&request.turns, models::signature_policy(target.model))?;
+    let conversation = encode_message::conversation(&request.turns, target.model)?;
     let has_tools = !request.tools.is_empty();
     let functions = || request.tools.iter().map(function).collect();
     let body = Body {
@@ -115,7 +121,7 @@ pub(super) fn encode(request: &Request, target: &EncodeTarget<'_>) -> Result<Vec
 }
 
 fn function(tool: &Tool) -> Function<'_> {
-    let Tool { name, description, schema, strict: _, cache: _ } = tool;
+    let Tool { name, description, schema, strict: _, streams_input: _, cache: _ } = tool;
     Function { name, description: description.as_deref(), parameters_json_schema: schema.as_ref() }
 }
 
@@ -134,6 +140,8 @@ fn generation_config<'a>(request: &'a Request, target: &EncodeTarget<'_>) -> Gen
     let max_output_tokens = max_output(request.max_output, target.output_cap);
     let (logprobs, image_output) = (request.logprobs.as_ref(), request.image_output.as_ref());
     let aspect_ratio = image_output.and_then(|output| output.aspect_ratio);
+    let (constrained_type, response_schema) =
+        request.constraint.as_ref().map(|constraint| text_schema(&constraint.rule)).unzip();
     GenerationConfig {
         temperature: sampling.temperature,
         top_p: sampling.top_p,
@@ -143,7 +151,9 @@ fn generation_config<'a>(request: &'a Request, target: &EncodeTarget<'_>) -> Gen
         seed: sampling.seed.map(seed),
         frequency_penalty: sampling.frequency_penalty.filter(|_| accepts_penalties),
         presence_penalty: sampling.presence_penalty.filter(|_| accepts_penalties),
-        response_mime_type: request.format.as_ref().map(|_| "application/json"),
+        response_mime_type: constrained_type.or(request.format.as_ref().map(|_| "application/json")),
+        response_schema,
+        candidate_count: request.choices,
         response_json_schema: match &request.format {
             Some(OutputFormat::JsonSchema(schema)) => Some(&schema.schema),
             Some(OutputFormat::JsonObject) | None => None,
@@ -153,6 +163,16 @@ fn generation_config<'a>(request: &'a Request, target: &EncodeTarget<'_>) -> Gen
         logprobs: logprobs.map(|requested| requested.top_count).filter(|top_count| *top_count > 0),
         response_modalities: image_output.map(|_| ["TEXT", "IMAGE"]),
         image_config: aspect_ratio.map(|aspect_ratio| ImageConfig { aspect_ratio }),
+    }
+}
+
+/// The media type and the schema of a constrained text. Only an enum can be generated without quotes.
+fn text_schema(rule: &TextRule) -> (&'static str, serde_json::Value) {
+    match rule {
+        TextRule::OneOf(choices) => ("text/x.enum", serde_json::json!({"type": "STRING", "enum": choices})),
+        TextRule::Regex(pattern) => {
+            ("application/json", serde_json::json!({"type": "STRING", "pattern": pattern}))
+        }
     }
 }
 

@@ -19,7 +19,7 @@ mod thinking;
 mod usage;
 mod wire;
 
-pub(super) use encode_message::SKIP_SIGNATURE_VALIDATION;
+pub(super) use encode_message::{SKIP_SIGNATURE_VALIDATION, single_content};
 pub(super) use field_names::camel_name;
 pub(crate) use models::bills_searches_per_request;
 pub(super) use models::requires_signatures;

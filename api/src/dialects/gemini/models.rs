@@ -82,6 +82,11 @@ pub(in crate::dialects) fn requires_signatures(model: &str) -> bool {
     signature_policy(model) != SignaturePolicy::Optional
 }
 
+/// Whether a part can have its own `mediaResolution` (Google's media resolution guide).
+pub(super) fn accepts_part_resolution(model: &str) -> bool {
+    parse_model_id(model).is_some_and(|((major, _), _)| major >= 3)
+}
+
 /// Whether `model` accepts frequency and presence penalties. Gemini 2.5 and later return "Penalty is not enabled for
 /// this model".
 pub(super) fn accepts_penalties(model: &str) -> bool {

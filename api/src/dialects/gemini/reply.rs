@@ -8,7 +8,7 @@ use super::wire::{
     Candidate, CandidateWritten, ContentWritten, Part, PartWritten, ResponseRead, ResponseWritten,
 };
 use super::{finish_reason, signature, stop_reason};
-use crate::canonical::{Block, Reply, Stop, StopReason, ToolsCalled};
+use crate::canonical::{Block, Extras, Json, Reply, Stop, StopReason, ToolsCalled};
 use crate::dialects::call_ids::CallIds;
 use crate::dialects::signature_envelope::{self, SignatureData};
 use crate::dialects::{non_empty, parse, writer};
@@ -18,12 +18,14 @@ pub(super) fn decode(body: &[u8]) -> Result<Reply, Malformed> {
     let response: ResponseRead<'_> = parse(body, "Gemini response")?;
     let is_blocked =
         response.prompt_feedback.is_some_and(|feedback| non_empty(feedback.block_reason).is_some());
-    let mut candidate = response.candidates.into_iter().flatten().next();
-    let logprobs = candidate.as_mut().and_then(|candidate| candidate.logprobs_result.take());
     let mut ids = CallIds::of(&response.response_id, 0);
-    let (blocks, reason) = match candidate {
-        Some(candidate) => decode_candidate(candidate, &mut ids)?,
-        None if is_blocked => (Vec::new(), StopReason::Refusal),
+    let mut choices =
+        response.candidates.into_iter().flatten().map(|candidate| decode_candidate(candidate, &mut ids));
+    let first = match choices.next() {
+        Some(first) => first?,
+        None if is_blocked => {
+            Reply { stop: Stop { reason: StopReason::Refusal, sequence: None }, ..Reply::default() }
+        }
         None => {
             let message = "Invalid Gemini response: `candidates` is missing or empty.";
             return Err(Malformed::at("candidates", message));
@@ -32,18 +34,13 @@ pub(super) fn decode(body: &[u8]) -> Result<Reply, Malformed> {
     Ok(Reply {
         id: response.response_id.0.into_owned(),
         model: response.model_version.0.into_owned(),
-        created_s: 0,
-        blocks,
-        stop: Stop { reason, sequence: None },
         usage: response.usage_metadata.and_then(|usage| usage.usage()),
-        logprobs: logprobs.map(LogprobsRead::into_tokens).unwrap_or_default(),
+        other_choices: choices.collect::<Result<_, _>>()?,
+        ..first
     })
 }
 
-fn decode_candidate(
-    candidate: Candidate<'_>,
-    ids: &mut CallIds,
-) -> Result<(Vec<Block>, StopReason), Malformed> {
+fn decode_candidate(candidate: Candidate<'_>, ids: &mut CallIds) -> Result<Reply, Malformed> {
     let parts = candidate.content.and_then(|content| content.parts).unwrap_or_default();
     let mut blocks = Vec::new();
     let mut pending_thinking = None;
@@ -53,7 +50,17 @@ fn decode_candidate(
     blocks.extend(pending_thinking.map(|text| Block::Thinking { text, signature: None }));
     let tool_use = ToolsCalled::of(&blocks);
     let name = non_empty(candidate.finish_reason).unwrap_or_default();
-    Ok((blocks, stop_reason(&name)?.or_tool_use(tool_use)))
+    Ok(Reply {
+        blocks,
+        stop: Stop { reason: stop_reason(&name)?.or_tool_use(tool_use), sequence: None },
+        logprobs: candidate.logprobs_result.map(LogprobsRead::into_tokens).unwrap_or_default(),
+        extras: Extras {
+            grounding_metadata: candidate.grounding_metadata.map(Json::from),
+            safety_ratings: candidate.safety_ratings.map(Json::from),
+            service_tier: None,
+        },
+        ..Reply::default()
+    })
 }
 
 /// Decodes one part. `pending_thinking` is thinking that has no signature yet; the signature is on the part after it.

@@ -6,7 +6,7 @@ use serde_json::value::RawValue;
 use super::logprobs::LogprobsRead;
 use super::wire::{Candidate, Part, ResponseRead};
 use super::{signature, stop_reason};
-use crate::canonical::{Event, Stop, StopReason, ToolsCalled};
+use crate::canonical::{Event, Extras, Json, Stop, StopReason, ToolsCalled};
 use crate::dialects::call_ids::CallIds;
 use crate::dialects::signature_envelope::SignatureData;
 use crate::dialects::{EventDecoder, non_empty, parse};
@@ -19,6 +19,8 @@ pub(super) struct Decoder {
     /// The number of tool calls so far.
     calls: usize,
     ids: CallIds,
+    /// The latest sources. They are sent once, because SDKs cannot merge them.
+    grounding_metadata: Option<Json>,
 }
 
 impl EventDecoder for Decoder {
@@ -66,6 +68,9 @@ impl Decoder {
         let chosen =
             candidate.logprobs_result.map(LogprobsRead::into_tokens).filter(|chosen| !chosen.is_empty());
         out.extend(chosen.map(Event::Logprobs));
+        if let Some(sources) = candidate.grounding_metadata.filter(|sources| sources.get().contains('"')) {
+            self.grounding_metadata = Some(sources.into());
+        }
         if let Some(name) = non_empty(candidate.finish_reason) {
             let tool_use = if self.calls > 0 { ToolsCalled::Some } else { ToolsCalled::None };
             self.stop(stop_reason(&name)?.or_tool_use(tool_use), out);
@@ -76,6 +81,9 @@ impl Decoder {
     fn stop(&mut self, reason: StopReason, out: &mut Vec<Event>) {
         if !self.stopped {
             self.stopped = true;
+            if let grounding_metadata @ Some(_) = self.grounding_metadata.take() {
+                out.push(Event::Extras(Extras { grounding_metadata, ..Extras::default() }));
+            }
             out.push(Event::Stopped(Stop { reason, sequence: None }));
         }
     }

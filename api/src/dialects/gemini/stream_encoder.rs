@@ -57,6 +57,7 @@ impl EventEncoder for Encoder {
                 let candidate = CandidateWritten { logprobs_result, ..CandidateWritten::of(Vec::new()) };
                 self.chunk(candidate, None, out);
             }
+            Event::Extras(_) => {}
             Event::Usage(usage) => self.usage = Some(*usage),
             Event::Stopped(stop) => self.stop = stop.clone(),
             Event::Ended => self.end(out),

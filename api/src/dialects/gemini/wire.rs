@@ -9,7 +9,7 @@ use serde_json::value::RawValue;
 use super::logprobs::{LogprobsRead, LogprobsWritten};
 use super::usage::{UsageRead, UsageWritten};
 use crate::borrowed::{Count, Text};
-use crate::canonical::Image;
+use crate::canonical::{Image, ImageDetail};
 use crate::dialects::tool_input::ToolInput;
 use crate::dialects::writer::{long_string, optional_long_string};
 
@@ -37,6 +37,8 @@ pub(super) struct Candidate<'a> {
     pub(super) content: Option<Content<'a>>,
     pub(super) finish_reason: Option<Text<'a>>,
     pub(super) logprobs_result: Option<LogprobsRead<'a>>,
+    pub(super) grounding_metadata: Option<&'a RawValue>,
+    pub(super) safety_ratings: Option<&'a RawValue>,
 }
 
 #[derive(Deserialize)]
@@ -155,6 +157,24 @@ pub(crate) struct PartWritten<'a> {
     pub(super) thought: bool,
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(super) thought_signature: Option<Cow<'a, str>>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(super) media_resolution: Option<MediaResolution>,
+}
+
+#[derive(Serialize)]
+pub(super) struct MediaResolution {
+    level: &'static str,
+}
+
+impl From<ImageDetail> for MediaResolution {
+    fn from(detail: ImageDetail) -> Self {
+        let level = match detail {
+            ImageDetail::Low => "MEDIA_RESOLUTION_LOW",
+            ImageDetail::Medium => "MEDIA_RESOLUTION_MEDIUM",
+            ImageDetail::High => "MEDIA_RESOLUTION_HIGH",
+        };
+        Self { level }
+    }
 }
 
 impl<'a> PartWritten<'a> {

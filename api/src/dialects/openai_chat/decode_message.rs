@@ -4,16 +4,23 @@ use std::borrow::Cow;
 use std::collections::BTreeMap;
 
 use super::{AUDIO_FORMATS, images, signatures};
-use crate::canonical::{Audio, Content, Document, Part, Role, Source, Turn};
+use crate::canonical::{Audio, Content, Document, ImageDetail, Part, Role, Source, Turn};
 use crate::dialects::fields::{Fields, Objects, TextOrParts};
+use crate::dialects::rare_features::BUCKET_SCHEME;
 use crate::dialects::thinking;
 use crate::error::Untranslatable;
 
 /// Fields that clients copy from earlier responses.
-const IGNORED_MESSAGE_FIELDS: &[&str] =
-    &["annotations", "provider_specific_fields", "reasoning", "reasoning_details"];
+const IGNORED_MESSAGE_FIELDS: &[&str] = &[
+    "annotations",
+    "grounding_metadata",
+    "provider_specific_fields",
+    "reasoning",
+    "reasoning_details",
+    "safety_ratings",
+];
 
-pub(super) fn turns(messages: Objects<'_>) -> Result<Vec<Turn>, Untranslatable> {
+pub(in crate::dialects) fn turns(messages: Objects<'_>) -> Result<Vec<Turn>, Untranslatable> {
     messages.map(|message| turn(message?)).collect()
 }
 
@@ -41,8 +48,20 @@ fn turn(mut message: Fields<'_>) -> Result<Turn, Untranslatable> {
 fn assistant(message: &mut Fields<'_>) -> Result<Vec<Part>, Untranslatable> {
     message.allow_only("audio", &[], "audio responses are not supported.")?;
     message.allow_only("function_call", &[], "it is deprecated; use `tool_calls`.")?;
+    let content = if message.peek("content").is_some_and(|json| json.starts_with('{')) {
+        vec![assistant_part(message.required_object("content")?)?]
+    } else {
+        content(message, "content", assistant_part)?
+    };
     let mut parts = thinking(message)?;
-    parts.extend(content(message, "content", part)?);
+    // A client that has thinking parts may also have kept the same thinking in the fields of the response.
+    if content
+        .iter()
+        .any(|part| matches!(part.content, Content::Thinking { .. } | Content::RedactedThinking { .. }))
+    {
+        parts.clear();
+    }
+    parts.extend(content);
     let generated = message.objects("images")?.map(|image| {
         let mut image = image?;
         image.ignore(&["index"]);
@@ -67,6 +86,17 @@ fn assistant(message: &mut Fields<'_>) -> Result<Vec<Part>, Untranslatable> {
 
 /// Prefers `thinking_blocks`, which are signed, over the plain `reasoning_content`.
 fn thinking(message: &mut Fields<'_>) -> Result<Vec<Part>, Untranslatable> {
+    // Envoy AI Gateway returns Claude's thinking in the format of Converse.
+    if message.peek("reasoning_content").is_some_and(|json| json.starts_with('{')) {
+        let mut block = message.required_object("reasoning_content")?.required_object("reasoningContent")?;
+        let content = match block.object("reasoningText")? {
+            Some(mut signed) => {
+                Content::Thinking { text: signed.required("text")?, signature: signed.optional("signature")? }
+            }
+            None => Content::RedactedThinking { data: block.required("redactedContent")? },
+        };
+        return Ok(vec![Part::new(content, block.path())]);
+    }
     let text: Option<String> = message.optional("reasoning_content")?;
     let mut blocks = message.objects("thinking_blocks")?.peekable();
     if blocks.peek().is_none() {
@@ -92,30 +122,51 @@ pub(in crate::dialects) fn content(
     }
 }
 
+/// An assistant's parts can also be thinking, as in Envoy AI Gateway.
+fn assistant_part(fields: Fields<'_>) -> Result<Part, Untranslatable> {
+    let is_thinking = matches!(fields.peek("type"), Some(r#""thinking""# | r#""redacted_thinking""#));
+    if is_thinking { thinking::block(fields) } else { part(fields) }
+}
+
 fn part(mut fields: Fields<'_>) -> Result<Part, Untranslatable> {
     let kind: Cow<'_, str> = fields.required("type")?;
-    let content = match &*kind {
-        "text" => Content::Text(fields.required("text")?),
-        "refusal" => Content::Text(fields.required("refusal")?),
-        "image_url" => Content::Image(image(&mut fields)?),
-        "file" => Content::Document(file(&mut fields)?),
-        "input_audio" => Content::Audio(audio(&mut fields)?),
+    let (content, detail) = match &*kind {
+        "text" => (Content::Text(fields.required("text")?), None),
+        "refusal" => (Content::Text(fields.required("refusal")?), None),
+        "image_url" => image_or_pdf(&mut fields)?,
+        "file" => (Content::Document(file(&mut fields)?), None),
+        "input_audio" => (Content::Audio(audio(&mut fields)?), None),
         _ => return Err(fields.refuse("type", &format!("parts of type `{kind}` are not supported."))),
     };
-    let part = Part { content, cache: fields.json("cache_control")?, path: fields.path() };
+    let part = Part { content, cache: fields.json("cache_control")?, detail, path: fields.path() };
     fields.ignore(&["annotations"]);
     fields.drop_hints(&["prompt_cache_breakpoint"]);
     fields.finish()?;
     Ok(part)
 }
 
-/// Decodes `image_url`. `detail` is dropped, because the API documents it as a hint.
-pub(in crate::dialects) fn image(part: &mut Fields<'_>) -> Result<Source, Untranslatable> {
+/// Decodes `image_url`, in which Envoy AI Gateway's clients also send PDFs.
+pub(in crate::dialects) fn image_or_pdf(
+    part: &mut Fields<'_>,
+) -> Result<(Content, Option<ImageDetail>), Untranslatable> {
     let mut image = part.required_object("image_url")?;
     let source = image_source(&mut image, "url")?;
+    let detail = match image.peek("detail") {
+        Some(r#""low""#) => Some(ImageDetail::Low),
+        Some(r#""medium""#) => Some(ImageDetail::Medium),
+        Some(r#""high""#) => Some(ImageDetail::High),
+        Some(_) | None => None,
+    };
+    if detail.is_some() {
+        image.ignore(&["detail"]);
+    }
     image.drop_hints(&["detail"]);
     image.finish()?;
-    Ok(source)
+    let is_pdf = matches!(&source, Source::Base64 { media_type, .. } if media_type == "application/pdf");
+    Ok((
+        if is_pdf { Content::Document(Document { source, title: None }) } else { Content::Image(source) },
+        detail,
+    ))
 }
 
 /// Decodes the image URL in the field `name`.
@@ -126,7 +177,7 @@ pub(in crate::dialects) fn image_source(
     let url: String = fields.required(name)?;
     match data_url(&url) {
         Some(source) => Ok(source),
-        None if is_http_url(&url) => Ok(Source::Url(url)),
+        None if is_http_url(&url) || url.starts_with(BUCKET_SCHEME) => Ok(Source::Url(url)),
         None => Err(fields.refuse(name, "it must be an http(s) URL or a base64 data URL.")),
     }
 }
@@ -192,7 +243,7 @@ pub(in crate::dialects) fn tool_call(mut call: Fields<'_>) -> Result<Part, Untra
     let name = function.required("name")?;
     let arguments = arguments_object(function.required("arguments")?);
     function.finish()?;
-    Ok(Part { content: Content::ToolCall { id, name, arguments }, cache, path })
+    Ok(Part { cache, ..Part::new(Content::ToolCall { id, name, arguments }, path) })
 }
 
 /// Wraps arguments that are not a JSON object in `{"raw_arguments": …}`, as is done in responses. Refusing them would

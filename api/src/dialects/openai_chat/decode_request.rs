@@ -2,13 +2,13 @@
 
 use std::borrow::Cow;
 
-use super::decode_message;
+use super::{decode_message, guided};
 use crate::canonical::{
     Echo, Effort, JsonSchema, LogprobsRequest, OutputFormat, Reasoning, ReasoningMode, Request, Sampling,
     Tier, Tool, ToolChoice,
 };
 use crate::dialects::fields::Fields;
-use crate::dialects::{extensions, image_output, thinking};
+use crate::dialects::{extensions, image_output, rare_features, thinking};
 use crate::error::Untranslatable;
 
 /// Provider hints. Dropping them does not change the response.
@@ -23,14 +23,22 @@ const HINTS: &[&str] = &[
     "verbosity",
 ];
 
+/// `ServiceTierType` in Bedrock's API, apart from `default`.
+const PRICED_TIERS: [&str; 3] = ["flex", "priority", "reserved"];
+
 pub(super) fn decode(body: &[u8]) -> Result<Request, Untranslatable> {
     let mut fields = Fields::of_body(body)?;
     refuse_unsupported(&mut fields)?;
     let user = user(&mut fields)?;
     let extensions = extensions::take(&mut fields)?;
+    let stream = fields.optional("stream")?.unwrap_or(false);
+    let choices = fields.optional("n")?.filter(|choices| *choices != 1);
+    if stream && choices.is_some() {
+        return Err(fields.refuse("n", "only one choice is supported in a stream."));
+    }
     let mut request = Request {
         model: fields.required("model")?,
-        stream: fields.optional("stream")?.unwrap_or(false),
+        stream,
         turns: decode_message::turns(fields.objects("messages")?)?,
         max_output: max_output(&mut fields)?,
         sampling: sampling(&mut fields)?,
@@ -40,6 +48,8 @@ pub(super) fn decode(body: &[u8]) -> Result<Request, Untranslatable> {
         parallel_tool_calls: fields.optional("parallel_tool_calls")?,
         reasoning: reasoning(&mut fields)?,
         format: format(&mut fields)?,
+        constraint: None,
+        choices,
         user,
         tier: tier(&mut fields)?,
         logprobs: decode_logprobs(&mut fields)?,
@@ -47,6 +57,7 @@ pub(super) fn decode(body: &[u8]) -> Result<Request, Untranslatable> {
         extensions,
         echo: Echo::default(),
     };
+    guided::decode(&mut fields, &mut request)?;
     for entry in fields.objects("tools")? {
         tool(entry?, &mut request)?;
     }
@@ -58,7 +69,6 @@ pub(super) fn decode(body: &[u8]) -> Result<Request, Untranslatable> {
 
 /// Refuses fields that no other format supports, unless they have their default value.
 fn refuse_unsupported(fields: &mut Fields<'_>) -> Result<(), Untranslatable> {
-    fields.allow_only("n", &["1"], "only one choice is supported.")?;
     fields.allow_only("logit_bias", &["{}"], "logit bias is not supported.")?;
     fields.allow_only("functions", &["[]"], "it is deprecated; use `tools`.")?;
     fields.allow_only("function_call", &[], "it is deprecated; use `tool_choice`.")
@@ -134,6 +144,7 @@ pub(in crate::dialects) fn function(mut tool: Fields<'_>) -> Result<Tool, Untran
         description: function.optional("description")?,
         schema: function.json("parameters")?,
         strict: function.optional("strict")?,
+        streams_input: function.optional("eager_input_streaming")?,
         cache: function.json("cache_control")?,
     };
     function.finish()?;
@@ -235,9 +246,8 @@ pub(in crate::dialects) fn tier(fields: &mut Fields<'_>) -> Result<Option<Tier>,
         Some("auto") => Ok(Some(Tier::Auto)),
         Some("default") => Ok(Some(Tier::Standard)),
         Some(other) => {
-            let reason =
-                format!("the tier `{other}` has its own pricing and no equivalent at this provider.");
-            Err(fields.refuse("service_tier", &reason))
+            let name = PRICED_TIERS.into_iter().find(|name| *name == other);
+            name.map(|name| Some(Tier::Priced(name))).ok_or_else(|| rare_features::unsupported_tier(other))
         }
     }
 }

@@ -7,8 +7,9 @@ use serde::Serialize;
 use super::encode_message::{self, Message};
 use super::{MaxTokensField, models};
 use crate::canonical::{Effort, Json, JsonSchema, OutputFormat, Request, Sampling, Tier, Tool, ToolChoice};
-use crate::dialects::{EncodeTarget, image_output, max_output, schema, to_sized_json};
+use crate::dialects::{EncodeTarget, image_output, max_output, rare_features, schema, to_sized_json};
 use crate::error::Untranslatable;
+use crate::wire::Wire;
 
 /// OpenAI rejects a longer `user`. The field is a hint, so a longer value is dropped.
 pub(in crate::dialects) const MAX_USER_BYTES: usize = 64;
@@ -119,6 +120,7 @@ impl<'a> From<&'a JsonSchema> for NamedSchema<'a> {
 }
 
 pub(super) fn encode(request: &Request, target: &EncodeTarget<'_>) -> Result<Vec<u8>, Untranslatable> {
+    rare_features::refuse_unsupported(request, Wire::ChatCompletions)?;
     image_output::refuse(request)?;
     let has_tools = !request.tools.is_empty();
     let effort = effort(request, target.model);
@@ -161,6 +163,7 @@ pub(super) fn encode(request: &Request, target: &EncodeTarget<'_>) -> Result<Vec
         service_tier: request.tier.map(|tier| match tier {
             Tier::Auto => "auto",
             Tier::Standard => "default",
+            Tier::Priced(name) => name,
         }),
         logprobs: logprobs.map(|_| true),
         top_logprobs: logprobs.map(|requested| requested.top_count).filter(|top_count| *top_count > 0),
@@ -186,7 +189,7 @@ fn effort(request: &Request, model: &str) -> Option<Effort> {
 }
 
 fn tool(tool: &Tool) -> WireTool<'_> {
-    let Tool { name, description, schema: parameters, strict, cache: _ } = tool;
+    let Tool { name, description, schema: parameters, strict, streams_input: _, cache: _ } = tool;
     WireTool {
         r#type: "function",
         function: Function {

@@ -18,6 +18,7 @@ mod decode_message;
 mod decode_request;
 mod encode_message;
 mod encode_request;
+mod guided;
 mod images;
 mod models;
 mod reply;
@@ -28,7 +29,8 @@ mod wire;
 
 pub(crate) use api_choice::{deployed_model, may_need_responses, needs_responses};
 pub(super) use decode_message::{
-    arguments_object, content, image, image_source, is_http_url, pdf_source, tool_call as decode_request_call,
+    arguments_object, content, image_or_pdf, image_source, is_http_url, pdf_source,
+    tool_call as decode_request_call, turns,
 };
 pub(super) use decode_request::{function, json_schema, output_format, tier, tool_choice, user};
 pub(super) use encode_message::{Message, MessageContent, Url, WireText, messages, url};

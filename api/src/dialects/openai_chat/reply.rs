@@ -9,7 +9,7 @@ use super::wire::{
     ThinkingRead, ThinkingWritten, UsageWritten,
 };
 use super::{effective_stop_reason, finish_reason, stop_reason};
-use crate::canonical::{Block, Reply, Stop, ToolsCalled};
+use crate::canonical::{Block, Json, Reply, Stop, ToolsCalled};
 use crate::dialects::call_ids::CallIds;
 use crate::dialects::{non_empty, parse, writer};
 use crate::error::Malformed;
@@ -35,6 +35,7 @@ pub(super) fn decode(body: &[u8]) -> Result<Reply, Malformed> {
         blocks,
         usage: response.usage.map(|usage| usage.usage()),
         logprobs: logprobs.map(LogprobsRead::into_tokens).unwrap_or_default(),
+        ..Reply::default()
     })
 }
 
@@ -90,14 +91,16 @@ struct ResponseWritten<'a> {
     object: &'static str,
     created: u64,
     model: &'a str,
-    choices: [ChoiceWritten<'a>; 1],
+    choices: Vec<ChoiceWritten<'a>>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    service_tier: Option<&'a str>,
     #[serde(skip_serializing_if = "Option::is_none")]
     usage: Option<UsageWritten>,
 }
 
 #[derive(Serialize)]
 struct ChoiceWritten<'a> {
-    index: u32,
+    index: usize,
     message: MessageWritten<'a>,
     logprobs: Option<LogprobsWritten<'a>>,
     finish_reason: &'static str,
@@ -116,6 +119,10 @@ struct MessageWritten<'a> {
     tool_calls: Vec<CallWritten<'a>>,
     #[serde(skip_serializing_if = "Vec::is_empty")]
     images: Vec<ImageWritten<'a>>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    grounding_metadata: Option<&'a Json>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    safety_ratings: Option<&'a Json>,
 }
 
 pub(super) fn encode(reply: &Reply) -> Vec<u8> {
@@ -124,15 +131,24 @@ pub(super) fn encode(reply: &Reply) -> Vec<u8> {
         object: "chat.completion",
         created: reply.created_s,
         model: &reply.model,
-        choices: [ChoiceWritten {
-            index: 0,
-            message: message(&reply.blocks),
-            logprobs: LogprobsWritten::of(&reply.logprobs),
-            finish_reason: finish_reason(reply.stop.reason),
-        }],
+        choices: std::iter::once(reply).chain(&reply.other_choices).enumerate().map(choice).collect(),
+        service_tier: reply.extras.service_tier.as_deref(),
         usage: reply.usage.map(UsageWritten::from),
     };
     writer::to_json(&completion)
+}
+
+fn choice((index, reply): (usize, &Reply)) -> ChoiceWritten<'_> {
+    ChoiceWritten {
+        index,
+        message: MessageWritten {
+            grounding_metadata: reply.extras.grounding_metadata.as_ref(),
+            safety_ratings: reply.extras.safety_ratings.as_ref(),
+            ..message(&reply.blocks)
+        },
+        logprobs: LogprobsWritten::of(&reply.logprobs),
+        finish_reason: finish_reason(reply.stop.reason),
+    }
 }
 
 fn message(blocks: &[Block]) -> MessageWritten<'_> {

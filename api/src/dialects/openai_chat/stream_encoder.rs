@@ -5,7 +5,7 @@ use serde::{Serialize, Serializer};
 use super::finish_reason;
 use super::images::ImageWritten;
 use super::wire::{LogprobsWritten, ThinkingWritten, UsageWritten};
-use crate::canonical::{Event, Stop, Usage};
+use crate::canonical::{Event, Extras, Json, Stop, Usage};
 use crate::dialects::{EncoderOptions, EventEncoder, writer};
 use crate::endpoint::Dialect;
 use crate::error::ApiError;
@@ -18,6 +18,7 @@ pub(super) struct Encoder {
     model: String,
     created_s: u64,
     usage: Option<Usage>,
+    service_tier: Option<String>,
     started: bool,
     stopped: bool,
     /// The thinking since the last signature, buffered because a signed block is sent complete.
@@ -35,6 +36,8 @@ struct Chunk<'a> {
     created: u64,
     model: &'a str,
     choices: &'a [Choice<'a>],
+    #[serde(skip_serializing_if = "Option::is_none")]
+    service_tier: Option<&'a str>,
     #[serde(skip_serializing_if = "ShownUsage::is_hidden")]
     usage: ShownUsage,
 }
@@ -85,6 +88,8 @@ struct Delta<'a> {
     tool_calls: Option<[Call<'a>; 1]>,
     #[serde(skip_serializing_if = "Option::is_none")]
     images: Option<[ImageWritten<'a>; 1]>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    grounding_metadata: Option<&'a Json>,
 }
 
 #[derive(Serialize)]
@@ -170,6 +175,12 @@ impl EventEncoder for Encoder {
                 self.start(out);
                 self.chunk(&[choice], self.interim_usage(), out);
             }
+            Event::Extras(Extras { grounding_metadata, service_tier, safety_ratings: _ }) => {
+                self.service_tier.clone_from(service_tier);
+                if let grounding_metadata @ Some(_) = grounding_metadata.as_ref() {
+                    self.delta(Delta { grounding_metadata, ..Delta::default() }, out);
+                }
+            }
             Event::Usage(usage) => self.usage = Some(*usage),
             Event::Stopped(stop) => self.stop(stop, out),
             Event::Ended => self.end(out),
@@ -242,6 +253,7 @@ impl Encoder {
             created: self.created_s,
             model: &self.model,
             choices,
+            service_tier: self.service_tier.as_deref(),
             usage,
         };
         out.extend_from_slice(b"data: ");

@@ -193,8 +193,18 @@ pub(super) struct UsageWritten {
     prompt_tokens: u64,
     completion_tokens: u64,
     total_tokens: u64,
-    prompt_tokens_details: InputDetailsWritten,
+    prompt_tokens_details: PromptDetailsWritten,
     completion_tokens_details: OutputDetailsWritten,
+}
+
+#[derive(Serialize)]
+#[expect(clippy::struct_field_names, reason = "the names are those of the API")]
+struct PromptDetailsWritten {
+    cached_tokens: u64,
+    cache_write_tokens: u64,
+    /// Envoy AI Gateway's name for `cache_write_tokens`.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    cache_creation_input_tokens: Option<std::num::NonZeroU64>,
 }
 
 #[derive(Serialize)]
@@ -223,7 +233,8 @@ impl From<Usage> for UsageWritten {
             prompt_tokens: input,
             completion_tokens: output,
             total_tokens: total,
-            prompt_tokens_details: InputDetailsWritten {
+            prompt_tokens_details: PromptDetailsWritten {
+                cache_creation_input_tokens: std::num::NonZeroU64::new(cache_creation_input),
                 cached_tokens: cached_input,
                 cache_write_tokens: cache_creation_input,
             },

@@ -61,6 +61,8 @@ pub(super) fn decode(body: &[u8]) -> Result<Request, Untranslatable> {
         reasoning,
         format,
         user,
+        constraint: None,
+        choices: None,
         tier: tier(&mut fields)?,
         logprobs,
         extensions,

@@ -8,8 +8,9 @@ use super::decode_request::LOGPROBS;
 use super::encode_message::{self, Item};
 use crate::canonical::{Effort, Json, OutputFormat, Reasoning, Request, Tier, Tool, ToolChoice};
 use crate::dialects::openai_chat::{self, MAX_USER_BYTES, NamedSchema};
-use crate::dialects::{EncodeTarget, max_output, schema, to_sized_json};
+use crate::dialects::{EncodeTarget, max_output, rare_features, schema, to_sized_json};
 use crate::error::Untranslatable;
+use crate::wire::Wire;
 
 /// Requests encrypted reasoning. The next turn needs it, because nothing is stored.
 const ENCRYPTED_REASONING: &str = "reasoning.encrypted_content";
@@ -93,6 +94,7 @@ enum Format<'a> {
 }
 
 pub(super) fn encode(request: &Request, target: &EncodeTarget<'_>) -> Result<Vec<u8>, Untranslatable> {
+    rare_features::refuse_unsupported(request, Wire::Responses)?;
     if !request.stop.is_empty() {
         return Err(Untranslatable::unsupported("stop", "the model's API has no stop sequences."));
     }
@@ -123,6 +125,7 @@ pub(super) fn encode(request: &Request, target: &EncodeTarget<'_>) -> Result<Vec
         service_tier: request.tier.map(|tier| match tier {
             Tier::Auto => "auto",
             Tier::Standard => "default",
+            Tier::Priced(name) => name,
         }),
     };
     Ok(to_sized_json(&body, target.capacity))
@@ -143,7 +146,7 @@ fn tools<'a>(request: &'a Request, model: &str) -> Vec<AnyTool<'a>> {
 
 /// Always sets `strict`, because it defaults to true in this API and to false in the others.
 fn tool(tool: &Tool) -> WireTool<'_> {
-    let Tool { name, description, schema: parameters, strict, cache: _ } = tool;
+    let Tool { name, description, schema: parameters, strict, streams_input: _, cache: _ } = tool;
     WireTool {
         r#type: "function",
         name,

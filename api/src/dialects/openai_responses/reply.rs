@@ -34,6 +34,7 @@ pub(super) fn decode(body: &[u8]) -> Result<Reply, Malformed> {
         stop: Stop { reason, sequence: None },
         usage: response.usage.map(|tokens| tokens.usage()),
         logprobs: chosen,
+        ..Reply::default()
     })
 }
 

@@ -111,6 +111,7 @@ impl EventEncoder for Encoder {
                     self.items[position].add_logprobs(chosen, &mut sink);
                 }
             }
+            Event::Extras(_) => {}
             Event::Usage(usage) => self.usage = Some(*usage),
             Event::Stopped(stop) => self.stop = stop.clone(),
             Event::Ended => self.end(out),

@@ -109,6 +109,7 @@ impl ToolSet {
             description: tool.optional("description")?,
             schema: tool.json("parameters")?,
             strict: tool.optional("strict")?,
+            streams_input: None,
             cache: tool.json("cache_control")?,
         };
         self.register(client_tool, function, tool)
@@ -130,7 +131,14 @@ impl ToolSet {
         let schema = RawValue::from_string(CUSTOM_TOOL_SCHEMA.to_owned())
             .expect("the custom tool schema is valid JSON");
         let name = function_name(namespace, &client_tool.name);
-        let function = Tool { name, description, schema: Some(Json(schema)), strict: None, cache: None };
+        let function = Tool {
+            name,
+            description,
+            schema: Some(Json(schema)),
+            strict: None,
+            streams_input: None,
+            cache: None,
+        };
         self.register(client_tool, function, tool)
     }
 
@@ -141,6 +149,7 @@ impl ToolSet {
             description: tool.optional("description")?,
             schema: tool.json("parameters")?,
             strict: None,
+            streams_input: None,
             cache: None,
         };
         self.register(client_tool, function, tool)

@@ -7,6 +7,7 @@ use crate::canonical::{Block, Usage};
 use crate::dialects::embeddings;
 use crate::error::Malformed;
 use crate::exchange::counting::envelope;
+use crate::exchange::unquote::Unquoter;
 use crate::passthrough::unstreamed;
 use crate::stats::ResponseStats;
 use crate::wire::Wire;
@@ -43,9 +44,12 @@ impl ResponseContext {
         if reply.model.is_empty() {
             reply.model.clone_from(&self.model);
         }
-        for block in &mut reply.blocks {
+        let others = reply.other_choices.iter_mut().flat_map(|choice| &mut choice.blocks);
+        for block in reply.blocks.iter_mut().chain(others) {
             if let Block::ToolCall { name, .. } = block {
                 self.echo.restore_tool_name(name);
+            } else if let (Block::Text(text), true) = (block, self.echo.is_text_quoted) {
+                Unquoter::default().decode(text);
             }
         }
         Ok(Bytes::from((to.encode_reply)(&reply, &self.echo)))

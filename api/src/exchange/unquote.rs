@@ -1,0 +1,47 @@
+//! Decodes a JSON string that arrives in pieces. Gemini writes a text that must match a regular expression as one.
+
+/// The longest escape is a surrogate pair.
+const MAX_ESCAPE_BYTES: usize = 12;
+
+/// The decoding state of one string.
+#[derive(Default)]
+pub(super) struct Unquoter {
+    is_open: bool,
+    /// An incomplete escape, or the closing quote.
+    pending: String,
+}
+
+impl Unquoter {
+    /// Replaces a piece with its decoded text. What is not part of a JSON string stays as it is.
+    pub(super) fn decode(&mut self, piece: &mut String) {
+        let text = if self.is_open { Some(&**piece) } else { piece.trim_start().strip_prefix('"') };
+        let Some(text) = text else { return };
+        self.is_open = true;
+        self.pending.push_str(text);
+        let length = self.pending.len();
+        let longest = (length.saturating_sub(MAX_ESCAPE_BYTES)..=length).rev().find_map(|end| {
+            Some((end, serde_json::from_str(&format!("\"{}\"", self.pending.get(..end)?)).ok()?))
+        });
+        let (end, decoded) = longest.unwrap_or_else(|| (length, self.pending.clone()));
+        self.pending.drain(..end);
+        *piece = decoded;
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::Unquoter;
+
+    #[test]
+    fn decodes_a_string_that_is_split_anywhere() {
+        let quoted = r#""a\"\\\né\ud83d\ude00z""#;
+        for split in (0..=quoted.len()).filter(|split| quoted.is_char_boundary(*split)) {
+            let mut unquoter = Unquoter::default();
+            let mut pieces = [&quoted[..split], &quoted[split..]].map(str::to_owned);
+            for piece in &mut pieces {
+                unquoter.decode(piece);
+            }
+            assert_eq!(pieces.concat(), "a\"\\\né😀z", "{split}");
+        }
+    }
+}
