@@ -18,12 +18,13 @@ pub mod catalog;
 mod compile;
 mod load;
 mod problem;
+pub mod providers;
 mod resources;
 mod schema;
 mod snapshot;
 
 pub use compile::{
-    Compilation, CompileSettings, Replacement, aws_keys, certified_key, compile, compile_with,
+    Compilation, CompileSettings, GatewayPorts, Replacement, aws_keys, certified_key, compile, compile_with,
     google_account, read_amount, stages,
 };
 pub use load::{
@@ -51,13 +52,13 @@ pub use snapshot::{
     CredentialOverride, Distance, Egress, Endpoint, EvalError, ExtAuth, ExtAuthProtocol, Forbidden,
     FoundPrice, Google, GoogleAccount, GoogleFederation, Grant, Guardrail, GuardrailRule, GuardrailService,
     HeaderChanges, HeaderEdits, HostPattern, HttpChanges, HttpMatchInput, HttpRule, HttpTable, InboundPort,
-    Issuer, IssuerTable, Jwks, JwtAccess, KeyRecord, KeyRejection, KeySource, Listener, ListenerId,
-    ListenerTable, LoadBalancing, Locality, MCP_HEADERS_ANNOTATION, MCP_TRANSPORT_ANNOTATION, MODEL_HEADER,
-    MatchedHttpRule, McpCaller, McpEndpoint, McpKey, McpKeyLocation, McpOperation, McpRoute, McpServer,
-    McpTransport, ModelFacts, ModelOverride, NO_SESSION, NameFilter, Network, ObjectIds, ObjectPolicy,
-    ObjectSharing, Objective, OidcClient, OpenAiFederation, OwnPrices, PathChange, Permissions, Person,
-    Picker, PickerFailureMode, Price, PriceOrigin, PriceTable, Protocol, Proxy, ProxyCredentials, Quota,
-    Redirect, ReferenceSet, RequestScope, ReservationMode, ResourceName, RetryPolicy, Role, Roots,
+    Issuer, IssuerTable, Jwks, JwtAccess, KeyRecord, KeyRejection, KeySource, Listener, ListenerAddress,
+    ListenerId, ListenerTable, LoadBalancing, Locality, MCP_HEADERS_ANNOTATION, MCP_TRANSPORT_ANNOTATION,
+    MODEL_HEADER, MatchedHttpRule, McpCaller, McpEndpoint, McpKey, McpKeyLocation, McpOperation, McpRoute,
+    McpServer, McpTransport, ModelFacts, ModelOverride, NO_SESSION, NameFilter, Network, ObjectIds,
+    ObjectPolicy, ObjectSharing, Objective, OidcClient, OpenAiFederation, OwnPrices, PathChange, Permissions,
+    Person, Picker, PickerFailureMode, Price, PriceOrigin, PriceTable, Protocol, Proxy, ProxyCredentials,
+    Quota, Redirect, ReferenceSet, RequestScope, ReservationMode, ResourceName, RetryPolicy, Role, Roots,
     RouteTable, Rule, Sensitive, ServiceAccount, SessionAffinity, SignIn, Snapshot, Tags, TenantTable,
     Threshold, TokenExchange, UpstreamTls, Verdict, certificate_names, is_pool, key_identity,
 };

@@ -10,7 +10,7 @@ use crate::resources::{
     AI_GROUP, AiGatewayRouteSpec, GATEWAY_GROUP, Hostname, HttpRouteSpec, McpRouteSpec, ParentReference,
     Untyped,
 };
-use crate::snapshot::{Attachment, HostPattern, ResourceName};
+use crate::snapshot::{Attachment, HostPattern, Listener, ListenerAddress, ListenerId, ResourceName};
 
 /// A route and the Gateways that it is attached to.
 #[derive(Debug)]
@@ -31,7 +31,14 @@ pub(super) struct AttachedParent<'a> {
 /// All listeners, and the hostnames of each port.
 struct ListenerIndex<'a> {
     gateways: &'a [CompiledGateway],
-    hostnames: BTreeMap<u16, BTreeSet<&'a HostPattern>>,
+    hostnames: BTreeMap<PortKey<'a>, BTreeSet<&'a HostPattern>>,
+}
+
+/// A port, and the Gateway if it has that port to itself.
+type PortKey<'a> = (u16, Option<&'a ResourceName>);
+
+fn port_key(listener: &Listener) -> PortKey<'_> {
+    (listener.port, (listener.address != ListenerAddress::Shared).then_some(&listener.gateway))
 }
 
 /// Attaches every route of one kind. The result is in Gateway API precedence order: oldest first, then by name.
@@ -58,13 +65,21 @@ pub(super) fn routes<'a, Spec: Attachable>(
     attached
 }
 
+/// The listeners that each of the routes is attached to, once per route.
+pub(super) fn listener_ids<Spec>(routes: &[AttachedRoute<'_, Spec>]) -> Vec<ListenerId> {
+    let of_route = |route: &AttachedRoute<'_, Spec>| -> BTreeSet<ListenerId> {
+        route.parents.iter().flat_map(|parent| &parent.attachments).map(|one| one.listener_id).collect()
+    };
+    routes.iter().flat_map(of_route).collect()
+}
+
 /// The attachment fields that all route kinds share.
 pub(super) trait Attachable {
     const KIND: (&'static str, &'static str);
     fn parents(&self) -> &[ParentReference];
     fn hosts(&self) -> &[Hostname];
     /// Whether the route attaches to every default Gateway.
-    fn uses_default_gateways(&self) -> bool {
+    fn uses_default_gateways(&self, _loaded: &Loaded) -> bool {
         self.parents().is_empty()
     }
 }
@@ -94,8 +109,10 @@ impl Attachable for HttpRouteSpec {
     fn parents(&self) -> &[ParentReference] {
         &self.parent_refs
     }
-    fn uses_default_gateways(&self) -> bool {
-        self.use_default_gateways.as_ref().is_some_and(|Untyped(scope)| scope == ALL)
+    /// In Kubernetes, a route without parents may be meant for no controller at all.
+    fn uses_default_gateways(&self, loaded: &Loaded) -> bool {
+        let is_implied = self.parent_refs.is_empty() && !loaded.is_from_api_server();
+        self.use_default_gateways.as_ref().map_or(is_implied, |Untyped(scope)| scope == ALL)
     }
     fn hosts(&self) -> &[Hostname] {
         &self.hostnames
@@ -134,7 +151,8 @@ fn attach<'a, Spec: Attachable>(
     let is_default = |gateway: &&CompiledGateway| {
         gateway.is_default && (!gateway.is_tenant || gateway.name.namespace == loaded.name.namespace)
     };
-    for gateway in listeners.gateways.iter().filter(|_| spec.uses_default_gateways()).filter(is_default) {
+    for gateway in listeners.gateways.iter().filter(|_| spec.uses_default_gateways(loaded)).filter(is_default)
+    {
         // A default Gateway that does not allow this route is skipped silently.
         if let Ok(attachments) =
             gateway_attachments((index, listeners), (loaded, &hosts, Spec::KIND), gateway, |_| true)
@@ -215,9 +233,9 @@ fn gateway_attachments(
 
 impl<'a> ListenerIndex<'a> {
     fn new(gateways: &'a [CompiledGateway]) -> Self {
-        let mut hostnames: BTreeMap<u16, BTreeSet<&HostPattern>> = BTreeMap::new();
+        let mut hostnames: BTreeMap<PortKey<'_>, BTreeSet<&HostPattern>> = BTreeMap::new();
         for entry in gateways.iter().flat_map(|gateway| &gateway.entries) {
-            hostnames.entry(entry.listener.port).or_default().extend(&entry.listener.hostname);
+            hostnames.entry(port_key(&entry.listener)).or_default().extend(&entry.listener.hostname);
         }
         Self { gateways, hostnames }
     }
@@ -233,7 +251,7 @@ impl<'a> ListenerIndex<'a> {
                 hosts.iter().filter_map(|host| listener_host.intersection(host)).map(Some).collect()
             }
         };
-        let others = self.hostnames.get(&entry.listener.port).into_iter().flatten();
+        let others = self.hostnames.get(&port_key(&entry.listener)).into_iter().flatten();
         let narrower: Vec<&HostPattern> = others
             .copied()
             .filter(|other| {

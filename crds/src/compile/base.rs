@@ -128,8 +128,16 @@ fn compile_routing(
         backends.chain(http_backends).chain(security::ext_auth::backends(table.rules())).collect();
     let tenants = tenants::table(index, with_consumers, &gateways, &access_policies.issuers);
     let first_tenant = gateways.iter().filter(|one| !one.is_tenant).map(|one| one.entries.len()).sum();
-    let listeners: Vec<_> =
+    let attached = [
+        attach::listener_ids(&routes),
+        attach::listener_ids(&http_routes),
+        attach::listener_ids(&mcp_routes),
+    ];
+    let mut listeners: Vec<_> =
         gateways.into_iter().flat_map(|gateway| gateway.entries).map(|entry| entry.listener).collect();
+    for id in attached.into_iter().flatten() {
+        listeners[id].attached_routes += 1;
+    }
     Snapshot {
         listener_table: ListenerTable::new(&listeners, first_tenant).into(),
         listeners: listeners.into(),

@@ -97,3 +97,22 @@ fn truncated_input_compiles_deterministically_without_panics() {
         assert_eq!(compiled("in.yaml", cut), compiled("in.yaml", cut));
     }
 }
+
+#[test]
+fn an_http_route_reaches_a_service_with_tls_over_http_1() {
+    let manifest = "
+apiVersion: gateway.networking.k8s.io/v1
+kind: HTTPRoute
+metadata: {name: r}
+spec: {rules: [{backendRefs: [{name: app, port: 443}]}]}
+---
+apiVersion: gateway.networking.k8s.io/v1
+kind: BackendTLSPolicy
+metadata: {name: t}
+spec:
+  targetRefs: [{group: '', kind: Service, name: app}]
+  validation: {hostname: app.example, wellKnownCACertificates: System}
+";
+    let (snapshot, _) = compile(&parse("in.yaml", manifest, &variables).0);
+    assert!(!snapshot.backends[0].tls.as_ref().unwrap().offers_h2);
+}

@@ -7,6 +7,7 @@ use super::client_traffic::ClientPolicies;
 use super::client_validation::{self, Reader};
 use super::costs;
 use super::egress;
+use super::gateway_ports::GatewayPorts;
 use super::index::{Entry, Index};
 use super::listener_conflicts::PortClaims;
 use crate::load::Loaded;
@@ -15,7 +16,9 @@ use crate::resources::{
     AI_GROUP, ExtProc, FromNamespaces, GATEWAY_GROUP, GatewayConfigSpec, GatewayListener, GatewaySpec,
     LabelSelector, Untyped,
 };
-use crate::snapshot::{Cost, HostPattern, Listener, ListenerId, Protocol, Proxy, ResourceName};
+use crate::snapshot::{
+    Cost, HostPattern, Listener, ListenerAddress, ListenerId, Protocol, Proxy, ResourceName,
+};
 
 /// The annotation by which a Gateway names its GatewayConfig.
 const CONFIG_ANNOTATION: &str = "aigateway.envoyproxy.io/gateway-config";
@@ -103,6 +106,9 @@ pub(super) fn compile(
     ordered.sort_by_cached_key(|gateway| index.precedence(gateway.loaded));
     for gateway in ordered {
         if let Some(mut compiled) = compile_gateway(index, gateway, &configs, problems) {
+            let mut own_claims = PortClaims::default();
+            let claims =
+                if own_ports(index, gateway.loaded).is_some() { &mut own_claims } else { &mut claims };
             compiled.entries.retain(|entry| claims.claim((index, gateway.loaded), &entry.listener, problems));
             for CompiledListener { listener, id, .. } in &mut compiled.entries {
                 client_policies.apply(listener);
@@ -113,6 +119,11 @@ pub(super) fn compile(
         }
     }
     gateways
+}
+
+/// Set if the Gateway has a Service of its own, so that it cannot conflict with another.
+fn own_ports<'a>(index: &'a Index<'_>, gateway: &Loaded) -> Option<&'a GatewayPorts> {
+    index.settings.gateway_ports.as_ref().filter(|_| gateway.is_from_api_server())
 }
 
 /// Returns `None` if the forward proxy is invalid.
@@ -154,7 +165,7 @@ fn compile_gateway(
         infrastructure,
     } = gateway.spec;
     let loaded = gateway.loaded;
-    report_unsupported(gateway, problems);
+    report_unsupported(index, gateway, problems);
     if index.has_unenforceable_policy(&["Gateway"], &loaded.name) {
         let expected = "a valid SecurityPolicy or ClientTrafficPolicy (the Gateway is not opened until its policy is fixed)";
         problems.push(loaded.problem("", "", expected));
@@ -206,9 +217,16 @@ fn missing_parameters(index: &Index<'_>, loaded: &Loaded, reference: &serde_json
     (!exists).then(|| name.to_owned())
 }
 
-fn report_unsupported(gateway: Entry<'_, GatewaySpec>, problems: &mut Vec<Problem>) {
+fn report_unsupported(index: &Index<'_>, gateway: Entry<'_, GatewaySpec>, problems: &mut Vec<Problem>) {
     let Entry { loaded, spec } = gateway;
+    let has_service = own_ports(index, loaded).is_some();
+    let has_parameters = |Untyped(settings): &Untyped| !settings["parametersRef"].is_null();
     let unsupported = [
+        (
+            "spec.infrastructure.parametersRef",
+            has_service && spec.infrastructure.as_ref().is_some_and(has_parameters),
+            "no parameters (the chart's values decide about the Gateway's Service)",
+        ),
         (
             "spec.addresses",
             !spec.addresses.is_empty(),
@@ -216,7 +234,7 @@ fn report_unsupported(gateway: Entry<'_, GatewaySpec>, problems: &mut Vec<Proble
         ),
         (
             "spec.infrastructure",
-            spec.infrastructure.is_some(),
+            !has_service && spec.infrastructure.is_some(),
             "no infrastructure settings (Tollgate does not provision infrastructure)",
         ),
         ("spec.allowedListeners", spec.allowed_listeners.is_some(), "no ListenerSets (not supported)"),
@@ -285,6 +303,8 @@ fn compile_listener(
         gateway: loaded.name.clone(),
         name: name.to_string(),
         port: *port,
+        address: own_ports(index, loaded)
+            .map_or(ListenerAddress::Shared, |ports| ListenerAddress::Own(ports.find(&loaded.name, *port))),
         protocol,
         hostname: hostname.as_ref().map(|host| HostPattern::parse(host)),
         certificates,
@@ -293,6 +313,7 @@ fn compile_listener(
         address_detection: None,
         client_validation,
         health_path: None,
+        attached_routes: 0,
     };
     let namespaces = &allowed_routes.namespaces;
     let allowed = match namespaces.from {

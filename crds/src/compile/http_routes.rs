@@ -171,7 +171,12 @@ fn candidate(
     let port = port.map_or_else(String::new, |port| format!(":{port}"));
     let name = format!("{}/{}{port}", kind.to_ascii_lowercase(), target.name);
     let name = ResourceName::new(target.namespace, name);
-    Some((http.candidate(upstream.into_backend(name), *weight), changes))
+    let mut backend = upstream.into_backend(name);
+    // A Service must get the client's host. Over HTTP/2, `:authority` would be the address of its pod.
+    if let Some(tls) = backend.tls.as_mut().filter(|_| &**kind == "Service" && !backend.h2) {
+        tls.offers_h2 = false;
+    }
+    Some((http.candidate(backend, *weight), changes))
 }
 
 /// Compiles the valid matches. A rule without matches applies to every request.

@@ -7,7 +7,7 @@ use std::collections::BTreeMap;
 use super::index::Index;
 use crate::load::Loaded;
 use crate::problem::Problem;
-use crate::snapshot::{HostPattern, Listener, Protocol, ResourceName};
+use crate::snapshot::{HostPattern, Listener, ListenerAddress, Protocol, ResourceName};
 
 /// The ports that the chart's Service sends to the node's listen address by default.
 const SERVICE_PORTS: [u16; 2] = [80, 443];
@@ -29,9 +29,11 @@ impl PortClaims {
         problems: &mut Vec<Problem>,
     ) -> bool {
         let Listener { port, protocol, hostname, name, .. } = listener;
-        if loaded.is_from_api_server() && index.settings.reserved_ports.contains(port) {
+        let is_reserved = (loaded.is_from_api_server() && index.settings.reserved_ports.contains(port))
+            || index.settings.gateway_ports.as_ref().is_some_and(|own| own.range.contains(port));
+        if is_reserved && listener.address == ListenerAddress::Shared {
             let expected = format!(
-                "a port that the nodes do not use for their admin API or cluster traffic in listener {name}"
+                "a port that the nodes do not use for their admin API, cluster traffic or other Gateways' Services in listener {name}"
             );
             problems.push(loaded.problem("spec.listeners", format!("port {port}"), expected));
             return false;

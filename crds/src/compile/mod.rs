@@ -23,6 +23,7 @@ mod credentials;
 mod edits;
 mod egress;
 mod endpoints;
+mod gateway_ports;
 mod gateways;
 mod google;
 mod grants;
@@ -53,6 +54,7 @@ mod traffic_policies;
 
 pub use aws::keys as aws_keys;
 pub use certificates::certified_key;
+pub use gateway_ports::GatewayPorts;
 pub use google::account as google_account;
 pub use incremental::{Compilation, Replacement};
 pub(crate) use quota::is_money;

@@ -2,6 +2,7 @@
 
 use std::collections::BTreeSet;
 
+use super::gateway_ports::GatewayPorts;
 use crate::load::Loaded;
 
 /// Inputs of [`compile_with`](super::compile_with) besides the resources.
@@ -13,12 +14,18 @@ pub struct CompileSettings {
     pub client_port: Option<u16>,
     /// The ports that the node uses for other purposes.
     pub reserved_ports: Vec<u16>,
+    /// Set if each Gateway has its own Service.
+    pub gateway_ports: Option<GatewayPorts>,
 }
 
 impl CompileSettings {
     /// No tenants and no known ports.
-    pub const NONE: Self =
-        Self { platform_namespaces: BTreeSet::new(), client_port: None, reserved_ports: Vec::new() };
+    pub const NONE: Self = Self {
+        platform_namespaces: BTreeSet::new(),
+        client_port: None,
+        reserved_ports: Vec::new(),
+        gateway_ports: None,
+    };
 
     /// Whether a resource belongs to a tenant. Resources from files and the admin API never do.
     pub fn is_tenant(&self, loaded: &Loaded) -> bool {

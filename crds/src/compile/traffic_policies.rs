@@ -2,6 +2,7 @@
 //! precedence, then the policy that targets the rule, the route, or the Gateway.
 
 use std::collections::BTreeMap;
+use std::ops::RangeInclusive;
 
 use super::index::{Entry, Index};
 use super::quota::target_refs;
@@ -51,17 +52,29 @@ impl TrafficPolicies {
 fn read(BackendTrafficPolicySpec { retry, timeout, .. }: &BackendTrafficPolicySpec) -> TrafficSettings {
     let Retry { num_retries, per_retry, retry_on } = retry.clone().unwrap_or_default();
     let PerRetry { timeout: attempt, .. } = per_retry.unwrap_or_default();
-    let RetryOn { http_status_codes, .. } = retry_on.unwrap_or_default();
     let PolicyTimeout { http, .. } = timeout.clone().unwrap_or_default();
     let HttpTimeout { request_timeout, stream_idle_timeout, .. } = http.unwrap_or_default();
     TrafficSettings {
         retry_policy: RetryPolicy {
             retries: num_retries,
-            statuses: http_status_codes.into(),
+            statuses: retry_on.and_then(statuses),
             headers_timeout: None,
         },
         request: request_timeout,
         attempt,
         idle: stream_idle_timeout,
     }
+}
+
+/// The triggers are those of Envoy's `x-envoy-retry-on`.
+fn statuses(RetryOn { http_status_codes, triggers }: RetryOn) -> Option<Box<[RangeInclusive<u16>]>> {
+    let classes = triggers.iter().filter_map(|trigger| match &**trigger {
+        "5xx" => Some(500..=599),
+        "gateway-error" => Some(502..=504),
+        "retriable-4xx" => Some(409..=409),
+        "retriable-status-codes" if http_status_codes.is_empty() => Some(503..=503),
+        _ => None,
+    });
+    let codes = http_status_codes.iter().map(|code| *code..=*code);
+    (!triggers.is_empty() || !http_status_codes.is_empty()).then(|| classes.chain(codes).collect())
 }

@@ -47,6 +47,7 @@ pub(super) fn is_displayable(name: &str, value: &Value) -> bool {
     let is_variable = super::scalar::is_one_variable(text) && !text.contains(":-");
     PUBLIC_FIELDS.contains(&name)
         || is_variable
+        || (name == "provider" && crate::providers::named(text).is_some())
         || (name == "url" && value.is_string() && !text.contains(['@', '?']))
 }
 

@@ -12,6 +12,7 @@ mod intended;
 mod lines;
 mod object;
 mod placeholder;
+mod provider;
 mod redact;
 mod scalar;
 mod secret_variables;
@@ -161,10 +162,12 @@ fn read_with_details(mut source: ResourceSource, variables: Variables<'_>) -> (V
         Some(value)
     };
     let read = yaml::read(&source.text, source.line, variables.is_some().then_some(&recording_lookup));
-    let (mut tree, errors) = read.unwrap_or_else(|error| (None, vec![error]));
+    let (mut tree, mut errors) = read.unwrap_or_else(|error| (None, vec![error]));
     let secret = tree.as_mut().filter(|_| variables.is_some());
     let warnings =
         secret.map(|tree| secret_variables::substitute(tree, &recording_lookup)).unwrap_or_default();
+    let backend = tree.as_mut().filter(|_| variables.is_some());
+    errors.extend(backend.and_then(|tree| provider::expand(tree, &recording_lookup)));
     source.variables = variables.is_some().then(|| used.into_inner());
     let is_complete = errors.is_empty() && source.item.is_none_or(|item| item.sound);
     let problem = |error: yaml::DocumentError| Problem {

@@ -35,7 +35,7 @@ pub struct BackendTrafficPolicySpec {
 }
 
 /// The supported fields.
-pub(crate) const SUPPORTED_FIELDS: [&str; 10] = [
+pub(crate) const SUPPORTED_FIELDS: [&str; 11] = [
     "targetRef",
     "targetRefs",
     "targetSelectors",
@@ -43,6 +43,7 @@ pub(crate) const SUPPORTED_FIELDS: [&str; 10] = [
     "retry.numRetries",
     "retry.perRetry.timeout",
     "retry.retryOn.httpStatusCodes",
+    "retry.retryOn.triggers",
     "timeout.http.requestTimeout",
     "timeout.http.streamIdleTimeout",
     "circuitBreaker.maxParallelRequests",
@@ -59,7 +60,7 @@ pub(crate) struct Retry {
     pub(crate) num_retries: Option<u32>,
     /// Settings for each attempt.
     pub(crate) per_retry: Option<PerRetry>,
-    /// Additional conditions that cause a retry.
+    /// The responses that are retried.
     pub(crate) retry_on: Option<RetryOn>,
 }
 
@@ -72,7 +73,7 @@ pub(crate) struct PerRetry {
     pub(crate) timeout: Option<GatewayDuration>,
 }
 
-/// Additional retry conditions. Overload and failures are always retried.
+/// The responses that are retried. A connection failure is always retried.
 #[derive(Clone, Debug, Default, Deserialize, JsonSchema)]
 #[serde(rename_all = "camelCase")]
 #[schemars(extend("x-kubernetes-preserve-unknown-fields" = true))]
@@ -81,6 +82,10 @@ pub(crate) struct RetryOn {
     #[serde(default)]
     #[schemars(length(max = 64))]
     pub(crate) http_status_codes: Vec<u16>,
+    /// Classes of responses to retry: `5xx`, `gateway-error` (502 to 504), `retriable-4xx` (409), and
+    /// `retriable-status-codes` (httpStatusCodes, or else 503). Other triggers select no response.
+    #[serde(default)]
+    pub(crate) triggers: Vec<String>,
 }
 
 /// The timeouts of a policy.
@@ -122,8 +127,8 @@ pub(crate) struct RateLimit {
     pub(crate) limit_type: Option<RateLimitType>,
     /// Cluster-wide rate limits.
     pub(crate) global: Option<GlobalRateLimit>,
-    /// Per-node rate limits. Not supported.
-    pub(crate) local: Option<Untyped>,
+    /// Enforced like the global limits: once for the cluster, not for each node.
+    pub(crate) local: Option<LocalRateLimit>,
 }
 
 /// The scope of a rate limit.
@@ -131,7 +136,7 @@ pub(crate) struct RateLimit {
 pub(crate) enum RateLimitType {
     /// Cluster-wide.
     Global,
-    /// Per node.
+    /// Per proxy in Envoy Gateway, and cluster-wide in Tollgate.
     Local,
 }
 
@@ -141,6 +146,17 @@ pub(crate) enum RateLimitType {
 pub(crate) struct GlobalRateLimit {
     /// The rate limit rules. A request must be within every limit that matches it. At most 128.
     #[schemars(length(max = 128))]
+    pub(crate) rules: Vec<RateLimitRule>,
+}
+
+/// Rate limits that Envoy Gateway enforces without a rate limit service.
+#[derive(Clone, Debug, Deserialize, JsonSchema)]
+#[serde(rename_all = "camelCase")]
+#[schemars(extend("x-kubernetes-preserve-unknown-fields" = true))]
+pub(crate) struct LocalRateLimit {
+    /// The rate limit rules. A request must be within every limit that matches it. At most 16.
+    #[serde(default)]
+    #[schemars(length(max = 16))]
     pub(crate) rules: Vec<RateLimitRule>,
 }
 

@@ -36,6 +36,11 @@ pub struct ConsumerSpec {
     pub(crate) jwt: Option<JwtSubject>,
     /// Identifies the consumer by a client certificate.
     pub(crate) certificate: Option<CertificateSubject>,
+    /// Model names of this consumer, each with the model that it stands for. `limitedTo.models` must allow the alias or
+    /// the model. At most 256.
+    #[serde(default)]
+    #[schemars(extend("maxProperties" = 256))]
+    pub(crate) model_aliases: BTreeMap<String, Pattern>,
     /// Restricts what the consumer may use, from where, and how much at once. `*` in a name matches any sequence of
     /// characters. Unrestricted by default.
     #[serde(default)]

@@ -111,8 +111,8 @@ pub(crate) use backend_security_policy::{
 };
 pub(crate) use backend_tls_policy::{AltName, Validation, WellKnownCaCertificates};
 pub(crate) use backend_traffic_policy::{
-    CostFrom, CostMetadata, CostSpecifier, GlobalRateLimit, HttpTimeout, PerRetry, PolicyTimeout, RateLimit,
-    RateLimitCost, RateLimitRule, RateLimitType, RateLimitUnit, RateLimitValue, Retry, RetryOn,
+    CostFrom, CostMetadata, CostSpecifier, HttpTimeout, PerRetry, PolicyTimeout, RateLimit, RateLimitCost,
+    RateLimitRule, RateLimitType, RateLimitUnit, RateLimitValue, Retry, RetryOn,
     SUPPORTED_FIELDS as TRAFFIC_FIELDS,
 };
 pub(crate) use billing_account::DailyCheck;

@@ -38,6 +38,7 @@ fn write_listener(f: &mut fmt::Formatter<'_>, listener: &Listener) -> fmt::Resul
         gateway,
         name,
         port,
+        address,
         protocol,
         hostname,
         certificates,
@@ -46,8 +47,12 @@ fn write_listener(f: &mut fmt::Formatter<'_>, listener: &Listener) -> fmt::Resul
         address_detection,
         client_validation,
         health_path,
+        attached_routes: _,
     } = listener;
     write!(f, "{gateway} {name}, {protocol} on {port}")?;
+    if let super::ListenerAddress::Own(Some(own)) = address {
+        write!(f, " (node port {own})")?;
+    }
     write_optional(f, " for ", hostname.as_ref())?;
     if !certificates.is_empty() {
         write!(f, ", {} certificate(s)", certificates.len())?;

@@ -24,6 +24,15 @@ pub struct InboundPort {
     pub is_node_address: bool,
 }
 
+/// Where the connections of a listener arrive at a node.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum ListenerAddress {
+    /// At the listener's port and at the node's own address, together with those of other Gateways.
+    Shared,
+    /// Only at this port, to which the Gateway's own Service forwards. `None` until a port is assigned.
+    Own(Option<u16>),
+}
+
 /// An index of the listeners by port and host.
 #[derive(Debug, Default)]
 pub struct ListenerTable {
@@ -38,13 +47,14 @@ impl ListenerTable {
     /// Indexes the listeners. Those from `first_tenant` on belong to tenants.
     pub(crate) fn new(listeners: &[Listener], first_tenant: ListenerId) -> Self {
         let mut table = Self::default();
-        for (listener_id, listener @ Listener { port, protocol, hostname, .. }) in
-            listeners.iter().enumerate()
-        {
-            let by_host = table.by_port.entry((*port, *protocol)).or_default();
+        for (listener_id, listener @ Listener { protocol, hostname, .. }) in listeners.iter().enumerate() {
+            let Some(port) = listener.node_port() else { continue };
+            let by_host = table.by_port.entry((port, *protocol)).or_default();
             by_host.entry(hostname.as_ref()).get_or_insert(listener_id);
-            if listener_id >= first_tenant
-                && listeners[..listener_id].iter().any(|one| listener.would_shadow(one))
+            let shadows =
+                |one: &Listener| one.address == ListenerAddress::Shared && listener.would_shadow(one);
+            if listener.address != ListenerAddress::Shared
+                || (listener_id >= first_tenant && listeners[..listener_id].iter().any(shadows))
             {
                 continue; // It is reachable only at its own port.
             }
@@ -56,14 +66,32 @@ impl ListenerTable {
 
     /// Returns the listener that serves `host` (lowercase, without a port).
     pub fn find(&self, inbound: InboundPort, host: &str) -> Option<ListenerId> {
-        let InboundPort { port, protocol, is_node_address } = inbound;
+        self.at(inbound)?.matching(host).find_map(|(_, listener_id)| *listener_id)
+    }
+
+    fn at(
+        &self,
+        InboundPort { port, protocol, is_node_address }: InboundPort,
+    ) -> Option<&HostMap<Option<ListenerId>>> {
         let fallback = || self.node_address.get(&protocol).filter(|_| is_node_address);
-        let by_host = self.by_port.get(&(port, protocol)).or_else(fallback)?;
-        by_host.matching(host).find_map(|(_, listener_id)| *listener_id)
+        self.by_port.get(&(port, protocol)).or_else(fallback)
     }
 }
 
 impl Listener {
+    /// The port that a node opens for the listener.
+    pub const fn node_port(&self) -> Option<u16> {
+        match self.address {
+            ListenerAddress::Shared => Some(self.port),
+            ListenerAddress::Own(port) => port,
+        }
+    }
+
+    /// How a connection to that port arrives.
+    pub fn inbound(&self) -> Option<InboundPort> {
+        Some(InboundPort { port: self.node_port()?, protocol: self.protocol, is_node_address: false })
+    }
+
     /// Whether this listener, on the same port, would take requests from `earlier` in another namespace.
     pub(crate) fn would_shadow(&self, earlier: &Self) -> bool {
         let is_covered =
@@ -82,12 +110,14 @@ impl Snapshot {
 
     /// Whether every listener is reachable through the node's own listen address on the given port.
     pub fn serves_all_listeners_at(&self, node_port: u16) -> bool {
-        self.listeners.iter().enumerate().all(|(listener_id, Listener { port, protocol, hostname, .. })| {
-            let serves_all_ports = || !self.listener_table.by_port.contains_key(&(node_port, *protocol));
-            let first =
-                || self.listener_table.node_address.get(protocol)?.get(hostname.as_ref()).copied().flatten();
-            *port == node_port || (serves_all_ports() && first() == Some(listener_id))
-        })
+        (0..self.listeners.len()).all(|listener| self.is_reachable(listener, node_port, Some(node_port)))
+    }
+
+    /// Whether a listener is reachable at a port of a node whose own address has `own_port`.
+    pub fn is_reachable(&self, listener: ListenerId, port: u16, own_port: Option<u16>) -> bool {
+        let Listener { protocol, hostname, .. } = &self.listeners[listener];
+        let inbound = InboundPort { port, protocol: *protocol, is_node_address: own_port == Some(port) };
+        self.listener_table.at(inbound).and_then(|by_host| *by_host.get(hostname.as_ref())?) == Some(listener)
     }
 }
 

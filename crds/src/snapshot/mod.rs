@@ -56,7 +56,7 @@ pub use host::HostPattern;
 pub use http_table::{
     HeaderChanges, HttpChanges, HttpMatchInput, HttpRule, HttpTable, MatchedHttpRule, PathChange, Redirect,
 };
-pub use listener_table::{InboundPort, ListenerId, ListenerTable};
+pub use listener_table::{InboundPort, ListenerAddress, ListenerId, ListenerTable};
 pub use locality::{Distance, Locality};
 pub use mcp::{
     Actor, MCP_HEADERS_ANNOTATION, MCP_TRANSPORT_ANNOTATION, McpCaller, McpEndpoint, McpKey, McpKeyLocation,
@@ -142,8 +142,10 @@ pub struct Listener {
     pub gateway: ResourceName,
     /// The listener's name in that Gateway.
     pub name: String,
-    /// The port to listen on.
+    /// The port that clients connect to.
     pub port: u16,
+    /// Where their connections arrive at a node.
+    pub address: ListenerAddress,
     /// Plaintext or TLS.
     pub protocol: Protocol,
     /// The hosts that the listener serves. If `None`, it serves all.
@@ -160,6 +162,8 @@ pub struct Listener {
     pub client_validation: Option<Arc<ClientValidation>>,
     /// A further path at which the listener reports the node's readiness.
     pub health_path: Option<String>,
+    /// The number of routes that are attached to it.
+    pub attached_routes: usize,
 }
 
 /// The protocol of a listener.
@@ -215,8 +219,8 @@ pub struct Rule {
 pub struct RetryPolicy {
     /// The max number of attempts after the first. If `None`, the gateway's default applies.
     pub retries: Option<u32>,
-    /// Response statuses to retry, in addition to those that are always retried.
-    pub statuses: Box<[u16]>,
+    /// The only response statuses that are retried. If `None`, the gateway decides.
+    pub statuses: Option<Box<[std::ops::RangeInclusive<u16>]>>,
     /// How long a stream waits for response headers before failing over. `None` if the rule has explicit timeouts.
     pub headers_timeout: Option<Duration>,
 }

@@ -10,9 +10,12 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use serde::{Deserialize, Serialize};
 use tollgate_cluster::state::resources::ResourceKey;
+use tollgate_crds::GatewayPorts;
 
 /// The data format from which the store may contain the registry and the objects of further clusters.
 pub(crate) const SINCE_FORMAT: u32 = 5;
+/// An earlier release would drop the ports of Gateways when it writes the registry.
+pub const GATEWAY_PORTS_FORMAT: u32 = 8;
 /// Separates the API group from the cluster's number in the key of a local object.
 const CLUSTER_SEPARATOR: char = '@';
 const DEFAULT_NAME: &str = "default";
@@ -29,6 +32,9 @@ pub struct Registry {
     pub config: ClusterNumber,
     /// The `--platform-namespaces` of the config cluster's watcher.
     pub platform_namespaces: BTreeSet<String>,
+    /// Set if the config cluster's watcher has `--service-per-gateway`. Since data format 8.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub gateway_ports: Option<GatewayPorts>,
     next_number: ClusterNumber,
 }
 

@@ -17,7 +17,7 @@ const NAMESPACE: &str = "default";
 /// Name of the default Gateway and its GatewayClass.
 const GATEWAY_NAME: &str = "tollgate";
 /// Route kinds that get the default Gateway if none is defined.
-const ROUTE_KINDS: [&str; 2] = ["AIGatewayRoute", "MCPRoute"];
+const ROUTE_KINDS: [&str; 3] = ["AIGatewayRoute", "HTTPRoute", "MCPRoute"];
 /// The file name recorded for resources generated from the environment. No real file has this name.
 pub(super) const ENVIRONMENT_FILE: &str = "<environment>";
 
@@ -210,6 +210,7 @@ mod tests {
             (format!("{ROUTE}{OWN}"),               gateway.to_vec(),                           "", "an explicit backend"),
             (format!("{ROUTE}{GATEWAYS}"),          [&OF_PROVIDER[..], &gateway[1..]].concat(), "spec.parentRefs", "an explicit Gateway"),
             (ROUTE.replace("openai", "anthropic"),  gateway.to_vec(),                           "spec.rules[0].backendRefs[0].name", "no key"),
+            ("kind: HTTPRoute\nmetadata: {name: a}\nspec: {}\n".to_owned(), gateway.to_vec(),   "", "only an HTTPRoute"),
             ("kind: ConfigMap\nmetadata: {name: a}\n".to_owned(), Vec::new(),                   "", "no routes"),
         ];
         let offered = offered("k");

@@ -392,6 +392,7 @@ impl StoreView {
             Ok(registry) => {
                 self.registry = registry;
                 self.settings.platform_namespaces.clone_from(&self.registry.platform_namespaces);
+                self.settings.gateway_ports.clone_from(&self.registry.gateway_ports);
                 self.registry_entry = Some(entry);
             }
             // Without the entry, every write of a watcher fails with a conflict.

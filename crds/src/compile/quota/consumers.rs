@@ -1,5 +1,6 @@
 //! Compiles one Consumer: its identity, its credentials and its concurrency limits.
 
+use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use tollgate_ratelimit::budget::{Budget, Enforcement, OnExhausted};
@@ -56,6 +57,7 @@ pub(super) fn prepare(
         jwt: _,
         identity: _,
         certificate,
+        model_aliases,
         limited_to,
     } = spec;
     let qualify = |name: &str| tenants::qualify(index, loaded, name);
@@ -70,6 +72,7 @@ pub(super) fn prepare(
         labels: labels.iter().map(|(name, value)| (name.clone(), qualify(value))).collect(),
         trusted_for_end_users: *trusted_for_end_users,
         allowlist: allowed(loaded, "spec", limited_to, problems),
+        model_aliases: aliases(loaded, model_aliases, problems),
         end_user: None,
         is_tenant: index.is_tenant(loaded),
     });
@@ -92,6 +95,24 @@ pub(super) fn prepare(
     let certificate =
         certificate.as_ref().and_then(|spec| certificate_subject(&consumer, loaded, spec, problems));
     Prepared { consumer, keys, certificate }
+}
+
+fn aliases(
+    loaded: &Loaded,
+    written: &BTreeMap<String, Pattern>,
+    problems: &mut Vec<Problem>,
+) -> BTreeMap<String, String> {
+    let is_name =
+        |name: &str| !name.is_empty() && !name.contains(|letter: char| letter == '*' || letter.is_control());
+    let valid = written.iter().filter(|(alias, model)| {
+        let is_valid = is_name(alias) && is_name(model);
+        if !is_valid {
+            let field = format!("spec.modelAliases[{}]", excerpt(alias));
+            problems.push(loaded.problem(&field, excerpt(model), "an alias and a model without wildcards"));
+        }
+        is_valid
+    });
+    valid.map(|(alias, model)| (alias.clone(), model.to_string())).collect()
 }
 
 fn certificate_subject(

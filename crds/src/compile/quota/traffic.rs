@@ -1,5 +1,5 @@
-//! Compiles BackendTrafficPolicies into budgets. Each global rate limit rule becomes a strict budget in the unit of its
-//! cost.
+//! Compiles BackendTrafficPolicies into budgets. Each rate limit rule, global or local, becomes a strict budget in the
+//! unit of its cost.
 //!
 //! Envoy's rate limit service charges after the response. Tollgate reserves before it sends a request, so a cost that
 //! is known in advance never exceeds the limit. Windows follow the UTC calendar, including the length of months.
@@ -24,8 +24,8 @@ use crate::compile::targets::Targets;
 use crate::load::Loaded;
 use crate::problem::{Problem, excerpt};
 use crate::resources::{
-    BackendTrafficPolicySpec, CostFrom, CostMetadata, CostSpecifier, GlobalRateLimit, RateLimit,
-    RateLimitCost, RateLimitRule, RateLimitType, RateLimitUnit, RateLimitValue, TRAFFIC_FIELDS,
+    BackendTrafficPolicySpec, CostFrom, CostMetadata, CostSpecifier, RateLimit, RateLimitCost, RateLimitRule,
+    RateLimitType, RateLimitUnit, RateLimitValue, TRAFFIC_FIELDS,
 };
 use crate::snapshot::{BudgetBuilder, CompiledBudget, MissingDimension, ReservationMode};
 
@@ -58,8 +58,8 @@ pub(super) fn compile(context: &Context<'_, '_>, budgets: &mut BudgetBuilder, pr
         if let Some(max) = max.filter(|max| *max > 0) {
             concurrency_limit(loaded, (max, &claims), (budgets, problems));
         }
-        for (i, rule) in rules(loaded, spec, problems).iter().enumerate() {
-            compile_rule(context, loaded, (i, rule, &claims), (budgets, problems));
+        for (place, rule) in rules(spec) {
+            compile_rule(context, loaded, (&place, rule, &claims), (budgets, problems));
         }
     }
 }
@@ -124,35 +124,46 @@ fn concurrency_limit(
     }
 }
 
-fn rules<'s>(
-    loaded: &Loaded,
-    spec: &'s BackendTrafficPolicySpec,
-    problems: &mut Vec<Problem>,
-) -> &'s [RateLimitRule] {
-    let Some(RateLimit { limit_type, global, local }) = &spec.rate_limit else { return &[] };
-    if local.is_some() || *limit_type == Some(RateLimitType::Local) {
-        let expected = "a global rate limit (local limits are not supported; all limits are cluster-wide)";
-        problems.push(loaded.not_honoured("spec.rateLimit.local", expected));
-    }
-    match global {
-        Some(GlobalRateLimit { rules }) if *limit_type != Some(RateLimitType::Local) => rules,
-        Some(_) | None => &[],
-    }
+/// Where a rule is in its policy.
+struct RulePlace {
+    path: String,
+    /// Its part of the budget's name.
+    label: String,
+}
+
+/// The rules that `rateLimit.type` selects.
+fn rules(spec: &BackendTrafficPolicySpec) -> Vec<(RulePlace, &RateLimitRule)> {
+    let Some(RateLimit { limit_type, global, local }) = &spec.rate_limit else { return Vec::new() };
+    let global = global.as_ref().filter(|_| *limit_type != Some(RateLimitType::Local));
+    let local = local.as_ref().filter(|_| *limit_type != Some(RateLimitType::Global));
+    let lists =
+        [("global", "", global.map(|all| &all.rules)), ("local", "local-", local.map(|all| &all.rules))];
+    let rules = lists.into_iter().flat_map(|(field, prefix, rules)| {
+        rules.into_iter().flatten().enumerate().map(move |(i, rule)| {
+            (
+                RulePlace {
+                    path: format!("spec.rateLimit.{field}.rules[{i}]"),
+                    label: format!("{prefix}{i}"),
+                },
+                rule,
+            )
+        })
+    });
+    rules.collect()
 }
 
 fn compile_rule(
     context: &Context<'_, '_>,
     loaded: &Loaded,
-    (i, rule, claims): (usize, &RateLimitRule, &[&Claim]),
+    (RulePlace { path, label: rule_label }, rule, claims): (&RulePlace, &RateLimitRule, &[&Claim]),
     (budgets, problems): (&mut BudgetBuilder, &mut Vec<Problem>),
 ) {
     let RateLimitRule { client_selectors, limit, cost, shared, shadow_mode } = rule;
-    let path = format!("spec.rateLimit.global.rules[{i}]");
     if limit.from_metadata.is_some() {
         let expected = "requests and unit instead (limits from dynamic metadata are not supported)";
         problems.push(loaded.not_honoured(&format!("{path}.limit.fromMetadata"), expected));
     }
-    let Some(selected) = selectors::read(loaded, &path, client_selectors, problems) else { return };
+    let Some(selected) = selectors::read(loaded, path, client_selectors, problems) else { return };
     let claimed: Vec<(String, Vec<usize>)> = if *shared {
         let mut all: Vec<usize> = claims.iter().flat_map(|claimed| &claimed.rules).copied().collect();
         all.sort_unstable();
@@ -173,9 +184,10 @@ fn compile_rule(
             problems.push(loaded.not_honoured(&format!("{path}.shared"), expected));
         }
         for group in groups {
-            let compiled = rule_budget(loaded, (i, limit, *shadow_mode), (group, *shared), &selected);
+            let compiled =
+                rule_budget(loaded, (rule_label, limit, *shadow_mode), (group, *shared), &selected);
             match compiled {
-                Ok(compiled) => add((loaded, &path), compiled, (budgets, problems)),
+                Ok(compiled) => add((loaded, path), compiled, (budgets, problems)),
                 Err(expected) => problems.push(loaded.problem(&format!("{path}.cost"), "", expected)),
             }
         }
@@ -250,7 +262,7 @@ fn constant(count: u64) -> Result<String, (&'static str, String, String)> {
 
 fn rule_budget(
     loaded: &Loaded,
-    (i, limit, shadow_mode): (usize, &RateLimitValue, bool),
+    (rule_label, limit, shadow_mode): (&str, &RateLimitValue, bool),
     (group, shared): (CostGroup, bool),
     selected: &Selection,
 ) -> Result<CompiledBudget, String> {
@@ -275,7 +287,7 @@ fn rule_budget(
         per.insert(0, Dimension::Route);
     }
     let budget = Budget {
-        name: format!("BackendTrafficPolicy/{}/{i}/{label}", loaded.name),
+        name: format!("BackendTrafficPolicy/{}/{rule_label}/{label}", loaded.name),
         covers: BudgetSelector { matchers: selected.matchers.clone() },
         per,
         unit,

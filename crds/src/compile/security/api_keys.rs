@@ -69,6 +69,7 @@ fn key_record(index: &Index<'_>, loaded: &Loaded, client: &str) -> KeyRecord {
         user: Some(tenants::qualify(index, loaded, client)),
         labels: BTreeMap::new(),
         trusted_for_end_users: false,
+        model_aliases: [].into(),
         allowlist: Allowlist::default(),
         end_user: None,
         identity: 0,

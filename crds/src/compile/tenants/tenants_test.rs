@@ -48,7 +48,12 @@ fn compile(text: &str, platform: &[&str]) -> (Snapshot, Vec<Problem>) {
     let platform_namespaces = platform.iter().map(|name| (*name).to_owned()).collect();
     compile_with(
         &loaded,
-        &CompileSettings { platform_namespaces, client_port: Some(NODE_PORT), reserved_ports: vec![1064] },
+        &CompileSettings {
+            platform_namespaces,
+            client_port: Some(NODE_PORT),
+            reserved_ports: vec![1064],
+            gateway_ports: None,
+        },
     )
 }
 

@@ -105,6 +105,7 @@ fn alice() -> Arc<Consumer> {
         user: Some("alice".to_owned()),
         labels: BTreeMap::from([("tier".to_owned(), "gold".to_owned())]),
         trusted_for_end_users: true,
+        model_aliases: [].into(),
         end_user: None,
         identity: 0,
         is_tenant: false,

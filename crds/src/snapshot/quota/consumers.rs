@@ -34,6 +34,8 @@ pub struct Consumer {
     pub trusted_for_end_users: bool,
     /// The models, routes and Gateways that the consumer may use.
     pub allowlist: Allowlist,
+    /// The model that each of the consumer's own model names stands for.
+    pub model_aliases: BTreeMap<String, String>,
     /// The end user of the current request. If `None`, the consumer acts for itself.
     pub end_user: Option<String>,
     /// Whether the consumer belongs to a tenant. Its organization, team, user, label values and end users then start
@@ -298,6 +300,7 @@ mod tests {
             user: None,
             labels: BTreeMap::new(),
             trusted_for_end_users: false,
+            model_aliases: [].into(),
             allowlist: Allowlist::default(),
             end_user: None,
             identity: 0,

@@ -47,6 +47,7 @@ fn write_consumer(f: &mut fmt::Formatter<'_>, consumer: &Consumer, keys: usize) 
         labels,
         trusted_for_end_users,
         end_user: _,
+        model_aliases,
         allowlist,
     } = consumer;
     write!(f, "consumer {full_name}: {keys} key(s)")?;
@@ -56,6 +57,7 @@ fn write_consumer(f: &mut fmt::Formatter<'_>, consumer: &Consumer, keys: usize) 
         }
     }
     labels.iter().try_for_each(|(name, value)| write!(f, ", {name}={value}"))?;
+    model_aliases.iter().try_for_each(|(alias, model)| write!(f, ", {alias} means {model}"))?;
     if *trusted_for_end_users {
         f.write_str(", trusted for end users")?;
     }

@@ -1,0 +1,97 @@
+//! The providers that `provider` in an AIServiceBackend and the LiteLLM import know by name.
+
+use std::sync::LazyLock;
+
+/// The API that a provider is called with.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Api {
+    /// OpenAI's API.
+    OpenAi,
+    /// OpenAI's API on a server that needs no key and bills nothing.
+    Local,
+    /// Anthropic's API.
+    Anthropic,
+    /// The Gemini API.
+    Gemini,
+    /// Cohere's API.
+    Cohere,
+    /// Azure OpenAI.
+    Azure,
+    /// Azure AI Foundry.
+    AzureAi,
+    /// Amazon Bedrock.
+    Bedrock,
+    /// Vertex AI.
+    Vertex,
+}
+
+impl Api {
+    /// The schema of a backend that needs only a URL and a key. The clouds need more.
+    pub const fn schema(self) -> Option<&'static str> {
+        match self {
+            Self::OpenAi | Self::Local => Some("OpenAI"),
+            Self::Anthropic => Some("Anthropic"),
+            Self::Gemini => Some("GCPVertexAI"),
+            Self::Cohere => Some("Cohere"),
+            Self::Azure | Self::AzureAi | Self::Bedrock | Self::Vertex => None,
+        }
+    }
+}
+
+/// A line of `providers.txt`.
+#[derive(Debug)]
+pub struct Provider {
+    /// Its names. The first is the usual one.
+    pub prefixes: Vec<&'static str>,
+    /// How it is called.
+    pub api: Api,
+    /// The path that its base URL omits.
+    pub suffix: &'static str,
+    /// Its base URL, unless it is self-hosted.
+    pub default_url: Option<&'static str>,
+    /// The variables in which LiteLLM looks for another base URL.
+    pub url_variables: Vec<&'static str>,
+    /// The variables that may hold its API key.
+    pub key_variables: Vec<&'static str>,
+}
+
+/// All providers.
+pub static PROVIDERS: LazyLock<Vec<Provider>> = LazyLock::new(|| {
+    include_str!("providers.txt").lines().filter(|line| !line.starts_with('#')).map(parse).collect()
+});
+
+impl Provider {
+    /// Its usual name.
+    pub fn name(&self) -> &'static str {
+        self.prefixes[0]
+    }
+}
+
+/// Finds a provider by any of its names.
+pub fn named(prefix: &str) -> Option<&'static Provider> {
+    PROVIDERS.iter().find(|provider| provider.prefixes.contains(&prefix))
+}
+
+fn parse(line: &'static str) -> Provider {
+    let mut columns =
+        line.split(' ').map(|column| column.split(',').filter(|item| *item != "-").collect::<Vec<_>>());
+    let mut next = || columns.next().expect("a test parses every line");
+    Provider {
+        prefixes: next(),
+        api: match next()[..] {
+            ["Local"] => Api::Local,
+            ["Anthropic"] => Api::Anthropic,
+            ["Gemini"] => Api::Gemini,
+            ["Cohere"] => Api::Cohere,
+            ["Azure"] => Api::Azure,
+            ["AzureAi"] => Api::AzureAi,
+            ["Bedrock"] => Api::Bedrock,
+            ["Vertex"] => Api::Vertex,
+            _ => Api::OpenAi,
+        },
+        suffix: next().pop().unwrap_or_default(),
+        default_url: next().pop(),
+        url_variables: next(),
+        key_variables: next(),
+    }
+}
