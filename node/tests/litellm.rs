@@ -5,6 +5,8 @@ use std::os::unix::fs::PermissionsExt as _;
 use ring::digest::{SHA256, digest};
 use serde_json::{Value, json};
 use tollgate_harness::gateway::Settings;
+use tollgate_harness::python::{Script, Venv};
+use tollgate_harness::skip::{PYTHON, skip};
 use tollgate_harness::{Gateway, Process, Simulator, TestRequest};
 
 const CONFIG: &str = r#"
@@ -96,4 +98,17 @@ async fn imported_models_keys_and_budgets_work_at_the_first_try() {
     }
     assert_eq!(simulator.last_request().await["headers"]["x-title"], "demo");
     assert_eq!(simulator.request_count("claude-haiku-4-5").await, 1);
+}
+
+#[test]
+fn imported_keys_may_call_what_litellm_allows() {
+    let venv = match Venv::prepare("litellm") {
+        Ok(venv) => venv,
+        Err(reason) => return skip(&reason, PYTHON),
+    };
+    let (binary, port) = (tollgate_harness::binary(), tollgate_harness::ports::reserve().to_string());
+    let environment = &[("TEST_BINARY", binary.to_str().unwrap()), ("TEST_PORT", &port)];
+    let script =
+        Script { name: "litellm_access.py", environment, timeout: std::time::Duration::from_mins(5) };
+    venv.run(&script).unwrap_or_else(|output| panic!("{output}"));
 }

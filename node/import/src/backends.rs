@@ -24,6 +24,8 @@ pub(super) struct Connection {
     /// The spec of a BackendSecurityPolicy, and the data of its Secret. Both get the name of the backend.
     pub(super) policy: Option<Value>,
     pub(super) secret: Option<Value>,
+    /// The spec of a Backend, if the connection has TLS settings of its own.
+    pub(super) address: Option<Value>,
     /// LiteLLM charges nothing for a model that it has no price for, which is right only on one's own server.
     pub(super) is_self_hosted: bool,
 }
@@ -78,6 +80,8 @@ pub(super) enum DeploymentError {
     UrlWithQuery,
     #[error("Its api_base has a path, which an Azure OpenAI backend cannot have")]
     AzureUrlWithPath,
+    #[error("Its ssl_verify names a file that cannot be read")]
+    UnreadableCaFile,
     #[error("Its endpoint has a path, which a Bedrock backend cannot have")]
     BedrockUrlWithPath,
     #[error("Tollgate supports only Google's and Anthropic's models on Vertex AI")]
@@ -109,10 +113,10 @@ impl Backends {
 
     /// Call it after all budgets are written, because cost budgets need prices.
     pub(super) fn write(self, import: &mut Import<'_>) {
-        prices::write(import, &self.0);
-        for Backend { name, connection, .. } in self.0 {
-            write_connection(import, &name, connection);
+        for Backend { name, connection, .. } in &self.0 {
+            write_connection(import, name, connection.clone());
         }
+        prices::write(import, &self.0);
     }
 }
 
@@ -120,8 +124,12 @@ impl Backends {
 pub(super) fn write_connection(
     import: &mut Import<'_>,
     name: &str,
-    Connection { spec, policy, secret, .. }: Connection,
+    Connection { mut spec, policy, secret, address, .. }: Connection,
 ) {
+    if let Some(address) = address {
+        let name = import.manifests.add("Backend", name, address);
+        spec["backendRef"] = json!({"group": "gateway.envoyproxy.io", "kind": "Backend", "name": name});
+    }
     // LiteLLM's HTTP client uses HTTPS_PROXY.
     let metadata = json!({"name": name, "annotations": {"tollgate.dev/forward-proxy": "environment"}});
     import.manifests.push(json!({"kind": "AIServiceBackend", "metadata": metadata, "spec": spec}));
@@ -152,10 +160,9 @@ pub(super) fn connect(
         Api::AzureAi => return clouds::azure_ai(import, provider, params, model),
         Api::Bedrock => return clouds::bedrock(import, provider, params, model),
         Api::Vertex => return clouds::vertex(import, params, model),
-        Api::OpenAi | Api::Local => "OpenAI",
-        Api::Anthropic => "Anthropic",
-        Api::Gemini => "GCPVertexAI",
-        Api::Cohere => "Cohere",
+        Api::OpenAi | Api::Local | Api::Anthropic | Api::Gemini | Api::Cohere => {
+            provider.api.schema().unwrap_or_default()
+        }
     };
     let is_openai = provider.name() == "openai";
     if is_openai && let Some(name) = model.strip_prefix("responses/") {

@@ -54,6 +54,7 @@ pub(super) fn azure(
     let credentials = json!({"tenantID": tenant, "clientID": client, "clientSecretRef": {}});
     let policy = json!({"type": "AzureCredentials", "azureCredentials": credentials});
     Ok(Connection {
+        address: None,
         spec,
         policy: Some(policy),
         secret: Some(json!({"client-secret": secret})),
@@ -121,7 +122,7 @@ pub(super) fn bedrock(
     let file = secret.as_ref().map(|_| json!({"secretRef": {}}));
     let policy =
         json!({"type": "AWSCredentials", "awsCredentials": {"region": region, "credentialsFile": file}});
-    Ok(Connection { spec, policy: Some(policy), secret, is_self_hosted: false })
+    Ok(Connection { address: None, spec, policy: Some(policy), secret, is_self_hosted: false })
 }
 
 /// Such as `eu-central-1` or `us-gov-west-1`.
@@ -207,6 +208,7 @@ pub(super) fn vertex(
     let file = key_file.as_ref().map(|_| json!({"secretRef": {}}));
     let credentials = json!({"projectName": project, "region": region, "credentialsFile": file});
     Ok(Connection {
+        address: None,
         spec: json!({"url": url, "schema": {"name": schema}}),
         policy: Some(json!({"type": "GCPCredentials", "gcpCredentials": credentials})),
         secret: key_file.map(|file| json!({"service_account.json": file})),

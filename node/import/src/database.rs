@@ -35,6 +35,8 @@ pub(super) struct Database {
     /// The ID is that of the team, a slash, and that of the user.
     pub(super) memberships: Table,
     pub(super) end_users: Table,
+    /// The `aliases` of each row of `LiteLLM_ModelTable`, by the ID in a team's `model_id`.
+    pub(super) team_aliases: BTreeMap<String, Value>,
     /// Other fields of the export.
     pub(super) unknown: Vec<String>,
 }
@@ -68,12 +70,19 @@ pub enum TableError {
 }
 
 impl Database {
-    /// Every table is required, because each can restrict a key.
+    /// Every table that can restrict a key is required.
     pub(super) fn parse(text: &str) -> Result<Self, DatabaseError> {
         let export: Value = serde_json::from_str(text.trim_start_matches('\u{feff}'))?;
         let Value::Object(mut export) = map_strings(export, &escape) else {
             return Err(DatabaseError::NotAnObject);
         };
+        let rows = export.remove("model_tables").unwrap_or_default();
+        let rows: Option<Vec<Row>> = serde_json::from_value(rows)
+            .map_err(|_| DatabaseError::Table { name: "model_tables", source: TableError::NotRows })?;
+        let rows = rows.into_iter().flatten().map(without_empty_columns);
+        let aliases =
+            |mut row: Row| Some((row.get("id")?.to_string(), row.remove("aliases").unwrap_or_default()));
+        let team_aliases = rows.filter_map(aliases).collect();
         let mut table = |name: &'static str, id: &[&str], alias: &str| {
             let rows = export.remove(name).ok_or(TableError::Missing);
             rows.and_then(|rows| Table::parse(rows, id, alias))
@@ -87,6 +96,7 @@ impl Database {
             budgets: table("budgets", &["budget_id"], "")?,
             memberships: table("memberships", &["team_id", "user_id"], "")?,
             end_users: table("end_users", &["user_id"], "")?,
+            team_aliases,
             unknown: export.keys().cloned().collect(),
         })
     }

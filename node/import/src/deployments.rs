@@ -9,7 +9,7 @@ use super::mutations::{self, is_header_value};
 use super::providers::{self, Api, PROVIDERS, Provider};
 use super::report::Kind;
 use super::settings::Sections;
-use super::{Import, prices};
+use super::{Import, prices, tls};
 
 /// The longest model name that budgets and price lists accept.
 const MAX_NAME_BYTES: usize = 256;
@@ -64,8 +64,11 @@ pub(super) fn read<'a>(
         provider_budgets: sections.router.child("provider_budget_config"),
         enforces_rates: enforces_rates(import, &mut sections.router),
     };
+    if let Some(setting) = import.variables.first_set(&["SSL_VERIFY"]) {
+        shared.defaults.set_default("ssl_verify", &setting.into());
+    }
     // These module settings are the defaults of every call (`main.py`).
-    for name in ["api_base", "api_key", "api_version", "headers", "organization"] {
+    for name in ["api_base", "api_key", "api_version", "headers", "organization", "ssl_verify"] {
         sections.library.take(name).into_iter().for_each(|value| shared.defaults.set_default(name, &value));
     }
     let mut deployments = Deployments::default();
@@ -168,7 +171,8 @@ fn read_one<'a>(
     let name = entry.text("model_name").filter(|name| is_name(name)).ok_or(DeploymentError::InvalidName)?;
     let written = params.text("model").ok_or(DeploymentError::NoModel)?;
     let (provider, mut model) = find_provider(import, &written, &mut params)?;
-    let connection = backends::connect(import, provider, &mut params, &mut model)?;
+    let mut connection = backends::connect(import, provider, &mut params, &mut model)?;
+    tls::apply(import, &mut params, &mut connection)?;
     if !is_name(&model) {
         return Err(DeploymentError::InvalidModel);
     } else if !connection.spec["apiKey"].as_str().is_none_or(|key| is_header_value(import.variables, key)) {

@@ -8,6 +8,7 @@ use serde_json::{Value, json};
 
 use super::Import;
 use super::access::{Allowed, Models};
+use super::aliases::{Aliases, Holder};
 use super::database::{Database, DatabaseError, Row, Table};
 use super::fields::{Fields, texts};
 use super::limits::{self, Scope, count};
@@ -70,7 +71,7 @@ impl<'a> Converter<'_, 'a> {
                 let label = rows.label(id);
                 let mut fields = self.fields(table, &label, row);
                 let scope = Scope::new(format!("{dimension}-{label}"), &json!({dimension: label}));
-                for link in ["organization_id", "team_id", "team_member_budget_id"] {
+                for link in ["organization_id", "team_id", "team_member_budget_id", "model_id"] {
                     fields.take(link);
                 }
                 if table == "users" && !policy.applies_user_budget_to_teams {
@@ -218,6 +219,41 @@ impl<'a> Converter<'_, 'a> {
         Ok(grant)
     }
 
+    /// The grants of a key's owners, given by table and ID with the team first. `None` if one is not in the export.
+    fn grants_of(&self, owners: [(&'static str, &Option<String>); 4]) -> Option<Vec<(Holder, Grant)>> {
+        let (mut grants, has_team) = (Vec::new(), owners[0].1.is_some());
+        for (table, id) in owners.into_iter().filter_map(|(table, id)| Some((table, id.clone()?))) {
+            // A user's model list applies only to keys without a team. A key may name a user that has no row.
+            match (self.grants.get(&(table, id)).cloned(), table) {
+                (Some(grant), "users") if has_team => {
+                    grants.push((Holder::Other, Grant { models: Allowed::all(), ..grant }));
+                }
+                (None, "users") => {}
+                (grant, "organizations") => grants.push((Holder::Organization, grant?)),
+                (grant, _) => grants.push((Holder::Other, grant?)),
+            }
+        }
+        Some(grants)
+    }
+
+    fn aliases(&mut self, team: Option<&str>, key: &mut Fields<'_>) -> Aliases {
+        let Database { teams, team_aliases, .. } = self.database;
+        let id = team.and_then(|team| teams.rows.get(team)?.get("model_id"));
+        let of_team = id.map(|id| team_aliases.get(&id.to_string()));
+        if let (Some(None), Some(team)) = (of_team, team) {
+            let reason =
+                "The team's model aliases need `model_tables` in the export (use the query in the manual)";
+            self.import.report.dropped(format!("teams[{}].model_id", teams.label(team)), reason);
+        }
+        let aliases =
+            Aliases::new(of_team.flatten().unwrap_or(&Value::Null), &key.take("aliases").unwrap_or_default());
+        if aliases.is_incomplete {
+            let reason = "Only 128 aliases of a key and of its team are imported, and none with a wildcard";
+            self.import.report.changed(key.path_of("aliases"), reason);
+        }
+        aliases
+    }
+
     fn write_key(&mut self, hash: &str, row: &Row, policy: &KeyPolicy) -> Result<(), DatabaseError> {
         let Database { keys, teams, users, organizations, .. } = self.database;
         let mut fields = self.fields("keys", &keys.label(hash), row);
@@ -238,31 +274,21 @@ impl<'a> Converter<'_, 'a> {
             ("organizations", &own_organization),
             ("organizations", &of_team),
         ];
-        let mut grants = Vec::new();
-        for (table, id) in owners.into_iter().filter_map(|(table, id)| Some((table, id.clone()?))) {
-            let mut grant = self.grants.get(&(table, id)).cloned();
-            // A user's model list applies only to keys without a team. A key may name a user that has no row.
-            grant
-                .iter_mut()
-                .filter(|_| table == "users" && team.is_some())
-                .for_each(|grant| grant.models = Allowed::all());
-            if grant.is_none() && table != "users" {
-                self.import.report.add(Kind::LeftOut, path, "Its team or organization is not in the export");
-                return Ok(());
-            }
-            grants.extend(grant);
-        }
+        let Some(mut grants) = self.grants_of(owners) else {
+            self.import.report.add(Kind::LeftOut, path, "Its team or organization is not in the export");
+            return Ok(());
+        };
+        let aliases = self.aliases(team.as_deref(), &mut fields);
         if let (Some(team), Some(user)) = (&team, &user) {
-            grants.push(self.member_grant(team, user)?);
+            grants.push((Holder::Member, self.member_grant(team, user)?));
         }
         let name = self.import.manifests.name("Consumer", &keys.label(hash));
         let replaced: Vec<_> =
             REPLACED_BY_KEYS.into_iter().filter(|column| row.contains_key(*column)).collect();
-        grants.push(self.write_row(
-            fields,
-            Scope::new(format!("key-{name}"), &json!({"consumer": name})),
-            &replaced,
-        )?);
+        let scope = Scope::new(format!("key-{name}"), &json!({"consumer": name}));
+        grants.push((Holder::Other, self.write_row(fields, scope, &replaced)?));
+        let aliases = aliases.resolve(&mut grants);
+        let grants: Vec<Grant> = grants.into_iter().map(|(_, grant)| grant).collect();
         let limited_to = match limited_to(self.import, &grants, &path, policy) {
             Ok(limited_to) => limited_to,
             Err(reason) => {
@@ -277,6 +303,7 @@ impl<'a> Converter<'_, 'a> {
             "user": label(users, user.as_ref()),
             "labels": {PERSONAL.0: (team.is_none() && user.is_some()).then_some(PERSONAL.1)},
             "trustedForEndUsers": self.has_end_user_limits.then_some(true),
+            "modelAliases": aliases,
             "limitedTo": limited_to,
             "apiKeys": [{"name": "litellm", "hash": format!("sha256:{hash}"), "notAfter": not_after, "limitedTo": {"addresses": addresses}}],
         });

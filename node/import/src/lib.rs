@@ -16,6 +16,7 @@
 
 mod access;
 mod addresses;
+mod aliases;
 mod backends;
 mod clouds;
 mod config;
@@ -34,6 +35,7 @@ mod report;
 mod restrictions;
 mod routes;
 mod settings;
+mod tls;
 mod variables;
 
 use std::cell::RefCell;
@@ -137,6 +139,8 @@ pub fn convert(input: Input<'_>) -> Result<Output, ImportError> {
 mod inheritance_test;
 #[cfg(test)]
 mod properties_test;
+#[cfg(test)]
+mod provider_test;
 #[cfg(test)]
 #[path = "litellm_test.rs"]
 mod tests;

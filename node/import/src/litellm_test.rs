@@ -14,7 +14,7 @@ pub(super) struct Imported {
     pub(super) manifests: String,
     pub(super) report: String,
     loaded: Vec<Loaded>,
-    snapshot: Snapshot,
+    pub(super) snapshot: Snapshot,
 }
 
 /// Imports the first file, and checks that the manifests have no problem, not even a warning.

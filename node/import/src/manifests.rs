@@ -10,8 +10,10 @@ use super::variables::map_strings;
 /// Leaves room for a suffix within the 63 characters of a DNS label.
 const MAX_NAME_CHARS: usize = 54;
 /// The order of kinds in the output.
-const KINDS: [&str; 9] = [
+const KINDS: [&str; 11] = [
     "AIServiceBackend",
+    "Backend",
+    "ConfigMap",
     "BackendSecurityPolicy",
     "Secret",
     "AIGatewayRoute",
@@ -97,8 +99,11 @@ impl Manifests {
     }
 
     pub(super) fn to_yaml(&self) -> String {
-        let documents: Vec<String> =
-            KINDS.into_iter().flat_map(|kind| self.of_kind(kind)).map(yaml_of).collect();
+        self.yaml_of_kinds(&KINDS)
+    }
+
+    pub(super) fn yaml_of_kinds(&self, kinds: &[&'static str]) -> String {
+        let documents: Vec<String> = kinds.iter().flat_map(|kind| self.of_kind(kind)).map(yaml_of).collect();
         documents.join("---\n")
     }
 }

@@ -1,6 +1,7 @@
 //! Converts custom prices, which LiteLLM gives per token, into a PriceList.
 
 use std::cmp::Reverse;
+use std::collections::BTreeMap;
 use std::sync::LazyLock;
 
 use serde_json::{Map, Value, json};
@@ -12,6 +13,7 @@ use super::Import;
 use super::backends::Backend;
 use super::fields::Fields;
 use super::limits::decimal;
+use super::report::Kind;
 
 /// The fields of `CustomPricingLiteLLMParams` in `types/utils.py`, and their names in a PriceList.
 const PRICES: [(&str, &str); 8] = [
@@ -115,6 +117,7 @@ pub(super) fn write(import: &mut Import<'_>, backends: &[Backend]) {
     for entries in entries.chunks(MAX_ENTRIES) {
         import.manifests.add("PriceList", "litellm", json!({"prices": entries}));
     }
+    report_unpriced(import, backends);
     if !import.manifests.of_kind("Budget").any(limits_cost) {
         return;
     }
@@ -132,6 +135,25 @@ pub(super) fn write(import: &mut Import<'_>, backends: &[Backend]) {
          input tokens and {output} USD per million output tokens"
     );
     import.report.changed("PriceList fallback", &reason);
+}
+
+/// Asks the gateway's own price lookup about each model that a provider bills.
+fn report_unpriced(import: &mut Import<'_>, backends: &[Backend]) {
+    let kinds = ["AIServiceBackend", "Backend", "ConfigMap", "BackendSecurityPolicy", "Secret", "PriceList"];
+    let (loaded, _) =
+        tollgate_crds::parse("", &import.manifests.yaml_of_kinds(&kinds), import.input.variable);
+    let (snapshot, _) = tollgate_crds::compile(&loaded);
+    let compiled: BTreeMap<_, _> = snapshot.backends.iter().map(|one| (&one.name.name, one)).collect();
+    let day = u32::try_from(clock::unix_ms() / 86_400_000).unwrap_or_default();
+    for Backend { name, models, .. } in backends.iter().filter(|backend| !backend.connection.is_self_hosted) {
+        let Some(backend) = compiled.get(name) else { continue };
+        for (model, _) in models.iter().filter(|(model, _)| !model.contains(['*', '$'])) {
+            if snapshot.quota.prices.find(backend, model, day).is_none() {
+                let reason = "Add a PriceList, or run `tollgate prices import` with LiteLLM's price file";
+                import.report.add(Kind::Unpriced, format!("{model} at {name}"), reason);
+            }
+        }
+    }
 }
 
 fn limits_cost(budget: &Value) -> bool {

@@ -1,36 +1,6 @@
 //! Finds the provider of a LiteLLM model string (`litellm_core_utils/get_llm_provider_logic.py`).
 
-use std::sync::LazyLock;
-
-/// The API that a provider is called with.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Api {
-    OpenAi,
-    /// OpenAI's API on a server that needs no key and bills nothing.
-    Local,
-    Anthropic,
-    Gemini,
-    Cohere,
-    Azure,
-    AzureAi,
-    Bedrock,
-    Vertex,
-}
-
-/// A line of `providers.txt`.
-#[derive(Debug)]
-pub(super) struct Provider {
-    pub(super) prefixes: Vec<&'static str>,
-    pub(super) api: Api,
-    pub(super) suffix: &'static str,
-    pub(super) default_url: Option<&'static str>,
-    pub(super) url_variables: Vec<&'static str>,
-    pub(super) key_variables: Vec<&'static str>,
-}
-
-pub(super) static PROVIDERS: LazyLock<Vec<Provider>> = LazyLock::new(|| {
-    include_str!("providers.txt").lines().filter(|line| !line.starts_with('#')).map(parse).collect()
-});
+pub(super) use tollgate_crds::providers::{Api, PROVIDERS, Provider, named};
 
 /// The models that need no prefix. LiteLLM looks them up in its price list, and these patterns cover that list's families.
 #[rustfmt::skip]
@@ -48,16 +18,6 @@ const UNSUPPORTED: &str = "sagemaker sagemaker_chat watsonx watsonx_text replica
     snowflake deepgram elevenlabs assemblyai triton predibase palm nlp_cloud aleph_alpha petals gigachat fal_ai stability \
     recraft runwayml langgraph a2a auto_router";
 
-impl Provider {
-    pub(super) fn name(&self) -> &'static str {
-        self.prefixes[0]
-    }
-}
-
-pub(super) fn named(prefix: &str) -> Option<&'static Provider> {
-    PROVIDERS.iter().find(|provider| provider.prefixes.contains(&prefix))
-}
-
 pub(super) fn is_unsupported(prefix: &str) -> bool {
     UNSUPPORTED.split_whitespace().any(|name| name == prefix)
 }
@@ -72,28 +32,4 @@ pub(super) fn split(model: &str) -> Option<(&'static Provider, &str)> {
     };
     let (prefix, _) = BARE_NAMES.iter().find(|(_, patterns)| has_model(patterns))?;
     Some((named(prefix)?, model))
-}
-
-fn parse(line: &'static str) -> Provider {
-    let mut columns =
-        line.split(' ').map(|column| column.split(',').filter(|item| *item != "-").collect::<Vec<_>>());
-    let mut next = || columns.next().expect("a test parses every line");
-    Provider {
-        prefixes: next(),
-        api: match next()[..] {
-            ["Local"] => Api::Local,
-            ["Anthropic"] => Api::Anthropic,
-            ["Gemini"] => Api::Gemini,
-            ["Cohere"] => Api::Cohere,
-            ["Azure"] => Api::Azure,
-            ["AzureAi"] => Api::AzureAi,
-            ["Bedrock"] => Api::Bedrock,
-            ["Vertex"] => Api::Vertex,
-            _ => Api::OpenAi,
-        },
-        suffix: next().pop().unwrap_or_default(),
-        default_url: next().pop(),
-        url_variables: next(),
-        key_variables: next(),
-    }
 }

@@ -42,6 +42,7 @@ pub(super) enum Kind {
     Unenforced,
     Unset,
     LeftOut,
+    Unpriced,
     Changed,
     Dropped,
 }
@@ -89,6 +90,7 @@ impl fmt::Display for Report {
                     Kind::Unenforced => "Restrictions that are NOT enforced:\n",
                     Kind::Unset => "Variables that are not set:\n",
                     Kind::LeftOut => "Models and keys that were left out:\n",
+                    Kind::Unpriced => "Models without a price:\n",
                     Kind::Changed => "Carried over with a difference:\n",
                     Kind::Dropped => "Not carried over:\n",
                 })?;

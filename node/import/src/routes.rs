@@ -89,11 +89,10 @@ impl<'a> Router<'a> {
             }
         }
         let retries = sections.number(&["num_retries"], &mut import.report);
-        if retries.is_some_and(|retries| retries > 1.0) {
-            import.report.changed(
-                "num_retries",
-                "Retries go to other backends. A model's only backend is retried once",
-            );
+        if retries.is_some_and(|retries| retries > 0.0) {
+            import
+                .report
+                .changed("num_retries", "A rate limit or a timeout is retried only at another backend");
         }
         let timeout_s = sections.number(&["timeout", "request_timeout"], &mut import.report);
         let stream_timeout_s = sections.number(&["stream_timeout"], &mut import.report);

@@ -1,0 +1,83 @@
+//! Converts the model aliases of a key and its team (`_can_object_call_model` in `proxy/auth/auth_checks.py`).
+//!
+//! LiteLLM applies the team's aliases, then the key's twice. Its check of an organization's list knows only the team's
+//! aliases, and its check of a member's list only the key's.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use serde_json::Value;
+
+use super::access::Allowed;
+use super::restrictions::Grant;
+
+/// The limits of a Consumer's `modelAliases`.
+const MAX_ALIASES: usize = 256;
+const MAX_NAME_BYTES: usize = 256;
+
+/// Whose list of models a grant has.
+#[derive(Clone, Copy)]
+pub(super) enum Holder {
+    Organization,
+    Member,
+    /// The key, its team or its user.
+    Other,
+}
+
+/// The aliases that apply to one key.
+pub(super) struct Aliases {
+    team: BTreeMap<String, String>,
+    key: BTreeMap<String, String>,
+    /// Whether some were left out.
+    pub(super) is_incomplete: bool,
+}
+
+impl Aliases {
+    pub(super) fn new(team: &Value, key: &Value) -> Self {
+        let is_name = |name: &str| {
+            (1..=MAX_NAME_BYTES).contains(&name.len())
+                && !name.contains(|letter: char| letter == '*' || letter.is_control())
+        };
+        let mut is_incomplete = false;
+        let [team, key] = [team, key].map(|written| {
+            let all = written.as_object().into_iter().flatten();
+            let valid = all.filter_map(|(alias, model)| Some((alias.clone(), model.as_str()?.to_owned())));
+            let valid = valid.filter(|(alias, model)| is_name(alias) && is_name(model));
+            let valid: BTreeMap<_, _> = valid.take(MAX_ALIASES / 2).collect();
+            is_incomplete |= written.as_object().map_or(!written.is_null(), |all| all.len() > valid.len());
+            valid
+        });
+        Self { team, key, is_incomplete }
+    }
+
+    /// Makes the grants allow exactly the aliases that LiteLLM allows, and returns those with their models.
+    pub(super) fn resolve(&self, grants: &mut [(Holder, Grant)]) -> BTreeMap<String, String> {
+        let names: BTreeSet<&String> = self.team.keys().chain(self.key.keys()).collect();
+        let is_allowed =
+            |alias: &&String| grants.iter().all(|(holder, grant)| self.allows(*holder, &grant.models, alias));
+        let (allowed, refused): (Vec<_>, Vec<_>) = names.into_iter().partition(is_allowed);
+        for (_, Grant { models: Allowed(patterns), .. }) in grants {
+            patterns.retain(|pattern| !refused.contains(&pattern));
+            patterns.extend(allowed.iter().map(|alias| (*alias).clone()));
+        }
+        allowed.into_iter().map(|alias| (alias.clone(), self.by_key(self.by_team(alias)).clone())).collect()
+    }
+
+    fn allows(&self, holder: Holder, list: &Allowed, alias: &String) -> bool {
+        let is_allowed = |name: &String| list.covers(name) || self.team.contains_key(name);
+        let (after_team, target) = (self.by_team(alias), self.by_key(self.by_team(alias)));
+        match holder {
+            Holder::Member => list.covers(self.by_key(alias)),
+            Holder::Other if target != after_team => is_allowed(target),
+            Holder::Other | Holder::Organization => is_allowed(alias),
+        }
+    }
+
+    fn by_team<'a>(&'a self, name: &'a String) -> &'a String {
+        self.team.get(name).unwrap_or(name)
+    }
+
+    fn by_key<'a>(&'a self, name: &'a String) -> &'a String {
+        let once = |name| self.key.get(name).unwrap_or(name);
+        once(once(name))
+    }
+}
