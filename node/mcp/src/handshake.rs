@@ -1,7 +1,8 @@
 //! Handles `initialize` and `server/discover`: asks every server to describe itself, and merges the results.
 
-use std::sync::Arc;
+use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
+use std::time::Instant;
 
 use futures_util::StreamExt as _;
 use futures_util::future::join_all;
@@ -50,7 +51,23 @@ impl McpContext {
         context: &mut RequestContext,
     ) -> Result<Response<Unmetered>, Refusal> {
         let links = self.links(request);
-        let outcomes = gather(&links, PATIENCE, |link| initialize_detached(link, request.clone())).await;
+        let (started, durations) = (Instant::now(), Mutex::new(Vec::new()));
+        let timed = |link: Link| async {
+            let name = link.server().name.clone();
+            let server = initialize_detached(link, request.clone()).await?;
+            durations.lock().unwrap_or_else(PoisonError::into_inner).push((name, started.elapsed()));
+            Ok(server)
+        };
+        let outcomes = gather(&links, PATIENCE, timed).await;
+        if let Some(info) = &mut context.mcp {
+            info.initialized = durations.into_inner().unwrap_or_else(PoisonError::into_inner);
+            info.capabilities.extend(capabilities(None, &request.params()));
+            for (link, server) in
+                links.iter().zip(&outcomes).filter_map(|(link, outcome)| Some((link, outcome.as_ref().ok()?)))
+            {
+                info.capabilities.extend(capabilities(Some(&link.server().name), &server.info));
+            }
+        }
         if let Err(challenge) = self.check_token(&links, &outcomes) {
             let opened =
                 links.iter().zip(&outcomes).filter_map(|(link, outcome)| {
@@ -82,13 +99,7 @@ impl McpContext {
             }
             _ => initialize_result(version, &infos),
         };
-        if let Some(info) = &mut context.mcp {
-            for (side, fields) in [("client", &request.params()), ("server", &result)] {
-                let declared = fields.object("capabilities").unwrap_or_default();
-                let names = CAPABILITIES.into_iter().filter(|name| declared.get(name).is_some());
-                info.capabilities.extend(names.map(|name| (side, name.to_owned())));
-            }
-        }
+
         let session = ClientSession { legs, ..self.client.session.clone().unwrap_or_default() };
         let id = self.gateway.mcp.cipher.encrypt(&self.route.name.to_string(), &session);
         let mut response = result_response(request, &result);
@@ -156,6 +167,16 @@ impl McpContext {
             }),
         }
     }
+}
+
+/// The counted capabilities that a server, or else the client, declares in `fields`.
+fn capabilities(server: Option<&String>, fields: &Fields) -> Vec<(Option<String>, &'static str)> {
+    let declared = fields.object("capabilities").unwrap_or_default();
+    CAPABILITIES
+        .into_iter()
+        .filter(|name| declared.get(name).is_some())
+        .map(|name| (server.cloned(), name))
+        .collect()
 }
 
 /// Each server's name and description. A server that has not responded may later have any kind of list.

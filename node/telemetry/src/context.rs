@@ -18,6 +18,7 @@ use tollgate_ratelimit::unit::Amount;
 use tollgate_ratelimit::{Certainty, Usage};
 use tollgate_runtime::clock::format_duration;
 
+use super::attributes::Attributes;
 use super::capacity::CapacityWait;
 use super::guardrails::{PendingCheck, Results};
 use super::mcp::McpMessageInfo;
@@ -125,6 +126,7 @@ pub struct RequestContext {
     pub upstream_request_id: Option<Box<str>>,
     /// The retry count that the client's SDK reports in `x-stainless-retry-count`.
     pub(crate) client_retry: Option<Box<str>>,
+    pub(crate) attributes: Attributes,
     pub streamed: bool,
     pub status: StatusCode,
     pub end: EndReason,
@@ -164,7 +166,15 @@ impl RequestContext {
         context.method = request.method().clone();
         request.uri().path().clone_into(&mut context.path);
         context.client_retry = copy_header(request.headers().get(&RETRY_COUNT));
+        context.read_attributes(request.headers());
         context
+    }
+
+    /// Copies the headers that the operator has mapped to attributes.
+    pub fn read_attributes(&mut self, headers: &HeaderMap) {
+        if let Some(telemetry) = &self.telemetry {
+            self.attributes = telemetry.attributes.read(headers);
+        }
     }
 
     /// Moves the context out, so that the response body can own it. The placeholder that remains records nothing.
@@ -180,6 +190,7 @@ impl RequestContext {
         let mut part = Self::empty(new_request_id(), Instant::now(), self.dialect, self.peer);
         part.telemetry.clone_from(&self.telemetry);
         (part.client, part.session) = (self.client, self.session.clone());
+        part.attributes.clone_from(&self.attributes);
         part.named_session.clone_from(&self.named_session);
         (part.path, part.rule) = (self.path.clone(), self.rule.clone());
         (part.consumer, part.api_key) = (self.consumer.clone(), self.api_key.clone());
@@ -314,6 +325,7 @@ impl RequestContext {
             admission_duration: None,
             upstream_request_id: None,
             client_retry: None,
+            attributes: Attributes::default(),
             streamed: false,
             status: CLIENT_GONE,
             end: EndReason::ClientGone,

@@ -4,15 +4,19 @@
 #![allow(clippy::missing_panics_doc, reason = "each `expect` says why it cannot fail")]
 
 mod access_log;
+pub mod attributes;
 pub mod billing;
 pub mod capacity;
 pub mod context;
 pub mod dropped_fields;
+pub mod extra_labels;
 pub mod guardrails;
 pub mod kubernetes;
 mod log_line;
 pub mod mcp;
+pub mod metric_names;
 pub mod metrics;
+mod model_metrics;
 mod model_names;
 mod requests;
 mod seen_names;
@@ -38,6 +42,7 @@ pub(crate) use traces::SpanIds;
 /// The telemetry sinks for finished requests.
 pub struct Telemetry {
     metrics: metrics::Metrics,
+    attributes: attributes::HeaderAttributes,
     access_log: AccessLog,
     requests: Arc<RequestLog>,
     incidents: Arc<Incidents>,
@@ -48,14 +53,14 @@ pub struct Telemetry {
 
 impl Telemetry {
     pub fn new(
-        metrics: metrics::Metrics,
+        (metrics, attributes): (metrics::Metrics, attributes::HeaderAttributes),
         access_log: AccessLog,
         (requests, incidents): (Arc<RequestLog>, Arc<Incidents>),
         sessions: Option<Arc<SessionSpend>>,
     ) -> Result<Arc<Self>, SpawnError> {
         let traces =
             traces::TraceExporter::start(&|name| std::env::var(name).ok().filter(|value| !value.is_empty()))?;
-        Ok(Arc::new(Self { metrics, access_log, requests, incidents, sessions, traces }))
+        Ok(Arc::new(Self { metrics, attributes, access_log, requests, incidents, sessions, traces }))
     }
 
     /// Starts a span if the request is traced, and propagates it in the upstream request headers.

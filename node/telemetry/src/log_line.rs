@@ -10,6 +10,7 @@ use tollgate_identity::consumer::Consumer;
 use tollgate_ratelimit::{Certainty, Usage};
 use tollgate_runtime::clock;
 
+use super::attributes::Signal;
 use super::capacity::CapacityWait;
 use super::context::RequestContext;
 
@@ -18,6 +19,8 @@ pub(super) fn write(buffer: &mut Vec<u8>, context: &RequestContext) {
     let mut line = Line { buffer };
     line.buffer.extend_from_slice(b"{\"time_ms\":");
     line.value(&clock::unix_ms());
+    // They come first, because JSON parsers keep the last of two fields with one name.
+    context.attributes.of(Signal::Log).for_each(|(name, value)| line.custom("", name, &value));
     line.unescaped("request_id", &[context.request_id()]);
     line.address("peer", context.peer);
     if context.client != context.peer.ip() {

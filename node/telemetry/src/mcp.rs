@@ -8,11 +8,14 @@ use metrics_exporter_prometheus::PrometheusRecorder;
 use serde_json::value::RawValue;
 
 use super::context::{EndReason, RequestContext};
+use super::extra_labels::ExtraLabels;
 use super::metrics::METADATA;
 
 pub(super) const DURATION: &str = "mcp.request.duration";
 const METHOD_COUNT: &str = "mcp.method.count";
 pub(super) const INITIALIZATION: &str = "mcp.initialization.duration";
+/// Envoy AI Gateway declares the unit `token` for these seconds.
+pub(super) const SERVER_INITIALIZATION: &str = "mcp.initialization.duration.token";
 const CAPABILITIES: &str = "mcp.capabilities.negotiated";
 const PROGRESS: &str = "mcp.progress.notifications";
 
@@ -61,8 +64,10 @@ pub struct McpMessageInfo {
     pub progress: u64,
     /// The server's error, for the request log.
     pub error: Option<String>,
-    /// The capabilities declared in `initialize`, each with its side: `client` or `server`.
-    pub capabilities: Vec<(&'static str, String)>,
+    /// The capabilities declared in `initialize`, each with its server, or `None` for the client.
+    pub capabilities: Vec<(Option<String>, &'static str)>,
+    /// The servers that were initialized, and how long each took.
+    pub initialized: Vec<(String, Duration)>,
 }
 
 pub(super) fn describe(recorder: &PrometheusRecorder) {
@@ -73,10 +78,17 @@ pub(super) fn describe(recorder: &PrometheusRecorder) {
     recorder.describe_histogram(KeyName::from_const_str(DURATION), None, help.into());
     let help = "Seconds taken to initialize a session with all MCP servers of a route.";
     recorder.describe_histogram(KeyName::from_const_str(INITIALIZATION), None, help.into());
+    let help = "Seconds taken to initialize a session with one MCP server.";
+    recorder.describe_histogram(KeyName::from_const_str(SERVER_INITIALIZATION), None, help.into());
 }
 
 /// Records a finished MCP request.
-pub(super) fn record(recorder: &PrometheusRecorder, info: &McpMessageInfo, context: &RequestContext) {
+pub(super) fn record(
+    recorder: &PrometheusRecorder,
+    info: &McpMessageInfo,
+    context: &RequestContext,
+    (extra_labels, values): (&ExtraLabels, &str),
+) {
     let method = KNOWN_METHODS.into_iter().find(|known| *known == info.method).unwrap_or("_other");
     let error = match context.end {
         EndReason::Complete | EndReason::ClientGone | EndReason::Truncated => None,
@@ -86,29 +98,39 @@ pub(super) fn record(recorder: &PrometheusRecorder, info: &McpMessageInfo, conte
         }
     };
     let backend = context.rule.as_ref().and_then(|rule| rule.name.clone()).filter(|_| context.attempts > 0);
+    let extra: Vec<Label> =
+        extra_labels.labels(extra_labels.admit(&(method, error, &backend), values, context)).collect();
+    let key = |name: &'static str, labels: &[Label]| Key::from_parts(name, [labels, &extra].concat());
     let mut labels = vec![
         Label::from_static_parts("mcp.method.name", method),
         Label::from_static_parts("status", if error.is_none() { "success" } else { "error" }),
         Label::new("mcp.backend", backend.unwrap_or_default()),
     ];
     labels.extend(error.map(|reason| Label::from_static_parts("error.type", reason)));
-    let count = |name, labels, amount| {
-        recorder.register_counter(&Key::from_parts(name, labels), &METADATA).increment(amount);
+    let count = |name, labels: &[Label], amount| {
+        recorder.register_counter(&key(name, labels), &METADATA).increment(amount);
     };
-    count(METHOD_COUNT, labels.clone(), 1);
+    let observe = |name, labels: &[Label], duration: Duration| {
+        recorder.register_histogram(&key(name, labels), &METADATA).record(duration);
+    };
+    count(METHOD_COUNT, &labels, 1);
     if info.progress > 0 {
-        count(PROGRESS, Vec::new(), info.progress);
+        count(PROGRESS, &[], info.progress);
     }
-    for (side, capability) in &info.capabilities {
-        let labels = vec![
-            Label::from_static_parts("capability.side", side),
-            Label::new("capability.type", capability.clone()),
+    for (server, capability) in &info.capabilities {
+        let mut labels = vec![
+            Label::from_static_parts("capability.side", if server.is_some() { "server" } else { "client" }),
+            Label::from_static_parts("capability.type", capability),
         ];
-        count(CAPABILITIES, labels, 1);
+        labels.extend(server.clone().map(|name| Label::new("mcp.backend", name)));
+        count(CAPABILITIES, &labels, 1);
     }
-    let duration: Duration = context.started.elapsed();
-    recorder.register_histogram(&Key::from_parts(DURATION, labels), &METADATA).record(duration);
+    for (server, duration) in &info.initialized {
+        observe(SERVER_INITIALIZATION, &[Label::new("mcp.backend", server.clone())], *duration);
+    }
+    let duration = context.started.elapsed();
+    observe(DURATION, &labels, duration);
     if method == "initialize" && error.is_none() {
-        recorder.register_histogram(&Key::from_static_name(INITIALIZATION), &METADATA).record(duration);
+        observe(INITIALIZATION, &[], duration);
     }
 }

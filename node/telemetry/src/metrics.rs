@@ -1,32 +1,25 @@
-//! Prometheus metrics. They use OpenTelemetry's GenAI names with the labels and buckets of Envoy AI Gateway, so that
-//! its dashboards work unchanged. MCP metrics are defined in `mcp`, and cluster metrics in
-//! `tollgate_cluster::cluster_metrics`.
-//!
-//! Looking up instruments by six labels would cost more than serving the request, so the handles for each label set are
-//! cached. Clients choose model names, so `model_names` limits which of them become labels.
+//! The registry of Prometheus metrics, with their names and buckets. `model_metrics` and `mcp` record those of requests,
+//! and `tollgate_cluster::cluster_metrics` those of the cluster.
 
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::Arc;
 
-use arc_swap::ArcSwap;
-use hashbrown::{Equivalent, HashMap};
 use metrics::{Counter, Gauge, Histogram, Key, KeyName, Label, Level, Metadata, Recorder, SharedString};
 use metrics_exporter_prometheus::{
     BuildError, Matcher, PrometheusBuilder, PrometheusHandle, PrometheusRecorder,
 };
 use tollgate_cluster::cluster_metrics;
-use tollgate_crds::Rule;
-use tollgate_identity::consumer::Consumer;
 
 use super::context::{EndReason, RequestContext};
+use super::extra_labels::ExtraLabels;
 use super::guardrails::RuleResult;
 use super::kubernetes::{KindMetrics, KubernetesMetrics};
 use super::mcp;
-use super::model_names::{Evidence, ModelNames};
+use super::model_metrics::ModelMetrics;
 
-const TOKEN_USAGE: &str = "gen_ai.client.token.usage";
-const REQUEST_DURATION: &str = "gen_ai.server.request.duration";
-const TIME_TO_FIRST_TOKEN: &str = "gen_ai.server.time_to_first_token";
-const TIME_PER_OUTPUT_TOKEN: &str = "gen_ai.server.time_per_output_token";
+pub(super) const TOKEN_USAGE: &str = "gen_ai.client.token.usage";
+pub(super) const REQUEST_DURATION: &str = "gen_ai.server.request.duration";
+pub(super) const TIME_TO_FIRST_TOKEN: &str = "gen_ai.server.time_to_first_token";
+pub(super) const TIME_PER_OUTPUT_TOKEN: &str = "gen_ai.server.time_per_output_token";
 const ADMISSION_DURATION: &str = "tollgate.admission.duration";
 const REFUSALS: &str = "tollgate.refusals";
 pub(super) const UNPRICED: &str = "tollgate.requests.unpriced";
@@ -48,7 +41,7 @@ const KUBERNETES_ERRORS: &str = "tollgate.kubernetes.errors";
 const KUBERNETES_PROPOSALS: &str = "tollgate.kubernetes.proposals";
 const KUBERNETES_STATUS_WRITES: &str = "tollgate.kubernetes.status_writes";
 const LOG_LINES_DROPPED: &str = "tollgate.access_log.lines_dropped";
-const COST: &str = "tollgate.cost.nano_usd";
+pub(super) const COST: &str = "tollgate.cost.nano_usd";
 pub(super) const SPANS_DROPPED: &str = "tollgate.traces.spans_dropped";
 
 // Names and descriptions of the metrics that are computed at each scrape.
@@ -115,7 +108,10 @@ const FIRST_TOKEN_BUCKETS_S: [f64; 21] = [
     0.001, 0.005, 0.01, 0.02, 0.04, 0.06, 0.08, 0.1, 0.25, 0.5, 0.75, 1.0, 2.5, 5.0, 7.5, 10.0, 15.0, 20.0,
     30.0, 45.0, 60.0,
 ];
-const PER_TOKEN_BUCKETS_S: [f64; 12] = [0.01, 0.025, 0.05, 0.075, 0.1, 0.15, 0.2, 0.3, 0.4, 0.5, 0.75, 2.5];
+const PER_TOKEN_BUCKETS_S: [f64; 13] =
+    [0.01, 0.025, 0.05, 0.075, 0.1, 0.15, 0.2, 0.3, 0.4, 0.5, 0.75, 1.0, 2.5];
+/// Envoy AI Gateway's buckets for MCP.
+const MCP_BUCKETS_S: [f64; 11] = [0.005, 0.01, 0.025, 0.05, 0.1, 0.25, 0.5, 1.0, 2.5, 5.0, 10.0];
 
 /// Admission takes microseconds if the node's leases cover it. Otherwise it waits for a Raft commit.
 const ADMISSION_BUCKETS_S: [f64; 17] = [
@@ -126,18 +122,12 @@ const ADMISSION_BUCKETS_S: [f64; 17] = [
 const CLUSTER_BUCKETS_S: [f64; 14] =
     [0.0001, 0.0002, 0.0005, 0.001, 0.002, 0.005, 0.01, 0.02, 0.05, 0.1, 0.2, 0.5, 1.0, 5.0];
 
-/// The label value for models beyond these limits.
-const OTHER_MODEL: &str = "_other";
-/// OpenTelemetry's fallback value for `error.type`.
-const OTHER_ERROR: &str = "_OTHER";
-
 /// The node's metrics registry.
 pub struct Metrics {
     recorder: Arc<PrometheusRecorder>,
     admission: Histogram,
-    instruments: ArcSwap<HashMap<OwnedLabels, Arc<Instruments>>>,
-    /// Also serializes the changes to `instruments`.
-    model_names: Mutex<ModelNames>,
+    models: ModelMetrics,
+    extra_labels: ExtraLabels,
 }
 
 /// Instruments that other modules update.
@@ -149,60 +139,6 @@ pub struct Gauges {
     pub log_lines_dropped: Counter,
 }
 
-/// The key of the instrument cache. It is stored with `String` and looked up with `&str`.
-#[derive(Clone, PartialEq, Eq, Hash)]
-struct Labels<Text> {
-    operation: &'static str,
-    provider: &'static str,
-    original_model: Text,
-    request_model: Text,
-    response_model: Text,
-    backend_namespace: Text,
-    backend_name: Text,
-    failed: bool,
-}
-
-type OwnedLabels = Labels<String>;
-
-impl Equivalent<OwnedLabels> for Labels<&str> {
-    fn equivalent(&self, other: &OwnedLabels) -> bool {
-        *self == other.map(String::as_str)
-    }
-}
-
-impl<Text> Labels<Text> {
-    fn map<'a, Other>(&'a self, text: impl Fn(&'a Text) -> Other) -> Labels<Other> {
-        Labels {
-            operation: self.operation,
-            provider: self.provider,
-            original_model: text(&self.original_model),
-            request_model: text(&self.request_model),
-            response_model: text(&self.response_model),
-            backend_namespace: text(&self.backend_namespace),
-            backend_name: text(&self.backend_name),
-            failed: self.failed,
-        }
-    }
-}
-
-impl Labels<&str> {
-    fn with_other_model(self) -> Self {
-        Self { original_model: OTHER_MODEL, request_model: OTHER_MODEL, response_model: OTHER_MODEL, ..self }
-    }
-}
-
-struct Instruments {
-    duration: Histogram,
-    first_token: Histogram,
-    per_token: Histogram,
-    input: Histogram,
-    output: Histogram,
-    cached_input: Histogram,
-    cache_creation_input: Histogram,
-    reasoning: Histogram,
-    cost: Counter,
-}
-
 /// The process has a global recorder already.
 #[derive(Debug, thiserror::Error)]
 #[error("metrics recorder already set")]
@@ -210,10 +146,14 @@ pub struct RecorderAlreadySet;
 
 impl Metrics {
     /// Registers buckets and descriptions.
-    pub fn new() -> Result<Self, BuildError> {
-        let buckets: [(&str, &[f64]); 8] = [
+    pub fn new(extra_labels: ExtraLabels) -> Result<Self, BuildError> {
+        let mut mcp_buckets = [&DURATION_BUCKETS_S[..], &MCP_BUCKETS_S].concat();
+        mcp_buckets.sort_by(f64::total_cmp);
+        mcp_buckets.dedup();
+        let buckets: [(&str, &[f64]); 9] = [
             (CAPACITY_WAIT, &DURATION_BUCKETS_S),
-            (mcp::DURATION, &DURATION_BUCKETS_S),
+            (mcp::DURATION, &mcp_buckets),
+            (mcp::SERVER_INITIALIZATION, &MCP_BUCKETS_S),
             (mcp::INITIALIZATION, &DURATION_BUCKETS_S),
             (ADMISSION_DURATION, &ADMISSION_BUCKETS_S),
             (TOKEN_USAGE, &TOKEN_BUCKETS),
@@ -267,12 +207,7 @@ impl Metrics {
         }
         mcp::describe(&recorder);
         let admission = recorder.register_histogram(&Key::from_static_name(ADMISSION_DURATION), &METADATA);
-        Ok(Self {
-            admission,
-            recorder: Arc::new(recorder),
-            instruments: ArcSwap::default(),
-            model_names: Mutex::default(),
-        })
+        Ok(Self { admission, recorder: Arc::new(recorder), models: ModelMetrics::default(), extra_labels })
     }
 
     /// Installs this registry as the process's global recorder. It can be called only once.
@@ -327,8 +262,11 @@ impl Metrics {
 
     /// Records a finished request.
     pub fn record(&self, context: &RequestContext) {
+        let extra = self.extra_labels.values(context);
         if let EndReason::Refused(reason) = context.end {
-            let key = Key::from_parts(REFUSALS, vec![Label::from_static_parts("reason", reason)]);
+            let mut labels = vec![Label::from_static_parts("reason", reason)];
+            labels.extend(self.extra_labels.labels(self.extra_labels.admit(&reason, &extra, context)));
+            let key = Key::from_parts(REFUSALS, labels);
             self.recorder.register_counter(&key, &METADATA).increment(1);
         }
         for RuleResult { rule, phase, result } in context.guardrails.all() {
@@ -345,124 +283,10 @@ impl Metrics {
             self.admission.record(duration);
         }
         if let Some(info) = &context.mcp {
-            mcp::record(&self.recorder, info, context);
+            mcp::record(&self.recorder, info, context, (&self.extra_labels, &extra));
         }
-        // HTTPRoute and MCP requests have no operation, so they get no GenAI metrics.
-        let is_model_call = context.attempts > 0 && !context.operation.is_empty();
-        let Some(rule) = context.rule.as_ref().filter(|_| is_model_call) else {
-            return;
-        };
-        let candidate = &rule.candidates[context.candidate];
-        let failed = context.end != EndReason::Complete;
-
-        let labels = Labels {
-            operation: context.operation,
-            provider: tollgate_api::providers::provider(candidate.backend.schema).name,
-            original_model: context.original_model.as_str(),
-            request_model: context.request_model(),
-            response_model: context.response_model.as_deref().unwrap_or_default(),
-            backend_namespace: candidate.backend.name.namespace.as_str(),
-            backend_name: candidate.backend.name.name.as_str(),
-            failed,
-        };
-
-        match self.instruments.load().get(&labels) {
-            Some(instruments) => instruments.record(context),
-            None => self.get_or_register(labels, rule, context).record(context),
-        }
-    }
-
-    fn get_or_register(
-        &self,
-        labels: Labels<&str>,
-        rule: &Rule,
-        context: &RequestContext,
-    ) -> Arc<Instruments> {
-        let mut names = self.model_names.lock().unwrap_or_else(PoisonError::into_inner);
-        let current = self.instruments.load_full();
-        let evidence = if rule.models.contains(&context.original_model) {
-            Evidence::Route
-        } else if labels.failed {
-            Evidence::None
-        } else if labels.response_model.starts_with(labels.request_model) {
-            Evidence::Response
-        } else {
-            Evidence::Success
-        };
-        let consumer =
-            context.consumer.as_ref().and_then(Consumer::authenticated).map(|known| &*known.full_name);
-        let has_label =
-            current.contains_key(&labels) || names.allow(labels.original_model, evidence, consumer);
-        let labels = if has_label { labels } else { labels.with_other_model() };
-        if let Some(instruments) = current.get(&labels) {
-            return Arc::clone(instruments);
-        }
-
-        let instruments = Arc::new(Instruments::register(&self.recorder, &labels));
-        let mut updated = HashMap::clone(&current);
-        updated.insert(labels.map(|text| (*text).to_owned()), Arc::clone(&instruments));
-        self.instruments.store(Arc::new(updated));
-        instruments
+        self.models.record(&self.recorder, &self.extra_labels, context, &extra);
     }
 }
 
 pub static METADATA: Metadata<'static> = Metadata::new("tollgate", Level::INFO, None);
-
-impl Instruments {
-    fn register(recorder: &PrometheusRecorder, labels: &Labels<&str>) -> Self {
-        let common = vec![
-            Label::new("gen_ai.operation.name", labels.operation),
-            Label::new("gen_ai.provider.name", labels.provider),
-            Label::new("gen_ai.original.model", labels.original_model.to_owned()),
-            Label::new("gen_ai.request.model", labels.request_model.to_owned()),
-            Label::new("gen_ai.response.model", labels.response_model.to_owned()),
-            Label::new("gen_ai.backend", format!("{}/{}", labels.backend_namespace, labels.backend_name)),
-        ];
-        let histogram = |name: &'static str, extra: Option<Label>| {
-            let labels: Vec<Label> = common.iter().cloned().chain(extra).collect();
-            recorder.register_histogram(&Key::from_parts(name, labels), &METADATA)
-        };
-        let tokens = |kind| histogram(TOKEN_USAGE, Some(Label::from_static_parts("gen_ai.token.type", kind)));
-        let error_type = labels.failed.then(|| Label::from_static_parts("error.type", OTHER_ERROR));
-        Self {
-            input: tokens("input"),
-            output: tokens("output"),
-            cached_input: tokens("cached_input"),
-            cache_creation_input: tokens("cache_creation_input"),
-            reasoning: tokens("reasoning"),
-            cost: recorder.register_counter(&Key::from_parts(COST, common.clone()), &METADATA),
-            duration: histogram(REQUEST_DURATION, error_type.clone()),
-            first_token: histogram(TIME_TO_FIRST_TOKEN, error_type.clone()),
-            per_token: histogram(TIME_PER_OUTPUT_TOKEN, error_type),
-        }
-    }
-
-    fn record(&self, context: &RequestContext) {
-        self.duration.record(context.started.elapsed());
-        let Some((usage, _)) = context.usage else {
-            return;
-        };
-        self.cost.increment(context.cost_nano_usd.unwrap_or_default());
-        let kinds = [
-            (&self.input, usage.input),
-            (&self.output, usage.output),
-            (&self.cached_input, usage.cached_input),
-            (&self.cache_creation_input, usage.cache_creation_input),
-            (&self.reasoning, usage.reasoning),
-        ];
-        for (histogram, tokens) in kinds {
-            if tokens > 0 {
-                #[expect(clippy::cast_precision_loss, reason = "token counts are far below 2^52")]
-                histogram.record(tokens as f64);
-            }
-        }
-        if context.streamed {
-            if let Some(first) = context.timing.time_to_first(context.started) {
-                self.first_token.record(first);
-            }
-            if let Some(per_token) = context.timing.time_per_token(usage.output) {
-                self.per_token.record(per_token);
-            }
-        }
-    }
-}

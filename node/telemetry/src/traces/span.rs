@@ -11,6 +11,7 @@ use tollgate_api::providers::provider;
 use tollgate_identity::consumer::Consumer;
 
 use super::{SpanContent, SpanIds};
+use crate::attributes::{Attributes, Signal};
 use crate::context::{EndReason, RequestContext};
 use crate::requests::truncate;
 
@@ -22,6 +23,7 @@ pub(super) struct Span {
     times: (SystemTime, SystemTime),
     string_attributes: Vec<(&'static str, String)>,
     int_attributes: Vec<(&'static str, u64)>,
+    header_attributes: Attributes,
     /// The time, backend and reason of each failed attempt.
     failed_attempts: Vec<(SystemTime, String, &'static str)>,
     has_failed: bool,
@@ -74,6 +76,7 @@ impl Span {
             times: (time_of(context.started), now),
             string_attributes: strings.filter(|(_, text)| !text.is_empty()).collect(),
             int_attributes: numbers.into_iter().filter_map(|(name, number)| Some((name, number?))).collect(),
+            header_attributes: context.attributes.clone(),
             failed_attempts: failed_attempts.collect(),
             has_failed,
             content: context.span_content.clone(),
@@ -92,6 +95,7 @@ impl Span {
             times: (start_time, end_time),
             string_attributes,
             int_attributes,
+            header_attributes,
             failed_attempts,
             has_failed,
             content,
@@ -101,6 +105,11 @@ impl Span {
             .into_iter()
             .map(|(name, number)| KeyValue::new(name, i64::try_from(number).unwrap_or(i64::MAX)));
         let mut attributes: Vec<_> = strings.chain(numbers).collect();
+        for (name, value) in header_attributes.of(Signal::Span) {
+            if attributes.iter().all(|known| known.key.as_str() != name) {
+                attributes.push(KeyValue::new(name.to_owned(), value.to_owned()));
+            }
+        }
         content.inspect(|content| content.add_to(&mut attributes));
         let mut events = SpanEvents::default();
         events.events.extend(failed_attempts.into_iter().map(|(time, backend, reason)| {

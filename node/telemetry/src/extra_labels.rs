@@ -1,0 +1,121 @@
+//! The labels that an operator adds to request metrics: the team, the consumer, and request headers. Their number of
+//! combinations is limited, because each has over 100 series and clients choose the values of headers.
+
+use std::hash::{BuildHasher, Hash};
+use std::sync::{Mutex, PoisonError};
+
+use hashbrown::{DefaultHashBuilder, HashMap, HashSet};
+use metrics::Label;
+use tollgate_identity::consumer::Consumer;
+use tollgate_identity::share::is_fair_share;
+
+use super::attributes::{HeaderAttributes, Signal};
+use super::context::RequestContext;
+
+/// The max number of label sets that have the values of extra labels.
+const MAX_LABEL_SETS: usize = 2_000;
+/// Ends each value. Header values cannot contain it.
+const END: char = '\0';
+/// The labels that request metrics already have, by their start or in full.
+const TAKEN_PREFIXES: [&str; 3] = ["gen_ai_", "mcp_", "capability_"];
+const TAKEN: [&str; 4] = ["error_type", "status", "reason", "le"];
+
+/// A label from the caller's identity.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum IdentityLabel {
+    Team,
+    Consumer,
+}
+
+enum Source {
+    Identity(IdentityLabel),
+    Attribute(String),
+}
+
+/// The extra labels, and the label sets that have them.
+#[derive(Default)]
+pub struct ExtraLabels {
+    sources: Vec<(String, Source)>,
+    /// The values beyond the limit.
+    others: String,
+    hasher: DefaultHashBuilder,
+    /// The hashes of the label sets, and how many each consumer has added.
+    admitted: Mutex<(HashSet<u64>, HashMap<String, usize>)>,
+}
+
+impl ExtraLabels {
+    pub fn new(identity: &[IdentityLabel], attributes: &HeaderAttributes) -> Self {
+        let all = [("team", IdentityLabel::Team), ("consumer", IdentityLabel::Consumer)];
+        let wanted = all.into_iter().filter(|(_, label)| identity.contains(label));
+        let mut sources: Vec<_> =
+            wanted.map(|(name, label)| (name.to_owned(), Source::Identity(label))).collect();
+        for mapping in attributes.of(Signal::Metrics) {
+            let name = mapping.label();
+            if TAKEN.contains(&&*name)
+                || TAKEN_PREFIXES.iter().any(|prefix| name.starts_with(prefix))
+                || sources.iter().any(|(other, _)| *other == name)
+            {
+                tracing::warn!(
+                    "the header attribute `{name}` is no metric label: the metrics already have such a label"
+                );
+            } else {
+                sources.push((name, Source::Attribute(mapping.attribute.clone())));
+            }
+        }
+        Self { others: format!("_other{END}").repeat(sources.len()), sources, ..Self::default() }
+    }
+
+    /// The request's values in one string, which is empty if there are no extra labels.
+    pub(super) fn values(&self, context: &RequestContext) -> String {
+        let (mut values, consumer) = (String::new(), context.consumer.as_ref());
+        for (_, source) in &self.sources {
+            let value = match source {
+                Source::Identity(IdentityLabel::Team) => {
+                    consumer.and_then(|one| one.authenticated()?.team.as_deref())
+                }
+                Source::Identity(IdentityLabel::Consumer) => consumer.map(Consumer::name),
+                Source::Attribute(wanted) => context
+                    .attributes
+                    .of(Signal::Metrics)
+                    .find(|(name, _)| name == wanted)
+                    .map(|(_, value)| value),
+            };
+            values.extend(value.unwrap_or_default().split(END));
+            values.push(END);
+        }
+        values
+    }
+
+    /// Returns `values` if there is room for them next to the `other` labels, and otherwise `_other` for each.
+    pub(super) fn admit<'a>(
+        &'a self,
+        other: &impl Hash,
+        values: &'a str,
+        context: &RequestContext,
+    ) -> &'a str {
+        if values.len() == self.sources.len() {
+            return values; // All are empty.
+        }
+        let hash = self.hasher.hash_one((other, values));
+        let (sets, by_consumer) = &mut *self.admitted.lock().unwrap_or_else(PoisonError::into_inner);
+        if sets.contains(&hash) {
+            return values;
+        }
+        let name = context.consumer.as_ref().map_or("", Consumer::name);
+        let held = by_consumer.get(name).copied().unwrap_or(0);
+        if sets.len() >= MAX_LABEL_SETS
+            || (held > 0 && !is_fair_share(held + 1, MAX_LABEL_SETS - sets.len() - 1))
+        {
+            return &self.others;
+        }
+        sets.insert(hash);
+        by_consumer.insert(name.to_owned(), held + 1);
+        values
+    }
+
+    /// The labels that have a value.
+    pub(super) fn labels(&self, values: &str) -> impl Iterator<Item = Label> {
+        let pairs = self.sources.iter().zip(values.split(END)).filter(|(_, value)| !value.is_empty());
+        pairs.map(|((name, _), value)| Label::new(name.clone(), value.to_owned()))
+    }
+}

@@ -1,0 +1,49 @@
+//! The histograms that Envoy AI Gateway names differently. They are recorded once, and renamed at each scrape.
+
+/// Tollgate's names, to which Envoy AI Gateway appends `_seconds`.
+const WITH_SECONDS: [&str; 3] = [
+    "gen_ai_server_request_duration",
+    "gen_ai_server_time_to_first_token",
+    "gen_ai_server_time_per_output_token",
+];
+/// Tollgate's histogram has one value for each session, and Envoy AI Gateway's one for each server.
+const OF_SESSIONS: &str = "mcp_initialization_duration";
+const OF_SERVERS: &str = "mcp_initialization_duration_token";
+
+/// Which names are exported where the two differ.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub enum MetricNames {
+    #[default]
+    Both,
+    Tollgate,
+    Envoy,
+}
+
+impl MetricNames {
+    /// Rewrites the text exposition format, in which the exporter ends each metric with an empty line.
+    pub fn apply(self, text: &str) -> String {
+        let mut out = String::with_capacity(text.len());
+        for metric in text.split_inclusive("\n\n") {
+            let name = metric.split(' ').nth(2).unwrap_or_default(); // After `# HELP` or `# TYPE`.
+            let has_twin = WITH_SECONDS.contains(&name);
+            let unwanted = if has_twin || name == OF_SESSIONS {
+                Some(Self::Envoy)
+            } else {
+                (name == OF_SERVERS).then_some(Self::Tollgate)
+            };
+            if unwanted != Some(self) {
+                out.push_str(metric);
+            }
+            for line in metric.split_inclusive('\n').filter(|_| has_twin && self != Self::Tollgate) {
+                let Some((before, after)) = line.split_once(name) else {
+                    out.push_str(line);
+                    continue;
+                };
+                let after =
+                    after.replacen(r#",gen_ai_response_model="""#, r#",gen_ai_response_model="unknown""#, 1);
+                out.extend([before, name, "_seconds", &after]);
+            }
+        }
+        out
+    }
+}
