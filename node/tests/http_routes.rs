@@ -6,6 +6,7 @@ use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::{TcpListener, TcpStream};
 
 use tollgate_harness::manifest::{GATEWAY, backend, route, rule};
+use tollgate_harness::stub::StubServer;
 use tollgate_harness::{Gateway, Simulator, TestRequest};
 
 /// An HTTPRoute to an address. `spec` is the inside of its one rule in YAML's flow style.
@@ -61,6 +62,18 @@ async fn non_model_requests_are_forwarded_unchanged() {
     let moved = gateway.send(&to("old.test", TestRequest::get("/a?b=c"))).await.expect(302);
     assert_eq!(moved.header("location"), Some("https://new.test/a?b=c"));
     gateway.send(&to("other", TestRequest::get("/simulate/stats"))).await.expect(404);
+}
+
+#[tokio::test]
+async fn the_backend_gets_the_clients_host_in_either_http_version() {
+    let echo = StubServer::start(|request| (200, request.header("host").unwrap().to_owned())).await;
+    let port = echo.url().rsplit(':').next().unwrap().parse().unwrap();
+    let gateway = Gateway::start(&(GATEWAY.to_owned() + &http_route("app", "app.test", (port, "")))).await;
+    let request = TestRequest::get("/").header("host", "app.test:81");
+    assert_eq!(gateway.send(&request).await.text(), "app.test:81");
+    assert_eq!(gateway.client.send_h2(&request).await.text(), "app.test:81");
+    let head = gateway.send(&TestRequest { method: Method::HEAD, ..TestRequest::get("/") }).await.expect(404);
+    assert_eq!(head.header("content-type"), None, "there is no JSON to parse");
 }
 
 const CONSUMER: &str = "---

@@ -89,6 +89,7 @@ const PING_TIMEOUT: Duration = Duration::from_secs(20);
 pub struct Admin {
     pub gateway: Arc<Gateway>,
     pub prometheus: PrometheusHandle,
+    pub metric_names: tollgate_telemetry::metric_names::MetricNames,
     pub gauges: Gauges,
     /// Set once the node accepts client connections.
     pub is_serving: watch::Receiver<bool>,

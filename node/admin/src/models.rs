@@ -155,8 +155,14 @@ fn console_call(request: &Call, model: String, prompt: String) -> Result<(Consol
         protocol,
         is_node_address: true,
     });
-    let served =
-        of_url.into_iter().chain(of_node).find(|port| config.snapshot.find_listener(*port, &host).is_some());
+    let with_own_service =
+        config.snapshot.listeners.iter().filter(|one| one.address != tollgate_crds::ListenerAddress::Shared);
+    let of_gateways = with_own_service.filter_map(tollgate_crds::Listener::inbound);
+    let served = of_url
+        .into_iter()
+        .chain(of_node)
+        .chain(of_gateways)
+        .find(|port| config.snapshot.find_listener(*port, &host).is_some());
     let inbound = served.unwrap_or(of_node[0]);
     let scheme = if inbound.protocol == Protocol::Https { "https" } else { "http" };
     let address = url.as_ref().map_or_else(

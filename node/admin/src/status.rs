@@ -142,7 +142,10 @@ pub(super) async fn metrics(Call { admin, .. }: Call) -> Metrics {
     admin.gauges.in_flight.set(admin.gateway.slots.used() as f64);
     let member = &admin.gateway.member;
     cluster_metrics::observe(&member.node, &member.wallet);
-    Metrics(admin.prometheus.render() + &super::budget_metrics::render(&admin.gateway.history))
+    Metrics(
+        admin.metric_names.apply(&admin.prometheus.render())
+            + &super::budget_metrics::render(&admin.gateway.history),
+    )
 }
 
 pub(super) async fn status(Call { admin, .. }: Call) -> Json<Status> {

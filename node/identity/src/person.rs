@@ -63,6 +63,7 @@ pub fn consumer(
         user: grant.user,
         labels: own.map_or_else(BTreeMap::new, |own| own.labels.clone()),
         trusted_for_end_users: false,
+        model_aliases: [].into(),
         allowlist: own.map_or_else(Allowlist::default, |own| own.allowlist.clone()),
         end_user: None,
         identity: 0,

@@ -13,7 +13,9 @@ pub(crate) fn check(caller: &Caller, rule: &Rule, call: &Call) -> Result<(), Ref
     if !call.kind.passes(Step::ModelLimit) {
         return caller.authorize_route(rule);
     }
-    caller.authorize(rule, &call.peek.model)?;
+    caller
+        .authorize(rule, &call.peek.model)
+        .or_else(|_| caller.authorize(rule, call.peek.written_model()))?;
     if let (Kind::Model(endpoint) | Kind::BatchLine(endpoint), true) = (call.kind, caller.limits_models()) {
         let request = bound::bound_peeked(endpoint, &call.peek, &call.body, ImageRule::UNKNOWN);
         request.other_models().try_for_each(|model| caller.authorize(rule, model))?;

@@ -50,6 +50,8 @@ pub(crate) enum Remedy {
 pub(crate) struct Alternatives {
     /// The max number of attempts after the first. `None` if the client is gone, or for a part of an attempt.
     pub(crate) max_retries: Option<u32>,
+    /// A policy asks for retries, so the last backend gets all that are left.
+    pub(crate) has_policy: bool,
     /// False if only one account has the call's stored objects.
     pub(crate) may_change_key: bool,
     /// The best candidate that has not been tried.
@@ -68,7 +70,7 @@ pub(crate) enum Next {
     Key,
     /// A new attempt at the same backend, at once.
     Again,
-    /// The same after a backoff. It adds to the backend's load, so the node's retry budget must allow it.
+    /// The same after a backoff. It adds to the backend's load, so a policy or the node's retry budget must allow it.
     AgainLater,
     Backend(usize),
     LargerContext(usize),
@@ -86,6 +88,27 @@ pub(crate) struct Retries {
     fields: u32,
     /// The prompt exceeded a context window, so only context window fallbacks are eligible.
     pub(crate) needs_larger_context: bool,
+}
+
+impl Cause {
+    /// The cause of an error response under a policy that retries its status, or does not.
+    pub(crate) const fn under_policy(self, is_listed: bool) -> Self {
+        match self {
+            Self::Throttled if is_listed => self,
+            Self::Request | Self::Backend | Self::Transient | Self::Throttled => {
+                if is_listed {
+                    Self::Transient
+                } else {
+                    Self::Request
+                }
+            }
+            Self::ContextOverflow
+            | Self::Key
+            | Self::KeyInResponse
+            | Self::StaleConnection
+            | Self::Spilled => self,
+        }
+    }
 }
 
 impl Next {
@@ -128,7 +151,7 @@ impl Retries {
             Some(Remedy::FewerFields) if self.fields < MAX_FIELD_RETRIES => return Next::FewerFields,
             Some(Remedy::Address | Remedy::SmallerCap(_) | Remedy::FewerFields) | None => {}
         }
-        let Alternatives { max_retries, may_change_key, backend, larger_context } = alternatives;
+        let Alternatives { max_retries, has_policy, may_change_key, backend, larger_context } = alternatives;
         match (cause, backend) {
             (Cause::Key, _) if may_change_key && self.keys + 1 < MAX_KEYS => Next::Key,
             (Cause::Request, _) => Next::End,
@@ -140,7 +163,7 @@ impl Retries {
             (Cause::KeyInResponse, _) if self.attempts == 0 => Next::Again,
             (Cause::StaleConnection, _) | (Cause::Throttled, None) => Next::Again,
             (_, Some(index)) => Next::Backend(index),
-            (Cause::Transient, None) if self.attempts == 0 => Next::AgainLater,
+            (Cause::Transient, None) if has_policy || self.attempts == 0 => Next::AgainLater,
             (_, None) => Next::End,
         }
     }
@@ -154,11 +177,17 @@ mod tests {
 
     use super::*;
 
-    const ALONE: Alternatives =
-        Alternatives { max_retries: Some(3), may_change_key: true, backend: None, larger_context: None };
+    const ALONE: Alternatives = Alternatives {
+        max_retries: Some(3),
+        has_policy: false,
+        may_change_key: true,
+        backend: None,
+        larger_context: None,
+    };
     const TWO: Alternatives = Alternatives { backend: Some(1), ..ALONE };
     const LARGER: Alternatives = Alternatives { larger_context: Some(2), ..TWO };
     const BOUND: Alternatives = Alternatives { may_change_key: false, ..ALONE };
+    const POLICY: Alternatives = Alternatives { has_policy: true, ..ALONE };
     const GONE: Alternatives = Alternatives { max_retries: None, ..LARGER };
     const NO_RETRIES: Alternatives = Alternatives { max_retries: Some(0), ..LARGER };
 
@@ -207,6 +236,7 @@ mod tests {
             (Backend,         None,                      TWO,        4,     "three retries"),
             (StaleConnection, None,                      ALONE,      4,     "stale connections count as retries"),
             (Transient,       None,                      ALONE,      2,     "one retry at the same backend"),
+            (Transient,       None,                      POLICY,     4,     "or as many as a policy asks for"),
             (KeyInResponse,   None,                      ALONE,      2,     "one retry with another key"),
             (Key,             None,                      ALONE,      8,     "eight keys"),
             (Key,             None,                      TWO,        32,    "eight keys at each of four backends"),

@@ -21,7 +21,8 @@ pub async fn serve(
     let MatchedHttpRule { rule, prefix, .. } =
         authorized.http_rule().cloned().expect("an HTTP call has an HTTP rule");
     if let Some(redirect) = &rule.redirect {
-        return Ok(redirect_response(redirect, authorized.call(), prefix));
+        let port = ingress.listener.map(|listener| ingress.config.snapshot.listeners[listener].port);
+        return Ok(redirect_response(redirect, authorized.call(), port, prefix));
     }
     let mut admitted = authorized.admit(context).await?;
     let filters = [&rule.changes, &rule.candidate_changes[admitted.candidate()]];
@@ -48,6 +49,12 @@ fn forwarded_headers(call: &Call) -> HeaderMap {
     for (name, value) in hop::end_to_end(&call.headers) {
         headers.append(name.clone(), value.clone());
     }
+    // An HTTP/2 client sends its host as `:authority`.
+    if let Some(host) =
+        call.uri.authority().and_then(|authority| HeaderValue::from_str(authority.as_str()).ok())
+    {
+        headers.insert(header::HOST, host);
+    }
     headers.remove(MODEL_HEADER);
     if let Some(chain) = call.remote.forwarded_for(&headers) {
         headers.insert(FORWARDED_FOR, chain);
@@ -64,13 +71,18 @@ fn rewrite_path(uri: &Uri, change: Option<&PathChange>, prefix: usize) -> String
 }
 
 /// Builds the response for a `RequestRedirect` filter.
-fn redirect_response(redirect: &Redirect, call: &Call, prefix: usize) -> Response<ResponseBody> {
+fn redirect_response(
+    redirect: &Redirect,
+    call: &Call,
+    listener_port: Option<u16>,
+    prefix: usize,
+) -> Response<ResponseBody> {
     let Redirect { scheme, host, port, path: change, status } = redirect;
     let published_at = if host.is_none() { call.remote.path_prefix } else { "" };
     let path = published_at.to_owned() + &rewrite_path(&call.uri, change.as_ref(), prefix);
-    let InboundPort { port: inbound_port, protocol, is_node_address } = call.inbound_port;
+    let InboundPort { port: _, protocol, is_node_address } = call.inbound_port;
     // The node's own address may be behind a port mapping, so its port is not used in the redirect.
-    let current_port = Some(inbound_port).filter(|_| scheme.is_none() && !is_node_address);
+    let current_port = listener_port.filter(|_| scheme.is_none() && !is_node_address);
     let host = host.as_deref().unwrap_or(&call.host);
     let scheme = scheme.as_deref().unwrap_or(if protocol == Protocol::Https { "https" } else { "http" });
     let default_port = if scheme == "https" { 443 } else { 80 };

@@ -92,6 +92,10 @@ impl<'a> View<'a> {
                 }
             }
         }
+        let aliases = self.identity.iter().flat_map(|record| record.consumer.model_aliases.keys());
+        for alias in aliases.filter(|alias| !seen.contains(*alias)) {
+            models.extend(self.callable(alias).map(|rule| snapshot.routes.model(rule, alias.clone())));
+        }
         models.into_iter().map(|model| self.complete(model)).collect()
     }
 
@@ -128,7 +132,8 @@ impl<'a> View<'a> {
     fn complete(&self, mut model: ListedModel) -> ListedModel {
         let config = self.ingress.config;
         if let Some(rule) = self.callable(&model.id) {
-            model.details = config.snapshot.model_details(rule, &model.id, clock::stamp().day());
+            let target = self.grants.first().map_or(&*model.id, |grant| grant.caller().resolve(&model.id));
+            model.details = config.snapshot.model_details(rule, target, clock::stamp().day());
         }
         // Routes from files have no creation time.
         if model.created_at_s == 0 {
@@ -140,9 +145,9 @@ impl<'a> View<'a> {
     /// The rule that would serve the client's request for a model.
     fn callable(&self, id: &str) -> Option<&'a Rule> {
         self.grants.iter().find_map(|grant| {
-            let rule = self.rule(&grant.call().headers, id)?;
+            let rule = self.rule(&grant.call().headers, grant.caller().resolve(id))?;
             let is_granted = grant.granted().iter().any(|granted| granted.index == rule.index);
-            (is_granted && grant.caller().authorize(rule, id).is_ok()).then_some(rule)
+            (is_granted && grant.caller().may_call(rule, id)).then_some(rule)
         })
     }
 

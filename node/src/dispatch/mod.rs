@@ -7,7 +7,7 @@ mod listener;
 
 use std::sync::Arc;
 
-use http::{HeaderValue, Request, Version};
+use http::{HeaderValue, Method, Request, Version};
 use http::{Response, header};
 use hyper::body::{Body as _, Incoming as IncomingBody};
 use tollgate_mcp::McpGateway;
@@ -43,6 +43,7 @@ pub(crate) async fn handle(node: &Arc<McpGateway>, mut incoming: Incoming) -> Re
 
     let (is_http1, has_long_body) =
         (incoming.request.version() == Version::HTTP_11, has_long_body(&incoming.request));
+    let is_head = incoming.request.method() == Method::HEAD;
     let ingress = Ingress { gateway, config: &config, listener };
     let adapter = if let Ok(Target::Model(model)) = &target { model.adapter.clone() } else { None };
     let result = match target {
@@ -61,7 +62,7 @@ pub(crate) async fn handle(node: &Arc<McpGateway>, mut incoming: Incoming) -> Re
         Ok(Target::Preflight(response)) => Ok(response.map(|()| ResponseBody::from_chunks(Vec::new()))),
         Err(refusal) => Err(Box::pin(attributed(ingress, incoming, refusal, &mut context)).await),
     };
-    let is_mcp = mcp_errors.is_some();
+    let (is_mcp, is_refused) = (mcp_errors.is_some(), result.is_err());
     let closes = matches!(result, Err(Refusal::Full(Full { resource: Resource::Connections, .. })))
         || (has_long_body && result.is_err() && context.request_bytes == 0);
     let dialect = adapter.as_ref().and_then(|adapter| adapter.error_dialect()).unwrap_or(dialect);
@@ -69,6 +70,10 @@ pub(crate) async fn handle(node: &Arc<McpGateway>, mut incoming: Incoming) -> Re
         Some(format) => format.render(refusal, &mut context).map(ResponseBody::from_bytes),
         None => refusal.into_response(dialect, &mut context).map(ResponseBody::from_bytes),
     });
+    if is_head && is_refused {
+        // Some clients parse any error that claims to be JSON, and fail on the empty body.
+        response.headers_mut().remove(header::CONTENT_TYPE);
+    }
     if closes && is_http1 {
         response.headers_mut().insert(header::CONNECTION, HeaderValue::from_static("close"));
     }

@@ -1,5 +1,5 @@
-//! Decides which key an upstream receives: the backend's, or the client's if the policy has a credential override. No
-//! other client credential is forwarded.
+//! Decides which key an upstream receives: the backend's, or the client's if the policy has a credential override or
+//! the backend has no credential. No other client credential is forwarded.
 
 use http::{HeaderMap, HeaderName, HeaderValue, header};
 use tollgate_api::endpoint::Schema;
@@ -62,13 +62,28 @@ pub fn is_credential(name: &HeaderName) -> bool {
 
 /// Whether a request header selects an account, and so is forwarded only with the client's own key.
 pub fn is_account_header(backend: &Backend, name: &HeaderName) -> bool {
-    let has_credential = || {
-        backend.credential.is_some()
-            || backend.azure.is_some()
-            || backend.google.is_some()
-            || backend.openai.is_some()
-    };
-    ACCOUNT_HEADERS.contains(name) || (OTHER_KEY_HEADERS.contains(name) && has_credential())
+    ACCOUNT_HEADERS.contains(name) || (OTHER_KEY_HEADERS.contains(name) && has_credential(backend))
+}
+
+fn has_credential(backend: &Backend) -> bool {
+    backend.credential.is_some()
+        || backend.azure.is_some()
+        || backend.google.is_some()
+        || backend.openai.is_some()
+}
+
+/// Whether `backend` has no credential, and so gets the client's key. AWS takes only signatures.
+pub fn takes_any_key(backend: &Backend) -> bool {
+    let is_aws = backend.aws.is_some()
+        || matches!(backend.schema, Schema::AwsBedrock | Schema::AwsAnthropic | Schema::AwsOpenAi);
+    !has_credential(backend) && !is_aws && backend.credential_override.is_none()
+}
+
+/// Whether a header is one in which SDKs send an API key. An AWS signature is valid only for the gateway's address.
+pub fn is_api_key(name: &HeaderName, value: &HeaderValue) -> bool {
+    CREDENTIAL_HEADERS.contains(name)
+        && ![header::COOKIE, header::PROXY_AUTHORIZATION].contains(name)
+        && !value.as_bytes().starts_with(b"AWS4-")
 }
 
 /// Whether a query parameter selects an account. Google takes any of its system parameters with a `$` in front.

@@ -159,6 +159,7 @@ fn subject_identity(config: &ActiveConfig, issuer: &Issuer, subject: &str) -> Ke
         user: Some(if is_tenant { format!("{namespace}/{subject}") } else { subject.to_owned() }),
         labels: BTreeMap::new(),
         trusted_for_end_users: false,
+        model_aliases: [].into(),
         allowlist: Allowlist::default(),
         end_user: None,
         identity: 0,

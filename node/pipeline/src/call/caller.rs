@@ -30,6 +30,19 @@ pub struct Caller {
 }
 
 impl Caller {
+    /// The model that `name` stands for.
+    pub fn resolve<'a>(&'a self, name: &'a str) -> &'a str {
+        self.consumer
+            .authenticated()
+            .and_then(|known| known.model_aliases.get(name))
+            .map_or(name, String::as_str)
+    }
+
+    /// Whether the caller may request `name`, which may be an alias, through `rule`.
+    pub fn may_call(&self, rule: &Rule, name: &str) -> bool {
+        [name, self.resolve(name)].into_iter().any(|model| self.authorize(rule, model).is_ok())
+    }
+
     /// The consumer, for circuit breakers.
     pub(crate) fn id(&self) -> CallerId {
         self.consumer.authenticated().map_or(CallerId::ANY, |consumer| CallerId::of(&consumer.full_name))

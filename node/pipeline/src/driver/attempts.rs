@@ -39,7 +39,8 @@ pub(super) async fn run<E: Exchange>(
             continue;
         }
         exchange.end_attempt(candidate, &error);
-        if next == Next::End || (next == Next::AgainLater && !failover.routed.gateway.retries.spend()) {
+        let may_repeat = || failover.has_policy() || failover.routed.gateway.retries.spend();
+        if next == Next::End || (next == Next::AgainLater && !may_repeat()) {
             return Err(error);
         } else if next == Next::AgainLater {
             Box::pin(tokio::time::sleep(MAX_BACKOFF.mul_f64(0.5 + rand::random::<f64>() / 2.0))).await;

@@ -7,7 +7,7 @@ use std::sync::Arc;
 use http::HeaderMap;
 use tollgate_api::endpoint::Dialect;
 use tollgate_config::ActiveConfig;
-use tollgate_crds::{InboundPort, Rule};
+use tollgate_crds::Rule;
 use tollgate_identity::consumer::Consumer;
 use tollgate_telemetry::context::RequestContext;
 
@@ -111,8 +111,7 @@ fn arrive<'a>(
     sample: &Sample,
 ) -> Result<(Ingress<'a>, Call), Refusal> {
     let mut arrivals = Vec::new();
-    for listener in config.snapshot.listeners.iter() {
-        let port = InboundPort { port: listener.port, protocol: listener.protocol, is_node_address: false };
+    for port in config.snapshot.listeners.iter().filter_map(tollgate_crds::Listener::inbound) {
         let ingress =
             Ingress { gateway, config, listener: config.snapshot.find_listener(port, &sample.host) };
         arrivals.push((ingress, sample.accept(ingress, port)?));

@@ -32,7 +32,13 @@ pub(super) async fn caller(
 ) -> Result<Identified, Refusal> {
     let config = &**ingress.config;
     let original = matches!(call.kind, Kind::McpMessage | Kind::Http).then(|| Arc::new(call.without_body()));
-    let (auth, mut matched) = authenticate_for_rule(ingress, call).await?;
+    let (mut auth, mut matched) = authenticate_for_rule(ingress, call).await?;
+    if let Some(record) = &auth.identity
+        && call.resolve_alias(&record.consumer)?
+    {
+        (auth, matched) = Box::pin(authenticate_for_rule(ingress, call)).await?;
+        context.original_model.clone_from(&call.peek.model);
+    }
     let consumer = auth.identity.as_ref().map(|record| &record.consumer);
     // From here on, a refusal is logged with its consumer.
     context.consumer = Some(consumer.cloned().map_or(Consumer::Anonymous, Consumer::Authenticated));
@@ -53,6 +59,7 @@ pub(super) async fn caller(
         }
         matched = after;
     }
+    context.read_attributes(&call.headers); // They may be claims.
     let mut caller = auth.into_caller();
 
     context.api_key.clone_from(&caller.api_key);

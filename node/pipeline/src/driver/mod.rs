@@ -153,9 +153,11 @@ impl Authorized {
         context: &mut RequestContext,
     ) -> Result<(), Refusal> {
         let State { call, plan, .. } = &mut *self.0;
-        let is_same = Arc::ptr_eq(&plan.config, ingress.config) && new.peek.model == call.peek.model;
+        let is_same =
+            Arc::ptr_eq(&plan.config, ingress.config) && new.peek.model == call.peek.written_model();
         if is_same && inspect::max_body_bytes(plan.rule.access.as_ref()).is_none() {
             call.set_content(new)?;
+            plan.caller.consumer.authenticated().map(|known| call.resolve_alias(known)).transpose()?;
             plan.terms = call.peek.terms;
             authorize::check(&plan.caller, &plan.rule, call)?;
             // A session passes its events through guardrails of its own.

@@ -56,6 +56,9 @@ pub(super) async fn caller(
         }
         Named::Key(_) | Named::Consumer(_) => return Err(refusal),
     };
+    if call.resolve_alias(&identity.consumer)? {
+        return Box::pin(caller(ingress, named, call, context)).await;
+    }
     let scope = RequestScope { listener, route: rule.as_ref().map(Matched::route) };
     config.snapshot.tenants.check(&identity.consumer, scope).map_err(|scope| Refusal::Forbidden {
         caller: identity.consumer.full_name.clone(),

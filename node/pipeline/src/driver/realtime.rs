@@ -183,6 +183,11 @@ AttemptError::new(refusal, if is_about_key && has_other_key { Cause::Key } else 
 impl RealtimeLink {
     /// The model's name that the client used.
     pub fn model(&self) -> &str {
+        self.latest.call().peek.written_model()
+    }
+
+    /// The same, unless that is an alias of the consumer.
+    pub fn routed_model(&self) -> &str {
         &self.latest.call().peek.model
     }
 

@@ -87,11 +87,12 @@ pub(crate) fn forwarded_headers(
     candidate: &Candidate,
     translated_from: Option<Dialect>,
 ) -> HeaderMap {
-    let uses_gateway_account = credentials::client_key(&candidate.backend, client).is_none();
+    let has_own_key = forwards_key(rule, &candidate.backend, client);
+    let uses_gateway_account = !has_own_key && credentials::client_key(&candidate.backend, client).is_none();
     let mut headers = HeaderMap::with_capacity(client.len() + 4);
     for (name, value) in hop::end_to_end(client) {
         let is_dropped = NOT_FORWARDED.contains(name)
-            || credentials::is_credential(name)
+            || (credentials::is_credential(name) && !(has_own_key && credentials::is_api_key(name, value)))
             || rule
                 .candidates
                 .iter()
@@ -103,6 +104,14 @@ pub(crate) fn forwarded_headers(
         }
     }
     headers
+}
+
+/// Whether a backend without a credential gets the client's key. Authentication has removed the keys that it used, but
+/// which of them an external authorization service used is unknown.
+pub(crate) fn forwards_key(rule: &Rule, backend: &Backend, client: &HeaderMap) -> bool {
+    credentials::takes_any_key(backend)
+        && rule.access.as_ref().is_none_or(|access| access.external.is_none())
+        && client.iter().any(|(name, value)| credentials::is_api_key(name, value))
 }
 
 /// Returns the client's headers with only the beta flags that the backend accepts.

@@ -144,6 +144,7 @@ spec:
             user: None,
             labels: BTreeMap::new(),
             trusted_for_end_users: true,
+            model_aliases: [].into(),
             allowlist: tollgate_crds::Allowlist::default(),
             end_user: None,
             identity: 0,

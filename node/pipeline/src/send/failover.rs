@@ -6,7 +6,8 @@ use super::error::AttemptError;
 use crate::call::choice::{self, Tried};
 use crate::call::plan::Routed;
 use crate::call::response::ClientLink;
-use crate::retry::{Alternatives, Next, Retries};
+use crate::refusal::Refusal;
+use crate::retry::{Alternatives, Cause, Next, Retries};
 
 /// The max number of attempts after the first, unless a policy overrides it.
 const DEFAULT_RETRIES: u32 = 3;
@@ -41,11 +42,12 @@ impl<'a> Failover<'a> {
             self.has_context_fallback().then(|| self.choose(&self.without_context_fallbacks()));
         let alternatives = Alternatives {
             max_retries: self.max_retries().filter(|_| !self.is_part),
+            has_policy: self.has_policy(),
             may_change_key: !self.routed.plan.affinity.is_bound(),
             backend: self.choose(&self.tried),
             larger_context: larger_context.flatten(),
         };
-        let next = self.retries.next(error.cause, error.remedy, alternatives);
+        let next = self.retries.next(self.cause_of(error), error.remedy, alternatives);
         if let Next::LargerContext(_) = next {
             self.tried = self.without_context_fallbacks();
         }
@@ -53,6 +55,30 @@ impl<'a> Failover<'a> {
             (self.index, self.tried[index]) = (index, true);
         }
         next
+    }
+
+    /// Whether a BackendTrafficPolicy says how often or what to retry.
+    pub(crate) fn has_policy(&self) -> bool {
+        let policy = &self.routed.plan.rule.retry_policy;
+        policy.retries.is_some() || policy.statuses.is_some()
+    }
+
+    /// A policy's statuses decide about every error response. Envoy treats a timeout like a 504.
+    fn cause_of(&self, error: &AttemptError) -> Cause {
+        let Some(statuses) = &self.routed.plan.rule.retry_policy.statuses else { return error.cause };
+        let is_listed = |status: u16| statuses.iter().any(|range| range.contains(&status));
+        if let Refusal::Upstream { status, .. } = &error.refusal {
+            error.cause.under_policy(is_listed(status.as_u16()))
+        } else if matches!(error.refusal, Refusal::CredentialRejected { .. }) {
+            error.cause.under_policy(is_listed(401))
+        } else if matches!(error.refusal, Refusal::UpstreamTimeout { .. })
+            && error.cause == Cause::Backend
+            && is_listed(504)
+        {
+            Cause::Transient
+        } else {
+            error.cause
+        }
     }
 
     /// Whether another candidate could take over from the current attempt.

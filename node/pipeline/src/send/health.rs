@@ -39,7 +39,9 @@ impl Attempt<'_> {
 
     /// Whether the call uses a provider account of the client's, whose limits say nothing about the gateway's.
     fn has_own_account(&self) -> bool {
-        headers::has_client_credentials(&self.candidate().backend, &self.call.headers)
+        let (backend, client) = (&self.candidate().backend, &self.call.headers);
+        headers::has_client_credentials(backend, client)
+            || headers::forwards_key(&self.plan.rule, backend, client)
     }
 
     pub(crate) fn record_success(&self, breaker: &Breaker) {
@@ -62,7 +64,18 @@ impl Attempt<'_> {
             // Not Implemented and HTTP Version Not Supported: retrying the same backend cannot help.
             501 | 505 => return Cause::Backend,
             408 | 500..=599 => return self.record_failure(breaker),
-            status if self.plan.rule.retry_policy.statuses.contains(&status) => Cause::Transient,
+            status
+                if self
+                    .plan
+                    .rule
+                    .retry_policy
+                    .statuses
+                    .iter()
+                    .flatten()
+                    .any(|range| range.contains(&status)) =>
+            {
+                Cause::Transient
+            }
             // Another backend may have the credit or the model that this one lacks.
             402..=404 => Cause::Backend,
             // Bedrock returns 424 when the model failed but the service is healthy.

@@ -27,8 +27,9 @@ pub(super) fn keep_rule_of_model(
     let model: String = model.chars().take(MAX_MODEL_BYTES).collect();
     for grant in grants {
         let (caller, headers) = (grant.caller(), &grant.call().headers);
-        let found = config.snapshot.routes.find_including_protected(listener?, &call.host, &model, headers);
-        let allowed = found.filter(|rule| caller.authorize(rule, &model).is_ok());
+        let target = caller.resolve(&model);
+        let found = config.snapshot.routes.find_including_protected(listener?, &call.host, target, headers);
+        let allowed = found.filter(|rule| caller.may_call(rule, &model));
         grant.retain_granted(|rule| allowed.is_some_and(|allowed| Arc::ptr_eq(allowed, rule)));
     }
     Some(model)

@@ -31,6 +31,7 @@ impl Client {
         *request.uri_mut() = self.handshake.uri.clone();
         let mut context = RequestContext::new(&self.gateway.telemetry, &request, self.peer, Dialect::OpenAi);
         (context.operation, context.streamed) = (operation, true);
+        context.read_attributes(&self.handshake.headers);
         context.client = self.handshake.remote.address;
         context
     }

@@ -89,7 +89,8 @@ impl<'a> Checker<'a> {
         }
         let request = CallContent { peek: self.peek(&body)?, body };
         let end_user = request.peek.end_user(&request.body).map(Cow::into_owned);
-        let known = self.models.iter().position(|model| model.line.call().peek.model == request.peek.model);
+        let known =
+            self.models.iter().position(|model| model.line.call().peek.written_model() == request.peek.model);
         if let Some(index) = known {
             self.models[index].line.authorize_next(self.ingress, self.call, request, context).await?;
         } else {

@@ -165,7 +165,7 @@ impl Session<'_> {
     /// The context of one turn or event.
     fn context(&self) -> RequestContext {
         let mut context = self.client.context(link::OPERATION);
-        self.link.model().clone_into(&mut context.original_model);
+        self.link.routed_model().clone_into(&mut context.original_model);
         context
     }
 

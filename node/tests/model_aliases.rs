@@ -1,0 +1,55 @@
+//! A Consumer's `modelAliases` apply wherever a request names a model, and only to that consumer.
+
+use tollgate_harness::manifest::{GATEWAY, openai, route, rule};
+use tollgate_harness::{Gateway, Simulator, TestRequest};
+
+const CONSUMERS: &str = "---
+kind: Consumer
+metadata: {name: ann}
+spec:
+  apiKeys: [{key: key-of-ann}]
+  modelAliases: {fast: small, granted: large, barred: large, other: small}
+  limitedTo: {models: [small, granted]}
+---
+kind: Consumer
+metadata: {name: bob}
+spec: {apiKeys: [{key: key-of-bob}]}
+";
+
+#[tokio::test]
+async fn an_alias_stands_for_its_model() {
+    let simulator = Simulator::start(&[]).await;
+    let rules = ["small", "large", "other"].map(|model| rule(model, "{name: one}", "")).concat();
+    let manifest =
+        GATEWAY.to_owned() + &openai("one", &simulator.address()) + &route("all", "", &rules) + CONSUMERS;
+    let gateway = Gateway::start(&manifest).await;
+    let send = async |name: &str, request: TestRequest| {
+        gateway.send(&request.header("authorization", &format!("Bearer key-of-{name}"))).await
+    };
+    #[rustfmt::skip]
+    let rows = [
+        ("ann", TestRequest::chat("fast"),     Ok("small")),
+        ("ann", TestRequest::messages("fast"), Ok("small")),
+        ("ann", TestRequest::chat("other"),    Ok("small")), // It hides a model of that name.
+        ("ann", TestRequest::chat("granted"),  Ok("large")),
+        ("ann", TestRequest::chat("large"),    Err(403)),
+        ("ann", TestRequest::chat("barred"),   Err(403)),
+        ("bob", TestRequest::chat("other"),    Ok("other")),
+        ("bob", TestRequest::chat("fast"),     Err(404)),
+    ];
+    for (name, request, expected) in rows {
+        send(name, request).await.expect(expected.err().unwrap_or(200));
+        if let Ok(model) = expected {
+            let body = simulator.last_request().await["body"].take();
+            assert!(body.as_str().unwrap().contains(&format!(r#""model":"{model}""#)), "{body}");
+        }
+    }
+    gateway.ledger_row("small", 3).await;
+    let listed = send("ann", TestRequest::get("/v1/models")).await.json()["data"].take();
+    let mut names: Vec<_> =
+        listed.as_array().unwrap().iter().map(|model| model["id"].as_str().unwrap()).collect();
+    names.sort_unstable();
+    assert_eq!(names, ["fast", "granted", "other", "small"]);
+    send("ann", TestRequest::get("/v1/models/fast")).await.expect(200);
+    send("bob", TestRequest::get("/v1/models/fast")).await.expect(404);
+}
