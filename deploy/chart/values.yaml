@@ -39,6 +39,11 @@ gatewayClass:
 # target port. Other ports route to Gateways with a listener on port 1975. If no Gateway has such a listener, they route to
 # the Gateway that matches the request's host, or else to the oldest Gateway.
 service:
+  # Give each Gateway its own Service and address, with its listeners' ports. `type` and `annotations` then apply to those
+  # Services. Set it in every Kubernetes cluster.
+  perGateway: false
+  # The ports of the nodes to which those Services forward: one for each port of each Gateway.
+  gatewayPorts: {first: 20000, count: 256}
   type: ClusterIP
   annotations: {}
   ports:

@@ -9,6 +9,7 @@ mod keys;
 mod kubernetes;
 mod ledger;
 mod login;
+mod metrics;
 mod network;
 mod nodes;
 mod prices;
@@ -207,6 +208,9 @@ pub(crate) struct Run {
     /// Where to write the access log: `stdout`, `off`, or a file to append to.
     #[arg(long, value_name = "SINK", default_value = "stdout")]
     pub(crate) access_log: String,
+
+    #[command(flatten)]
+    pub(crate) metrics: metrics::MetricArgs,
 
     /// Directory for the node's identity, Raft log and journal [default: $XDG_DATA_HOME/tollgate or
     /// ~/.local/share/tollgate].

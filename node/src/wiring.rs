@@ -32,6 +32,8 @@ use tollgate_runtime::files;
 use tollgate_runtime::stop::shutdown_signal;
 use tollgate_runtime::tasks::{Spawner, Tasks};
 use tollgate_runtime::workers::Workers;
+use tollgate_telemetry::attributes::HeaderAttributes;
+use tollgate_telemetry::extra_labels::ExtraLabels;
 use tollgate_telemetry::metrics::{Gauges, Metrics};
 use tollgate_telemetry::{AccessLog, Sink, Telemetry};
 use tollgate_upstream::Upstreams;
@@ -158,9 +160,8 @@ impl Node {
         started: Instant,
     ) -> Result<Self, Box<dyn Error>> {
         let BoundListeners { clients: listener, admin: admin_listener, admin_port } = listeners;
-        let metrics = Metrics::new()?;
-        metrics.install()?;
-        let (prometheus, gauges) = (metrics.handle(), metrics.gauges());
+        let metrics = metrics(settings)?;
+        let (prometheus, gauges) = (metrics.0.handle(), metrics.0.gauges());
         let (tasks, background) = (Tasks::default(), Tasks::default());
         let count = std::thread::available_parallelism().map_or(1, usize::from);
         let workers =
@@ -177,7 +178,7 @@ impl Node {
             member: Arc::clone(&member),
             differences: differences.clone(),
         };
-        let sources = start_sources(settings, kubernetes, &metrics, &background.spawner())?;
+        let sources = start_sources(settings, kubernetes, &metrics.0, &background.spawner())?;
         let setup = config::Setup {
             sources,
             store: Arc::clone(&store),
@@ -207,6 +208,7 @@ impl Node {
         let admin_state = Admin {
             gateway: Arc::clone(&gateway.pipeline),
             prometheus,
+            metric_names: settings.metrics.metric_names,
             gauges,
             is_serving,
             draining: draining.clone(),
@@ -452,9 +454,20 @@ fn limits(settings: &Run) -> Result<Limits, String> {
     })
 }
 
-fn telemetry(settings: &Run, metrics: Metrics, history: &History) -> Result<Arc<Telemetry>, String> {
+fn metrics(settings: &Run) -> Result<(Metrics, HeaderAttributes), Box<dyn Error>> {
+    let attributes = HeaderAttributes::from_variables(&|name| std::env::var(name).ok());
+    let metrics = Metrics::new(ExtraLabels::new(&settings.metrics.metric_labels, &attributes))?;
+    metrics.install()?;
+    Ok((metrics, attributes))
+}
+
+fn telemetry(
+    settings: &Run,
+    metrics: (Metrics, HeaderAttributes),
+    history: &History,
+) -> Result<Arc<Telemetry>, String> {
     let (log, stores) = (
-        access_log(settings, &metrics.gauges())?,
+        access_log(settings, &metrics.0.gauges())?,
         (Arc::clone(&history.requests), Arc::clone(&history.incidents)),
     );
     Ok(Telemetry::new(metrics, log, stores, history.sessions.clone())?)

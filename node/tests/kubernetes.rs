@@ -4,6 +4,7 @@
 mod clusters;
 mod endpoints;
 mod gateway_api;
+mod gateway_services;
 mod pods;
 mod tenants;
 mod three_regions;

@@ -239,6 +239,14 @@ spec:
                     maxItems: 256
                     type: array
                 type: object
+              modelAliases:
+                additionalProperties:
+                  maxLength: 256
+                  minLength: 1
+                  type: string
+                description: "Model names of this consumer, each with the model that it stands for. `limitedTo.models` must allow the alias or the model. At most 256."
+                maxProperties: 256
+                type: object
               organization:
                 description: "The consumer's organization. At most 128 characters."
                 maxLength: 128

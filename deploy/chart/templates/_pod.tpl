@@ -81,6 +81,13 @@ spec:
     - --platform-namespaces={{ join "," . }}
     {{- end }}
     - --gateway-service={{ $root.Release.Namespace }}/{{ include "tollgate.fullname" $root }}
+    {{- with include "tollgate.gatewayPorts" $root }}
+    - --service-per-gateway={{ first (splitList " " .) }}-{{ last (splitList " " .) }}
+    - --gateway-service-type={{ $values.service.type }}
+    {{- range $name, $value := $values.service.annotations }}
+    - {{ printf "--gateway-service-annotation=%s=%s" $name (replace "$" "$$" $value) | quote }}
+    {{- end }}
+    {{- end }}
     - --controller-name={{ $values.controllerName }}
     - --voters={{ $values.voters }}
     {{- if eq $.component "serving" }}

@@ -33,6 +33,11 @@ rules:
   resources: [statefulsets]
   resourceNames: [{{ include "tollgate.fullname" . | quote }}, "{{ include "tollgate.fullname" . }}-serving"]
   verbs: [get]
+{{- if .Values.service.perGateway }}
+- apiGroups: [""]
+  resources: [services]
+  verbs: [create, patch, delete]
+{{- end }}
 ---
 apiVersion: rbac.authorization.k8s.io/v1
 kind: RoleBinding

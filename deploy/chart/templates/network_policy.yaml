@@ -20,6 +20,10 @@ spec:
     - port: {{ . }}
     {{- end }}
     {{- end }}
+    {{- /* They are listed, because not every network plugin supports `endPort`. */}}
+    {{- range compact (splitList " " (include "tollgate.gatewayPorts" .)) }}
+    - port: {{ . }}
+    {{- end }}
     {{- with .Values.networkPolicy.clients }}
     from:
       {{- toYaml . | nindent 6 }}

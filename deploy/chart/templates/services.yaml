@@ -1,4 +1,6 @@
-# Client traffic, sent to all ready nodes.
+# Client traffic, sent to all ready nodes. With `service.perGateway`, it owns the Gateways' Services and serves only
+# Gateways from files and the admin API.
+{{- $isShared := not .Values.service.perGateway }}
 apiVersion: v1
 kind: Service
 metadata:
@@ -6,12 +8,12 @@ metadata:
   namespace: {{ .Release.Namespace }}
   labels:
     {{- include "tollgate.labels" . | nindent 4 }}
-  {{- with .Values.service.annotations }}
+  {{- with and $isShared .Values.service.annotations }}
   annotations:
     {{- toYaml . | nindent 4 }}
   {{- end }}
 spec:
-  type: {{ .Values.service.type }}
+  type: {{ ternary .Values.service.type "ClusterIP" $isShared }}
   selector:
     {{- include "tollgate.selector" . | nindent 4 }}
   ports:
@@ -19,7 +21,7 @@ spec:
   - name: {{ .name }}
     port: {{ .port }}
     targetPort: {{ default "clients" .targetPort }}
-    {{- with .nodePort }}
+    {{- with and $isShared .nodePort }}
     nodePort: {{ . }}
     {{- end }}
   {{- end }}

@@ -1,12 +1,15 @@
 //! Finds the addresses at which clients reach the Gateways of this Kubernetes cluster.
 
+use std::collections::BTreeMap;
 use std::net::{IpAddr, SocketAddr};
 
 use serde_json::{Value, json};
+use tollgate_config::ActiveConfig;
 use tollgate_config::clusters::Registry;
+use tollgate_crds::{ListenerAddress, ResourceName, Snapshot};
 
-use super::Shared;
 use super::mirror::Mirror;
+use super::{Shared, services};
 
 /// Gateway API's limit for `status.addresses`.
 const MAX_ADDRESSES: usize = 16;
@@ -16,17 +19,72 @@ const MAX_ADDRESSES: usize = 16;
 pub(crate) struct Addresses {
     /// IP addresses and hostnames.
     pub(super) hosts: Vec<String>,
-    /// The ports of the Service. `None` for the nodes, which open the port of every listener.
-    pub(super) ports: Option<Vec<u64>>,
+    /// The ports of the Service, each with its target unless that is named. `None` for the nodes, which open the port of
+    /// every listener.
+    pub(super) ports: Option<BTreeMap<u16, Option<u16>>>,
+    /// The Service's pod selector.
+    pub(super) selector: Value,
+}
+
+/// Where clients reach each Gateway.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub(crate) struct Exposure {
+    /// The addresses of all Gateways, unless each has its own Service.
+    pub(super) shared: Addresses,
+    pub(super) own: BTreeMap<ResourceName, Addresses>,
+    /// The listeners that are valid but cannot be reached, by Gateway and name, with the reason.
+    pub(super) unreachable: BTreeMap<(ResourceName, String), String>,
+}
+
+impl Exposure {
+    pub(super) fn find(shared: &Shared, mirror: &Mirror, active: &ActiveConfig) -> Self {
+        let (name, registry) = (shared.options.gateway_service.as_deref(), &active.view.registry);
+        let of_service = |name: &str| mirror.service(name).map(|service| service.addresses.clone());
+        let mut exposure = Self::default();
+        if registry.gateway_ports.is_none() {
+            exposure.shared =
+                name.and_then(of_service).unwrap_or_else(|| Addresses::from_nodes(shared, registry));
+        }
+        for listener in active.snapshot.listeners.iter().filter(|one| one.address != ListenerAddress::Shared)
+        {
+            let own =
+                name.and_then(|name| of_service(&services::name_of(name, &listener.gateway.to_string())));
+            exposure.own.insert(listener.gateway.clone(), own.unwrap_or_default());
+        }
+        exposure.check(&active.snapshot, active.view.settings.client_port);
+        exposure
+    }
+
+    pub(super) fn of(&self, gateway: &ResourceName) -> &Addresses {
+        self.own.get(gateway).unwrap_or(&self.shared)
+    }
+
+    /// Finds the listeners that the Service at their Gateway's address does not forward to. A listener on the nodes' own
+    /// port may have any port of the Service.
+    pub(super) fn check(&mut self, snapshot: &Snapshot, client_port: Option<u16>) {
+        for (id, listener) in snapshot.listeners.iter().enumerate() {
+            let reaches = |(port, target): (&u16, &Option<u16>)| {
+                (*port == listener.port || Some(listener.port) == client_port)
+                    && target
+                        .or(client_port)
+                        .is_some_and(|target| snapshot.is_reachable(id, target, client_port))
+            };
+            let reason = match (listener.address, &self.of(&listener.gateway).ports) {
+                (_, Some(ports)) if ports.iter().any(reaches) => continue,
+                (ListenerAddress::Shared, None) => continue,
+                (ListenerAddress::Shared, Some(_)) => format!(
+                    "the Service at the Gateway's address does not forward port {} to this listener; set the chart's service.ports or service.perGateway",
+                    listener.port
+                ),
+                (ListenerAddress::Own(None), _) => "no node port is assigned: service.gatewayPorts or the tenant's share of it may be used up".to_owned(),
+                (ListenerAddress::Own(Some(_)), _) => "the Gateway's Service does not have this port yet; the watcher's log has any error".to_owned(),
+            };
+            self.unreachable.insert((listener.gateway.clone(), listener.name.clone()), reason);
+        }
+    }
 }
 
 impl Addresses {
-    /// The addresses of the `--gateway-service`, or else of this cluster's nodes.
-    pub(super) fn find(shared: &Shared, mirror: &Mirror, registry: &Registry) -> Self {
-        let service = shared.options.gateway_service.as_ref().and_then(|name| mirror.service(name));
-        service.map_or_else(|| Self::from_nodes(shared, registry), |service| service.addresses.clone())
-    }
-
     /// Reads the addresses of a Service: its load balancer's, or else its external or cluster IPs.
     pub(super) fn from_service(spec: &Value, status: &Value) -> Self {
         let items = |list: &Value| list.as_array().cloned().unwrap_or_default();
@@ -36,8 +94,12 @@ impl Addresses {
             [ingress.collect(), items(&spec["externalIPs"]), items(&spec["clusterIPs"])].into_iter();
         let hosts = lists.find(|list| !list.is_empty()).unwrap_or_default();
         let hosts = hosts.iter().filter_map(Value::as_str).filter(|host| *host != "None").map(str::to_owned);
-        let ports = items(&spec["ports"]).iter().filter_map(|port| port["port"].as_u64()).collect();
-        Self { hosts: hosts.take(MAX_ADDRESSES).collect(), ports: Some(ports) }
+        let number = |port: &Value| u16::try_from(port.as_u64()?).ok();
+        let port = |port: &Value| {
+            Some((number(&port["port"])?, number(port.get("targetPort").unwrap_or(&port["port"]))))
+        };
+        let ports = Some(items(&spec["ports"]).iter().filter_map(port).collect());
+        Self { hosts: hosts.take(MAX_ADDRESSES).collect(), ports, selector: spec["selector"].clone() }
     }
 
     fn from_nodes(shared: &Shared, registry: &Registry) -> Self {
@@ -51,18 +113,13 @@ impl Addresses {
             .collect();
         all.sort_unstable();
         all.dedup();
-        Self { hosts: all.iter().take(MAX_ADDRESSES).map(IpAddr::to_string).collect(), ports: None }
+        Self { hosts: all.iter().take(MAX_ADDRESSES).map(IpAddr::to_string).collect(), ..Self::default() }
     }
 
     /// The value of a Gateway's `status.addresses`.
     pub(super) fn to_status(&self) -> Vec<Value> {
         let kind = |host: &str| if host.parse::<IpAddr>().is_ok() { "IPAddress" } else { "Hostname" };
         self.hosts.iter().map(|host| json!({"type": kind(host), "value": host})).collect()
-    }
-
-    /// Whether clients can reach `port` at these addresses.
-    pub(super) fn has_port(&self, port: &Value) -> bool {
-        self.ports.as_ref().is_none_or(|ports| ports.iter().any(|own| port == own))
     }
 }
 
@@ -82,7 +139,7 @@ mod tests {
         for (ingress, kind, value) in rows {
             let found = Addresses::from_service(&spec, &json!({"loadBalancer": {"ingress": ingress}}));
             assert_eq!(found.to_status(), [json!({"type": kind, "value": value})]);
-            assert!(found.has_port(&json!(80)) && !found.has_port(&json!(1975)));
+            assert_eq!(found.ports, Some([(80, Some(80))].into()));
         }
     }
 }

@@ -12,10 +12,11 @@ use tollgate_cluster::state::nodes::NodeRemoval;
 use tollgate_cluster::transport::CallError;
 use tollgate_cluster::wallet::clock;
 use tollgate_config::Store;
-use tollgate_config::clusters::{Applicant, ClusterNumber, Registry};
+use tollgate_config::clusters::{Applicant, ClusterNumber, GATEWAY_PORTS_FORMAT, Registry};
 use tollgate_config::store::{StoreView, StoreWriteError};
 
 use super::client::ClusterIdError;
+use super::services;
 use super::{STORE_TIMEOUT, Shared};
 
 /// How long a watcher may be absent from gossip before another node replaces it.
@@ -157,6 +158,11 @@ impl Registration {
             platform_namespaces: &options.platform_namespaces,
             takes_over,
         });
+        let is_config_watcher =
+            next.clusters.get(&next.config).is_some_and(|one| one.watcher == Some(member.node.id()));
+        if is_config_watcher && self.shared.store.has_format(GATEWAY_PORTS_FORMAT) {
+            services::assign_ports(&mut next, options.service_per_gateway.as_ref(), view);
+        }
         next
     }
 

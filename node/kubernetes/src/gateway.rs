@@ -3,13 +3,16 @@
 
 use serde_json::{Value, json};
 use tollgate_config::entry::name_of;
-use tollgate_crds::Problem;
+use tollgate_crds::{Problem, ResourceName};
 
 use super::object::Object;
 use super::ownership::Ownership;
 use super::status::{Condition, GATEWAY_GROUP, StatusInputs, Validation, problem_message, truncate_message};
 
 const AI_GROUP: &str = "aigateway.envoyproxy.io";
+
+/// The condition of a Gateway that admits clients without a valid certificate. It is absent otherwise.
+const INSECURE_MODE: &str = "InsecureFrontendValidationMode";
 
 /// A listener of a Gateway, and its problems.
 #[derive(Clone, Copy)]
@@ -27,6 +30,9 @@ pub(super) fn status(
 ) -> Value {
     let listeners =
         object.spec().and_then(|spec| spec["listeners"].as_array()).map_or(&[][..], Vec::as_slice);
+    let frontend = object.spec().map_or(&Value::Null, |spec| &spec["tls"]["frontend"]);
+    let concerns_listener =
+        |problem: &Problem, index, listener| concerns_listener(problem, (index, listener), frontend);
     let is_listener_problem = |problem: &&&Problem| {
         listeners.iter().enumerate().any(|(index, listener)| concerns_listener(problem, index, listener))
     };
@@ -36,19 +42,23 @@ pub(super) fn status(
         listener_problems.iter().any(|problem| concerns_listener(problem, index, listener))
     };
     let all_invalid = listeners.iter().enumerate().all(is_invalid);
-    let (is_true, reason) = match (gateway_problems.is_empty(), listener_problems.is_empty()) {
-        (true, true) => (true, "Accepted"),
-        (true, false) => (true, "ListenersNotValid"),
-        (false, _) if gateway_problems.iter().any(|problem| problem.field.ends_with("parametersRef")) => {
-            (false, "InvalidParameters")
-        }
-        (false, _) => (false, "Invalid"),
+    let (is_true, reason) = acceptance(&gateway_problems, !listener_problems.is_empty(), all_invalid);
+    let name = ResourceName::new(&*object.key.namespace, &*object.key.name);
+    let unreachable = |listener: &Value| {
+        view.exposure.unreachable.get(&(name.clone(), listener["name"].as_str()?.to_owned()))
     };
-    let message = validation.message();
-    let conditions = [
-        Condition { type_name: "Accepted", is_true, reason, message: message.clone() },
-        Condition::new("Programmed", is_true && !all_invalid, ("Programmed", "Invalid"), message),
-    ];
+    let valid = listeners.iter().enumerate().filter(|listener| !is_invalid(*listener));
+    let mut programmed =
+        Condition::new("Programmed", is_true, ("Programmed", "Invalid"), validation.message());
+    if let Some(Some(reasons)) =
+        is_true.then(|| valid.map(|(_, one)| unreachable(one)).collect::<Option<Vec<_>>>())
+    {
+        let message = reasons.first().map_or(programmed.message, |reason| (*reason).clone());
+        programmed = Condition { is_true: false, reason: "AddressNotAssigned", message, ..programmed };
+    }
+    let mut conditions =
+        vec![Condition { type_name: "Accepted", is_true, reason, message: validation.message() }, programmed];
+    conditions.extend(insecure_mode(frontend));
     let listener_statuses = listeners.iter().enumerate().map(|(index, listener)| {
         let problems: Vec<&Problem> = listener_problems
             .iter()
@@ -57,8 +67,8 @@ pub(super) fn status(
             .collect();
         let mut conditions = listener_conditions(&problems, gateway_problems.is_empty());
         let programmed = conditions.iter_mut().find(|one| one.type_name == "Programmed" && one.is_true);
-        if let Some(programmed) = programmed.filter(|_| !view.addresses.has_port(&listener["port"])) {
-            programmed.message += ", but the Service at the Gateway's address does not have its port";
+        if let Some((programmed, reason)) = programmed.zip(unreachable(listener)) {
+            (programmed.is_true, programmed.reason, programmed.message) = (false, "Pending", reason.clone());
         }
         let mut current = object.status["listeners"].as_array().into_iter().flatten();
         let current = current.find(|item| item["name"] == listener["name"]);
@@ -73,8 +83,37 @@ pub(super) fn status(
     json!({
         "conditions": view.serialize_conditions(&conditions,object.generation, &object.status["conditions"]),
         "listeners": listener_statuses.collect::<Vec<_>>(),
-        "addresses": view.addresses.to_status(),
+        "addresses": view.exposure.of(&name).to_status(),
     })
+}
+
+/// Whether a Gateway is accepted, and the reason.
+fn acceptance(
+    own_problems: &[&Problem],
+    has_invalid_listener: bool,
+    all_invalid: bool,
+) -> (bool, &'static str) {
+    match own_problems {
+        [] if has_invalid_listener => (!all_invalid, "ListenersNotValid"),
+        [] => (true, "Accepted"),
+        _ if own_problems.iter().any(|problem| problem.field.ends_with("parametersRef")) => {
+            (false, "InvalidParameters")
+        }
+        _ => (false, "Invalid"),
+    }
+}
+
+fn insecure_mode(frontend: &Value) -> Option<Condition> {
+    let per_port = frontend["perPort"].as_array().into_iter().flatten().map(|one| &one["tls"]);
+    per_port
+        .chain([&frontend["default"]])
+        .find(|tls| tls["validation"]["mode"] == "AllowInsecureFallback")?;
+    let message = "clients without a valid certificate are accepted".to_owned();
+    Some(Condition { type_name: INSECURE_MODE, is_true: true, reason: "ConfigurationChanged", message })
+}
+
+pub(super) fn is_marked_insecure(status: &Value) -> bool {
+    status["conditions"].as_array().into_iter().flatten().any(|condition| condition["type"] == INSECURE_MODE)
 }
 
 /// The route kinds that a listener supports.
@@ -86,13 +125,16 @@ fn supported_kinds(listener: &Value) -> Vec<Value> {
         wanted.is_none_or(|wanted| wanted.is_empty() || wanted.iter().any(is_match))
     };
     let all = [(AI_GROUP, "AIGatewayRoute"), (GATEWAY_GROUP, "HTTPRoute"), (AI_GROUP, "MCPRoute")];
-    let supported = all.into_iter().filter(|(group, kind)| is_wanted(group, kind));
+    let is_http = listener["protocol"] == "HTTP" || listener["protocol"] == "HTTPS";
+    let supported = all.into_iter().filter(|(group, kind)| is_http && is_wanted(group, kind));
     supported.map(|(group, kind)| json!({"group": group, "kind": kind})).collect()
 }
 
 /// Whether the problem is an unresolved reference of a listener, rather than an invalid listener.
 fn is_reference_problem(problem: &Problem) -> bool {
-    ["certificateRefs", ".allowedRoutes.kinds"].iter().any(|field| problem.field.contains(field))
+    ["certificateRefs", "caCertificateRefs", ".allowedRoutes.kinds"]
+        .iter()
+        .any(|field| problem.field.contains(field))
 }
 
 fn listener_conditions(problems: &[&Problem], gateway_valid: bool) -> [Condition; 4] {
@@ -103,17 +145,25 @@ fn listener_conditions(problems: &[&Problem], gateway_valid: bool) -> [Condition
         if messages.is_empty() { default_message.to_owned() } else { truncate_message(&messages.join("; ")) }
     };
     let granted = references.iter().all(|problem| !problem.expected.contains("ReferenceGrant"));
+    // One invalid CA reference invalidates them all.
+    let authority = references.iter().find(|problem| problem.field.contains("caCertificateRefs"));
     let accepted = if problems.iter().any(|problem| problem.field.ends_with(".protocol")) {
         "UnsupportedProtocol"
+    } else if authority.is_some() {
+        "NoValidCACertificate"
     } else {
         "Invalid"
     };
     let invalid = if references.iter().any(|problem| problem.field.contains(".kinds")) {
         "InvalidRouteKinds"
-    } else if granted {
-        "InvalidCertificateRef"
-    } else {
+    } else if !granted {
         "RefNotPermitted"
+    } else {
+        match authority {
+            Some(problem) if problem.expected.contains("of the core group") => "InvalidCACertificateKind",
+            Some(_) => "InvalidCACertificateRef",
+            None => "InvalidCertificateRef",
+        }
     };
     // These prefixes must match the messages of `tollgate_crds::compile`.
     let expects = |prefix: &str| others.iter().any(|problem| problem.expected.starts_with(prefix));
@@ -122,21 +172,35 @@ fn listener_conditions(problems: &[&Problem], gateway_valid: bool) -> [Condition
     let conflict = if has_protocol_conflict { "ProtocolConflict" } else { "HostnameConflict" };
     let conflict_message =
         messages(if is_conflicted { &others } else { &[] }, "no port or hostname conflicts");
-    let accepted_message = messages(&others, "the listener is valid");
+    let invalid_by: Vec<&Problem> = others.iter().chain(authority).copied().collect();
+    let accepted_message = messages(&invalid_by, "the listener is valid");
     let is_programmed = gateway_valid && problems.is_empty();
     let programmed_message =
         messages(problems, if gateway_valid { "the listener is ready" } else { "the Gateway is invalid" });
     let resolved_message = messages(&references, "all references are resolved");
     [
         Condition::new("Conflicted", is_conflicted, (conflict, "NoConflicts"), conflict_message),
-        Condition::new("Accepted", others.is_empty(), ("Accepted", accepted), accepted_message),
+        Condition::new("Accepted", invalid_by.is_empty(), ("Accepted", accepted), accepted_message),
         Condition::new("Programmed", is_programmed, ("Programmed", "Invalid"), programmed_message),
         Condition::new("ResolvedRefs", references.is_empty(), ("ResolvedRefs", invalid), resolved_message),
     ]
 }
 
-/// Whether a problem concerns only this listener. Port conflicts identify the listener by name, not by field path.
-fn concerns_listener(problem: &Problem, index: usize, listener: &Value) -> bool {
+/// Whether a problem concerns this listener and not the whole Gateway. Port conflicts identify the listener by name, not
+/// by field path. `frontend` is the Gateway's `tls.frontend`.
+fn concerns_listener(problem: &Problem, (index, listener): (usize, &Value), frontend: &Value) -> bool {
+    if let Some(settings) =
+        problem.field.strip_prefix("spec.tls.frontend.").filter(|rest| rest.contains("caCertificateRefs"))
+    {
+        let own = frontend["perPort"]
+            .as_array()
+            .into_iter()
+            .flatten()
+            .position(|one| one["port"] == listener["port"]);
+        return listener["protocol"] == "HTTPS"
+            && listener["tls"]["frontendValidation"].is_null()
+            && settings.starts_with(&own.map_or("default".to_owned(), |at| format!("perPort[{at}]")));
+    }
     let name = listener["name"].as_str().unwrap_or_default();
     let by_name = || {
         let listener = format!("listener {name}");
@@ -146,13 +210,20 @@ fn concerns_listener(problem: &Problem, index: usize, listener: &Value) -> bool 
         || (problem.field == "spec.listeners" && by_name())
 }
 
-/// Counts the routes attached to a listener: those whose `parentRefs` select it and were not rejected.
+/// Counts the routes attached to a listener. If it is not served, they are those whose `parentRefs` select it and were not
+/// rejected.
 fn attached_routes(
     view: &StatusInputs<'_>,
     ownership: &Ownership,
     gateway: &Object,
     ListenerState { listener, problems }: ListenerState<'_>,
 ) -> usize {
+    let name = ResourceName::new(&*gateway.key.namespace, &*gateway.key.name);
+    if let Some(served) =
+        view.listeners.iter().find(|one| one.gateway == name && listener["name"] == *one.name)
+    {
+        return served.attached_routes;
+    }
     // A listener whose only problems are unresolved references still has attached routes.
     let only_unresolved =
         !problems.is_empty() && problems.iter().all(|problem| is_reference_problem(problem));

@@ -26,6 +26,8 @@ mod ownership;
 mod parents;
 pub mod pod;
 mod report;
+mod service_writer;
+mod services;
 mod session;
 mod standby;
 mod status;
@@ -51,6 +53,7 @@ use client::{Activity, Connection};
 pub use admin_secret::{AdminTokenError, load_admin_token};
 pub use client::{ClusterIdError, ConnectError};
 pub use join_secret::{JoinSecret, JoinSecretError, JoinSettings, StartAction};
+pub use services::ServiceOptions;
 pub use standby::{Difference, DifferenceError, DifferenceRequests};
 
 /// Timeout of one store operation.
@@ -77,6 +80,7 @@ pub struct Options {
     pub kubernetes_cluster: Option<String>,
     pub platform_namespaces: BTreeSet<String>,
     pub gateway_service: Option<String>,
+    pub service_per_gateway: Option<ServiceOptions>,
     /// The name of this node's StatefulSet pod.
     pub pod: Option<String>,
 }

@@ -1,9 +1,10 @@
 //! Builds `status.parents`, a list shared with other controllers. An HTTPRoute has one entry per parent reference. An
 //! InferencePool has one per Gateway whose routes refer to it.
 
-use std::collections::BTreeSet;
+use std::collections::BTreeMap;
 
 use serde_json::{Value, json};
+use tollgate_config::entry::name_of;
 use tollgate_crds::Problem;
 
 use super::object::Object;
@@ -88,17 +89,25 @@ pub(super) fn pool_status(
     let reference = |(namespace, name): &(String, String)| json!({"group": GATEWAY_GROUP, "kind": "Gateway", "namespace": namespace, "name": name});
     let is_owned = |entry: &Value| {
         let text = |field: &str| entry["parentRef"][field].as_str();
-        ownership
-            .has_gateway(text("namespace").unwrap_or(&pool.key.namespace), text("name").unwrap_or_default())
+        entry["controllerName"] == view.mirror.controller()
+            || ownership.has_gateway(
+                text("namespace").unwrap_or(&pool.key.namespace),
+                text("name").unwrap_or_default(),
+            )
     };
     let mut entries: Vec<Value> = current.iter().filter(|entry| !is_owned(entry)).cloned().collect();
+    let missing = missing_picker(view, pool);
     let unresolved = validation.rejected.iter().find(|problem| problem.field.contains("Ref")).copied();
     let invalid = validation.rejected.iter().find(|problem| !problem.field.contains("Ref")).copied();
-    let conditions = [
-        condition("Accepted", invalid, "NotSupportedByParent"),
-        condition("ResolvedRefs", unresolved, "InvalidExtensionRef"),
-    ];
-    for gateway in gateways_using_pool(view, ownership, pool) {
+    for (gateway, route_problem) in gateways_using_pool(view, ownership, pool) {
+        let reason = if invalid.is_some() { "NotSupportedByParent" } else { "HTTPRouteNotAccepted" };
+        let conditions = [
+            condition("Accepted", invalid.or(route_problem), reason),
+            match &missing {
+                Some(missing) if unresolved.is_none() => missing.clone(),
+                _ => condition("ResolvedRefs", unresolved, "InvalidExtensionRef"),
+            },
+        ];
         let parent = reference(&gateway);
         let existing = current.iter().find(|entry| entry["parentRef"] == parent);
         let previous = existing.map_or(&Value::Null, |entry| &entry["conditions"]);
@@ -109,13 +118,27 @@ pub(super) fn pool_status(
     (!entries.is_empty() || !current.is_empty()).then(|| json!({"parents": entries}))
 }
 
-/// The namespace and name of each owned Gateway whose routes refer to the pool.
-fn gateways_using_pool(
-    view: &StatusInputs<'_>,
+/// The condition of a pool whose endpoint picker has no Service. Only a pool that serves a route is compiled.
+fn missing_picker(view: &StatusInputs<'_>, pool: &Object) -> Option<Condition> {
+    let name = format!("{}/{}", pool.key.namespace, pool.spec()?["endpointPickerRef"]["name"].as_str()?);
+    let is_missing =
+        view.mirror.is_authoritative("Service", view.resources) && view.mirror.service(&name).is_none();
+    let message = format!("spec.endpointPickerRef.name: expected an existing Service ({name} was not found)");
+    is_missing.then_some(Condition {
+        type_name: "ResolvedRefs",
+        is_true: false,
+        reason: "InvalidExtensionRef",
+        message,
+    })
+}
+
+/// The namespace and name of each owned Gateway whose routes refer to the pool, with a problem if it accepts none of them.
+fn gateways_using_pool<'a>(
+    view: &StatusInputs<'a>,
     ownership: &Ownership,
     pool: &Object,
-) -> BTreeSet<(String, String)> {
-    let mut gateways = BTreeSet::new();
+) -> BTreeMap<(String, String), Option<&'a Problem>> {
+    let mut gateways = BTreeMap::new();
     for route in ["AIGatewayRoute", "HTTPRoute"].iter().flat_map(|kind| view.mirror.objects(kind)) {
         let namespace = route.key.namespace.as_str();
         let is_this_pool = |reference: &Value| {
@@ -128,10 +151,20 @@ fn gateways_using_pool(
         if !rules.iter().any(|rule| list(&rule["backendRefs"]).iter().any(is_this_pool)) {
             continue;
         }
-        gateways.extend(ownership.parents(route).map(|(_, parent)| {
+        for (index, parent) in ownership.parents(route) {
+            let (name, field) = (name_of(&route.key), format!("spec.parentRefs[{index}]"));
+            let problem = view
+                .compile_problems
+                .iter()
+                .find(|problem| problem.resource == name && problem.field == field);
             let text = |field: &str| parent[field].as_str();
-            (text("namespace").unwrap_or(namespace).to_owned(), text("name").unwrap_or_default().to_owned())
-        }));
+            let gateway = (
+                text("namespace").unwrap_or(namespace).to_owned(),
+                text("name").unwrap_or_default().to_owned(),
+            );
+            let known = gateways.entry(gateway).or_insert(problem);
+            *known = known.and(problem);
+        }
     }
     gateways
 }

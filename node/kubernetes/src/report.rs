@@ -19,7 +19,7 @@ use super::client::format_status;
 use super::status::StatusUpdate;
 
 /// The field manager name for status writes.
-const FIELD_MANAGER: &str = "tollgate";
+pub(super) const FIELD_MANAGER: &str = "tollgate";
 const MAX_CONCURRENT_WRITES: usize = 8;
 /// Minimum time before the same status is written again, in case another controller keeps overwriting it.
 const REWRITE_DELAY: Duration = Duration::from_secs(30);

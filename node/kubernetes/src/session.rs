@@ -15,15 +15,16 @@ use tollgate_config::store::{StoreView, StoreWriteError};
 use tollgate_crds::Problem;
 use tollgate_runtime::clock;
 
-use super::addresses::Addresses;
+use super::addresses::Exposure;
 use super::appointment::Appointment;
 use super::mirror::{Event, Mirror, Plan};
 use super::report::{PendingUpdates, StatusWriter};
+use super::services::{self, ServiceChange};
 use super::standby::{Difference, DifferenceError};
 use super::status::{StatusInputs, status_updates};
 use super::status_queue::StatusQueue;
 use super::watch::{KindEvent, Watchers};
-use super::{STORE_TIMEOUT, Shared};
+use super::{STORE_TIMEOUT, Shared, service_writer};
 
 /// Capacity of the event queue. A full queue applies backpressure to the watchers.
 const MAX_QUEUED_EVENTS: usize = 1_024;
@@ -63,7 +64,8 @@ struct Session<'s> {
     reported_revision: u64,
     reported_at: Instant,
     /// The addresses in the last computed statuses.
-    addresses: Addresses,
+    exposure: Exposure,
+    service_changes: watch::Sender<Vec<ServiceChange>>,
     /// Durations of the last diff and the last status computation.
     diff_duration: Duration,
     status_duration: Duration,
@@ -81,10 +83,12 @@ pub(super) async fn run(shared: &Arc<Shared>, appointment: Appointment) {
     let (events, mut received) = mpsc::channel(MAX_QUEUED_EVENTS);
     let watchers = Watchers { shared: Arc::clone(shared), events };
     let (updates_tx, updates_rx) = watch::channel(Arc::default());
-    // Both tasks are aborted when the session ends.
+    let (service_changes, changes_rx) = watch::channel(Vec::new());
+    // The tasks are aborted when the session ends.
     let mut tasks = JoinSet::new();
     tasks.spawn(watchers.run());
     tasks.spawn(StatusWriter::new(Arc::clone(shared), appointment).run(updates_rx));
+    tasks.spawn(service_writer::run(Arc::clone(shared), appointment, changes_rx));
     let mut session = Session {
         shared,
         appointment,
@@ -98,7 +102,8 @@ pub(super) async fn run(shared: &Arc<Shared>, appointment: Appointment) {
         is_stale: true,
         reported_revision: 0,
         reported_at: Instant::now(),
-        addresses: Addresses::default(),
+        exposure: Exposure::default(),
+        service_changes,
         diff_duration: Duration::ZERO,
         status_duration: Duration::ZERO,
     };
@@ -226,17 +231,19 @@ impl Session<'_> {
     /// Computes the status updates, or returns `None` if nothing has changed or it is too early.
     fn pending_updates(&mut self) -> Option<PendingUpdates> {
         let active = self.shared.config.latest();
-        let addresses = Addresses::find(self.shared, &self.mirror, &active.view.registry);
-        let is_new =
-            self.is_stale || self.reported_revision != active.revision || self.addresses != addresses;
         if self.pending_events.is_some()
-            || !is_new
             || self.reported_at.elapsed() < STATUS_INTERVAL.max(self.status_duration * BACKOFF_FACTOR)
         {
             return None;
         }
+        let exposure = Exposure::find(self.shared, &self.mirror, &active);
+        if !self.is_stale && self.reported_revision == active.revision && self.exposure == exposure {
+            self.reported_at = Instant::now();
+            return None;
+        }
+        self.plan_services(&active.view);
         (self.is_stale, self.reported_revision, self.reported_at) = (false, active.revision, Instant::now());
-        self.addresses = addresses;
+        self.exposure = exposure;
         let standby_of = self.appointment.is_standby().then(|| active.view.registry.config_name());
 
         let view = StatusInputs {
@@ -244,14 +251,24 @@ impl Session<'_> {
             mirror: &self.mirror,
             resources: &active.view.resources,
             compile_problems: &active.problems,
+            listeners: &active.snapshot.listeners,
             store_problems: &self.store_problems,
             now: &clock::rfc3339(),
-            addresses: &self.addresses,
+            exposure: &self.exposure,
         };
         let updates = status_updates(&view, &mut self.status_queue);
         self.is_stale = self.status_queue.has_backlog;
         self.status_duration = self.reported_at.elapsed();
         Some(Arc::new(updates))
+    }
+
+    fn plan_services(&self, view: &StoreView) {
+        let options = &self.shared.options;
+        let shared = options.gateway_service.as_ref().and_then(|name| self.mirror.service(name));
+        if let Some((options, shared)) = options.service_per_gateway.as_ref().zip(shared) {
+            let changes = services::changes(options, shared, &self.mirror, view);
+            self.service_changes.send_if_modified(|pending| std::mem::replace(pending, changes) != *pending);
+        }
     }
 
     /// Writes changes that were planned against `stored`.

@@ -13,9 +13,9 @@ use serde_json::{Value, json};
 use tollgate_cluster::state::resources::ResourceKey;
 use tollgate_config::clusters::is_local_kind;
 use tollgate_config::entry::{ResourceMap, name_of};
-use tollgate_crds::{Problem, Severity};
+use tollgate_crds::{Listener, Problem, Severity};
 
-use super::addresses::Addresses;
+use super::addresses::Exposure;
 use super::gateway;
 use super::mirror::{Mirror, is_dependency_kind, is_mirrored};
 use super::object::Object;
@@ -38,11 +38,13 @@ pub(crate) struct StatusInputs<'a> {
     pub resources: &'a ResourceMap,
     /// The problems found by compiling them.
     pub(crate) compile_problems: &'a [Problem],
+    /// The listeners that they define.
+    pub(crate) listeners: &'a [Listener],
     /// Problems of objects that could not be stored.
     pub(crate) store_problems: &'a [Problem],
     /// The current time in RFC 3339 format.
     pub now: &'a str,
-    pub(crate) addresses: &'a Addresses,
+    pub(crate) exposure: &'a Exposure,
     /// The name of the config cluster, if the mirror is of a standby cluster.
     pub(crate) standby_of: Option<&'a str>,
 }
@@ -60,15 +62,25 @@ pub(crate) struct StatusUpdate {
 }
 
 /// The `supportedFeatures` of a GatewayClass, sorted by name as Gateway API requires.
-const FEATURES: [&str; 17] = [
+const FEATURES: [&str; 27] = [
+    "BackendTLSPolicy",
     "Gateway",
+    "GatewayFrontendClientCertificateValidation",
+    "GatewayFrontendClientCertificateValidationInsecureFallback",
     "GatewayHTTPListenerIsolation",
     "GatewayPort8080",
     "HTTPRoute",
+    "HTTPRoute303RedirectStatusCode",
+    "HTTPRoute307RedirectStatusCode",
+    "HTTPRoute308RedirectStatusCode",
+    "HTTPRouteBackendProtocolH2C",
+    "HTTPRouteBackendProtocolWebSocket",
     "HTTPRouteBackendRequestHeaderModification",
     "HTTPRouteBackendTimeout",
+    "HTTPRouteDestinationPortMatching",
     "HTTPRouteHostRewrite",
     "HTTPRouteMethodMatching",
+    "HTTPRouteNamedRouteRule",
     "HTTPRouteParentRefPort",
     "HTTPRoutePathRedirect",
     "HTTPRoutePathRewrite",
@@ -147,7 +159,9 @@ fn status_update(view: &StatusInputs<'_>, ownership: &Ownership, object: &Object
     };
     let is_exact =
         !matches!(object.key.kind.as_str(), "GatewayClass" | "Backend" | "Gateway" | "GatewayConfig");
-    if contains_status(&without_pruned_fields(&status, object), &object.status, is_exact) {
+    if contains_status(&without_pruned_fields(&status, object), &object.status, is_exact)
+        && gateway::is_marked_insecure(&status) == gateway::is_marked_insecure(&object.status)
+    {
         return None;
     }
     let (key, api_version, uid) = (object.key.clone(), object.api_version.clone(), object.origin.uid.clone());
@@ -309,12 +323,7 @@ fn policy_status(
     let controller = view.mirror.controller();
     let mut entries: Vec<Value> =
         current.iter().filter(|item| item["controllerName"] != controller).cloned().collect();
-    let accepted = validation.condition("Accepted", ("Accepted", "Invalid"));
-    let is_reference = |problem: &&&Problem| problem.field.contains("Ref");
-    let unresolved = validation.rejected.iter().find(is_reference).map(|problem| problem_message(problem));
-    let message = truncate_message(unresolved.as_deref().unwrap_or("all references are resolved"));
-    let resolved =
-        Condition::new("ResolvedRefs", unresolved.is_none(), ("ResolvedRefs", "RefNotFound"), message);
+    let conditions = policy_conditions(object, validation);
     for (namespace, name) in affected_gateways(ownership, object) {
         let reference =
             json!({"group": GATEWAY_GROUP, "kind": "Gateway", "namespace": namespace, "name": name});
@@ -322,13 +331,47 @@ fn policy_status(
             .iter()
             .find(|item| item["controllerName"] == controller && item["ancestorRef"] == reference);
         let existing = existing.map_or(&Value::Null, |item| &item["conditions"]);
-        let conditions =
-            view.serialize_conditions(&[accepted.clone(), resolved.clone()], object.generation, existing);
+        let conditions = view.serialize_conditions(&conditions, object.generation, existing);
         entries
             .push(json!({"ancestorRef": reference, "controllerName": controller, "conditions": conditions}));
     }
     entries.truncate(MAX_ANCESTORS);
     json!({"ancestors": entries})
+}
+
+/// Accepted and ResolvedRefs. A BackendTLSPolicy has reasons of its own, and is accepted if one of its CAs is valid.
+fn policy_conditions(policy: &Object, validation: &Validation<'_>) -> [Condition; 2] {
+    let find =
+        |is_match: &dyn Fn(&Problem) -> bool| validation.rejected.iter().find(|problem| is_match(problem));
+    let is_conflict = |problem: &Problem| problem.expected.contains("the older policy applies");
+    let unresolved = find(&|problem| problem.field.contains("Ref") && !is_conflict(problem));
+    let mut accepted = validation.condition(
+        "Accepted",
+        ("Accepted", if find(&is_conflict).is_some() { "Conflicted" } else { "Invalid" }),
+    );
+    let mut reason = "RefNotFound";
+    if policy.key.kind == "BackendTLSPolicy"
+        && find(&|problem| problem.field.contains("caCertificateRefs")).is_some()
+    {
+        let references = policy.spec().and_then(|spec| spec["validation"]["caCertificateRefs"].as_array());
+        let is_known =
+            |one: &Value| one["group"] == "" && (one["kind"] == "ConfigMap" || one["kind"] == "Secret");
+        reason = if references.into_iter().flatten().all(is_known) {
+            "InvalidCACertificateRef"
+        } else {
+            "InvalidKind"
+        };
+        if find(&|problem| problem.field.ends_with("caCertificateRefs")).is_some() {
+            accepted.reason = "NoValidCACertificate";
+        } else if find(&|problem| !problem.field.contains("caCertificateRefs")).is_none() {
+            (accepted.is_true, accepted.reason) = (true, "Accepted");
+        }
+    }
+    let message = unresolved.map_or_else(
+        || "all references are resolved".to_owned(),
+        |one| truncate_message(&problem_message(one)),
+    );
+    [accepted, Condition::new("ResolvedRefs", unresolved.is_none(), ("ResolvedRefs", reason), message)]
 }
 
 /// The Gateways that a policy targets. A policy with any other kind of target affects all owned Gateways.

@@ -6,8 +6,12 @@ use tollgate_config::entry::StoredResource;
 use tollgate_config::revision::{CompileContext, revise};
 
 use super::*;
+use crate::addresses::Addresses;
 use crate::mirror::{Event, Plan};
 use crate::object::ObjectParser;
+
+#[path = "gateway_test.rs"]
+mod gateways;
 
 const NOW: &str = "2026-11-23T05:00:00Z";
 const GATEWAY: &str = "gateway.networking.k8s.io/v1";
@@ -19,6 +23,7 @@ struct Fixture {
     resources: ResourceMap,
     found: Vec<Problem>,
     refused: Vec<Problem>,
+    exposure: Exposure,
 }
 
 /// Builds an object from its API version, kind, name and content.
@@ -86,8 +91,12 @@ fn fixture(objects: &[Value]) -> Fixture {
         }
         mirror.handle_event(kind.kind, Event::InitDone);
     }
+    let exposure = Exposure {
+        shared: Addresses { hosts: vec!["10.0.0.1".to_owned()], ..Addresses::default() },
+        ..Exposure::default()
+    };
     let mut fixture =
-        Fixture { mirror, resources: ResourceMap::new(), found: Vec::new(), refused: Vec::new() };
+        Fixture { exposure, mirror, resources: ResourceMap::new(), found: Vec::new(), refused: Vec::new() };
     fixture.store();
     fixture
 }
@@ -121,15 +130,16 @@ impl Fixture {
     }
 
     fn reports_from(&self, queue: &mut StatusQueue) -> Vec<StatusUpdate> {
-        let Self { mirror, resources, found, refused } = self;
+        let Self { mirror, resources, found, refused, exposure } = self;
         status_updates(
             &StatusInputs {
                 mirror,
                 resources,
                 compile_problems: found,
+                listeners: &revise(resources, CompileContext::empty()).snapshot.listeners,
                 store_problems: refused,
                 now: NOW,
-                addresses: &Addresses { hosts: vec!["10.0.0.1".to_owned()], ports: None },
+                exposure,
                 standby_of: None,
             },
             queue,
@@ -212,59 +222,6 @@ fn invalid_objects_get_a_reason() {
 }
 
 #[test]
-fn each_listener_has_its_own_conditions() {
-    let tls =
-        json!({"certificateRefs": [{"name": "nowhere", "group": "", "kind": "Secret"}], "mode": "Terminate"});
-    let world = fixture(&[
-        ours(),
-        gateway(&json!([
-            {"name": "good", "port": 80, "protocol": "HTTP"},
-            {"name": "odd", "port": 81, "protocol": "UDP"},
-            {"name": "tls", "port": 443, "protocol": "HTTPS", "tls": tls},
-            {"name": "twice", "port": 80, "protocol": "HTTP"},
-        ])),
-        route("all", &to_gateway(), "b"),
-        route(
-            "one",
-            &json!({"name": "g", "kind": "Gateway", "group": "gateway.networking.k8s.io", "sectionName": "good"}),
-            "b",
-        ),
-        route(
-            "odd",
-            &json!({"name": "g", "kind": "Gateway", "group": "gateway.networking.k8s.io", "sectionName": "odd"}),
-            "b",
-        ),
-        backend("b"),
-    ]);
-    assert_eq!(
-        world.conditions("Gateway", "g"),
-        [
-            "Accepted=True ListenersNotValid",
-            "Programmed=True Programmed",
-            "good: Conflicted=False NoConflicts",
-            "good: Accepted=True Accepted",
-            "good: Programmed=True Programmed",
-            "good: ResolvedRefs=True ResolvedRefs",
-            "odd: Conflicted=False NoConflicts",
-            "odd: Accepted=False UnsupportedProtocol",
-            "odd: Programmed=False Invalid",
-            "odd: ResolvedRefs=True ResolvedRefs",
-            "tls: Conflicted=False NoConflicts",
-            "tls: Accepted=True Accepted",
-            "tls: Programmed=False Invalid",
-            "tls: ResolvedRefs=False InvalidCertificateRef",
-            "twice: Conflicted=True HostnameConflict",
-            "twice: Accepted=False Invalid",
-            "twice: Programmed=False Invalid",
-            "twice: ResolvedRefs=True ResolvedRefs",
-        ]
-    );
-    let listeners = world.status("Gateway")["listeners"].take();
-    let attached: Vec<_> = listeners.as_array().unwrap().iter().map(|one| &one["attachedRoutes"]).collect();
-    assert_eq!(attached, [2, 1, 1, 1], "a route whose only listener is not served is not attached");
-}
-
-#[test]
 fn policy_status_is_per_gateway_and_keeps_other_controllers_entries() {
     let other =
         json!({"ancestorRef": {"name": "o"}, "controllerName": "example.com/other", "conditions": []});
@@ -272,7 +229,10 @@ fn policy_status_is_per_gateway_and_keeps_other_controllers_entries() {
     policy["status"] = json!({"ancestors": [other.clone()]});
     let world = fixture(&[ours(), gateway(&plain()), policy]);
     let conditions = world.conditions("BackendTLSPolicy", "t");
-    assert_eq!(conditions, ["g: Accepted=False Invalid", "g: ResolvedRefs=False RefNotFound"]);
+    assert_eq!(
+        conditions,
+        ["g: Accepted=False NoValidCACertificate", "g: ResolvedRefs=False InvalidCACertificateRef"]
+    );
     let report = world.reports().into_iter().find(|one| one.key.kind == "BackendTLSPolicy").unwrap();
     assert_eq!(
         (&report.status["ancestors"][0], report.resource_version),
@@ -350,4 +310,27 @@ fn a_backlog_of_consumers_is_reported_in_rounds_and_then_only_what_changes() {
     let names: Vec<String> =
         fixture.reports_from(&mut queue).into_iter().map(|update| update.key.name).collect();
     assert_eq!(names, ["b", "late"], "the Budget has lost its warning");
+}
+
+#[test]
+fn a_pool_has_a_parent_for_each_gateway_that_routes_to_it() {
+    let spec = json!({"selector": {"matchLabels": {"a": "b"}}, "targetPorts": [{"number": 80}], "endpointPickerRef": {"name": "x", "port": {"number": 1}}});
+    let stale = |controller| json!({"parentRef": {"name": "deleted"}, "controllerName": controller});
+    let status = json!({"parents": [stale("tollgate.dev/gateway"), stale("example.com/other")]});
+    let pool = object(
+        ("inference.networking.k8s.io/v1", "InferencePool"),
+        "p",
+        &json!({"spec": spec, "status": status}),
+    );
+    for (parent, reason) in
+        [(to_gateway(), "Accepted"), (json!({"name": "g", "sectionName": "none"}), "HTTPRouteNotAccepted")]
+    {
+        let backend = json!({"group": "inference.networking.k8s.io", "kind": "InferencePool", "name": "p"});
+        let route = json!({"spec": {"parentRefs": [parent], "rules": [{"backendRefs": [backend]}]}});
+        let objects = [ours(), gateway(&plain()), pool.clone(), object((GATEWAY, "HTTPRoute"), "r", &route)];
+        let parents = fixture(&objects).status("InferencePool")["parents"].take();
+        assert_eq!((parents.as_array().unwrap().len(), &parents[0]), (2, &stale("example.com/other")));
+        assert_eq!(parents[1]["conditions"][0]["reason"], reason);
+        assert_eq!(parents[1]["conditions"][1]["reason"], "InvalidExtensionRef");
+    }
 }

@@ -204,7 +204,13 @@ fn wanted_ports(config: &ActiveConfig, own: u16, ports: PortPolicy) -> BTreeSet<
     if ports == PortPolicy::AsNeeded && config.snapshot.serves_all_listeners_at(own) {
         return BTreeSet::new();
     }
-    config.snapshot.listeners.iter().map(|listener| listener.port).filter(|port| *port != own).collect()
+    config
+        .snapshot
+        .listeners
+        .iter()
+        .filter_map(tollgate_crds::Listener::node_port)
+        .filter(|port| *port != own)
+        .collect()
 }
 
 #[cfg(test)]

@@ -42,6 +42,7 @@ impl Certificates {
         let (mut by_port, mut own) = (BTreeMap::<u16, SniResolver>::new(), SniResolver::default());
         let mut by_listener = BTreeMap::new();
         for (id, listener) in snapshot.listeners.iter().enumerate() {
+            let Some(port) = listener.node_port() else { continue };
             if let Some(validation) = &listener.client_validation {
                 let keys = SniResolver {
                     fallback: listener.certificates.first().cloned(),
@@ -51,8 +52,10 @@ impl Certificates {
             }
             for key in &listener.certificates {
                 let name = listener.hostname.as_ref().map(ToString::to_string);
-                by_port.entry(listener.port).or_default().add(name.clone(), Arc::clone(key));
-                own.add(name, Arc::clone(key));
+                by_port.entry(port).or_default().add(name.clone(), Arc::clone(key));
+                if listener.address == tollgate_crds::ListenerAddress::Shared {
+                    own.add(name, Arc::clone(key));
+                }
             }
         }
         let by_port = by_port.into_iter().map(|(port, keys)| (port, server_config(keys, None))).collect();

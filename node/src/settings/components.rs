@@ -35,6 +35,7 @@ impl Run {
             kubernetes_cluster: arguments.kubernetes_cluster.clone(),
             platform_namespaces: arguments.platform_namespaces(),
             gateway_service: arguments.gateway_service.clone(),
+            service_per_gateway: arguments.service_options(),
             pod: arguments.pod.clone(),
         }
     }

@@ -1,8 +1,10 @@
 //! The arguments that concern Kubernetes clusters, tenants and pods.
 
 use std::collections::BTreeSet;
+use std::ops::RangeInclusive;
 
 use clap::{Args, Subcommand};
+use tollgate_kubernetes::ServiceOptions;
 
 use super::QueryArgs;
 
@@ -22,6 +24,18 @@ pub(crate) struct KubernetesArgs {
     /// The Service through which clients reach the nodes. Its address is written to the status of each Gateway.
     #[arg(long, value_name = "NAMESPACE/NAME", value_parser = namespaced_name)]
     pub(crate) gateway_service: Option<String>,
+
+    /// Give each Gateway its own Service, next to --gateway-service. The Services forward to these ports of the nodes.
+    #[arg(long, value_name = "FIRST-LAST", value_parser = port_range, requires = "gateway_service")]
+    service_per_gateway: Option<RangeInclusive<u16>>,
+
+    /// The type of those Services.
+    #[arg(long, value_name = "TYPE", default_value = "ClusterIP", value_parser = ["ClusterIP", "NodePort", "LoadBalancer"])]
+    gateway_service_type: String,
+
+    /// An annotation of those Services. Only a Gateway in a platform namespace can override it. Repeatable.
+    #[arg(long, value_name = "NAME=VALUE", value_parser = annotation)]
+    gateway_service_annotation: Vec<(String, String)>,
 
     /// Name of the StatefulSet pod that this node runs in.
     ///
@@ -62,6 +76,14 @@ pub(crate) enum KubernetesCommand {
 }
 
 impl KubernetesArgs {
+    pub(crate) fn service_options(&self) -> Option<ServiceOptions> {
+        Some(ServiceOptions {
+            ports: self.service_per_gateway.clone()?,
+            service_type: self.gateway_service_type.clone(),
+            annotations: self.gateway_service_annotation.iter().cloned().collect(),
+        })
+    }
+
     pub(crate) fn platform_namespaces(&self) -> BTreeSet<String> {
         self.platform_namespaces.iter().cloned().collect()
     }
@@ -80,4 +102,15 @@ fn label(text: &str) -> Result<String, String> {
 fn namespaced_name(text: &str) -> Result<String, String> {
     let (namespace, name) = text.split_once('/').ok_or("expected NAMESPACE/NAME")?;
     Ok(format!("{}/{}", label(namespace)?, label(name)?))
+}
+
+fn port_range(text: &str) -> Result<RangeInclusive<u16>, &'static str> {
+    let parse = |(first, last): (&str, &str)| Some(first.trim().parse().ok()?..=last.trim().parse().ok()?);
+    let range = text.split_once('-').and_then(parse);
+    let is_valid = |range: &RangeInclusive<u16>| *range.start() > 0 && (1..=4_096).contains(&range.len());
+    range.filter(is_valid).ok_or("expected a range of at most 4096 ports, such as 20000-20255")
+}
+
+fn annotation(text: &str) -> Result<(String, String), &'static str> {
+    text.split_once('=').map(|(name, value)| (name.to_owned(), value.to_owned())).ok_or("expected NAME=VALUE")
 }

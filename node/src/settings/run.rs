@@ -21,6 +21,7 @@ impl Run {
             platform_namespaces: self.in_kubernetes.platform_namespaces(),
             client_port: Some(self.listen().port()),
             reserved_ports: cluster.into_iter().chain([self.admin]).map(|address| address.port()).collect(),
+            gateway_ports: None, // They come from the registry of Kubernetes clusters.
         }
     }
 
