@@ -1,0 +1,133 @@
+//! Behavior that users of Envoy AI Gateway rely on, and a comparison with the real program.
+
+use std::process::Command;
+use std::time::Duration;
+
+use serde_json::json;
+use tollgate_harness::gateway::Settings;
+use tollgate_harness::manifest::{GATEWAY, backend, openai, route, rule};
+use tollgate_harness::python::{Script, Venv};
+use tollgate_harness::skip::{PYTHON, skip};
+use tollgate_harness::stub::{self, StubServer};
+use tollgate_harness::{Gateway, Simulator, TestRequest, until};
+
+const CONSUMER: &str =
+    "---\nkind: Consumer\nmetadata: {name: ann}\nspec: {team: search, apiKeys: [{key: key-of-ann}]}\n";
+
+#[test]
+fn every_difference_from_envoy_ai_gateway_is_on_the_migration_page() {
+    if !Command::new("unshare").args(["-rn", "true"]).status().is_ok_and(|status| status.success()) {
+        return skip("cannot create a network namespace", "Linux with user namespaces");
+    }
+    let venv = match Venv::prepare("envoy") {
+        Ok(venv) => venv,
+        Err(reason) => return skip(&reason, PYTHON),
+    };
+    let binary = tollgate_harness::binary();
+    let environment = &[("TEST_BINARY", binary.to_str().unwrap())];
+    let script = Script { name: "envoy/compare.py", environment, timeout: Duration::from_mins(5) };
+    venv.run(&script).unwrap_or_else(|output| panic!("{output}"));
+}
+
+#[tokio::test]
+async fn a_retry_policy_decides_how_often_and_what_is_retried() {
+    let simulator = Simulator::start(&[]).await;
+    #[rustfmt::skip]
+    let rows = [
+        ("count",   "{numRetries: 8}",                                     "500*8,ok", 200, 9),
+        ("limited", "{numRetries: 2}",                                     "500",      500, 3),
+        ("listed",  "{numRetries: 2, retryOn: {httpStatusCodes: [429]}}",  "429*2,ok", 200, 3),
+        ("other",   "{numRetries: 2, retryOn: {httpStatusCodes: [429]}}",  "500,ok",   500, 1),
+        ("class",   "{retryOn: {triggers: [gateway-error]}}",              "502,500",  500, 2),
+        ("none",    "{retryOn: {triggers: [connect-failure]}}",            "503,ok",   503, 1),
+    ];
+    let resources = rows.map(|(name, retry, ..)| {
+        route(name, "", &rule(name, "{name: one}", ""))
+            + &format!(
+                "---\nkind: BackendTrafficPolicy\nmetadata: {{name: {name}}}\nspec:\n  retry: {retry}\n"
+            )
+            + &format!(
+                "  targetRefs: [{{group: gateway.networking.k8s.io, kind: HTTPRoute, name: {name}}}]\n"
+            )
+    });
+    let gateway =
+        Gateway::start(&(GATEWAY.to_owned() + &openai("one", &simulator.address()) + &resources.concat()))
+            .await;
+    for (name, _, faults, status, attempts) in rows {
+        simulator.play(faults).await;
+        let response = gateway.send(&TestRequest::chat(name)).await;
+        assert_eq!((response.status, simulator.request_count(name).await), (status, attempts), "{name}");
+    }
+}
+
+#[tokio::test]
+async fn a_backend_without_a_credential_gets_only_a_key_that_the_gateway_has_not_used() {
+    let echo = StubServer::start(|request| {
+        let keys = ["authorization", "x-api-key", "cookie"].map(|name| request.header(name).unwrap_or("-"));
+        (400, json!({"error": {"message": format!("<{}>", keys.join(" "))}}).to_string())
+    })
+    .await;
+    let (address, authorizer) = (echo.address.to_string(), StubServer::start(|_| (200, stub::chat())).await);
+    let external = format!(
+        "---\nkind: SecurityPolicy\nmetadata: {{name: a}}\nspec:\n  targetRefs: [{{group: gateway.networking.k8s.io, kind: HTTPRoute, name: checked}}]\n  \
+         extAuth: {{http: {{backendRefs: [{{group: gateway.envoyproxy.io, kind: Backend, name: auth}}]}}}}\n\
+         ---\nkind: Backend\nmetadata: {{name: auth}}\nspec: {{endpoints: [{{ip: {{address: 127.0.0.1, port: {}}}}}]}}\n",
+        authorizer.address.port()
+    );
+    let manifest = [GATEWAY, CONSUMER, &external, &backend("open", "{name: OpenAI}", &address)].concat()
+        + &backend("aws", "{name: AWSAnthropic}", &address)
+        + &route("all", "", &(rule("open", "{name: open}", "") + &rule("aws", "{name: aws}", "")))
+        + &route("checked", "", &rule("checked", "{name: open}", ""));
+    let gateway = Gateway::start(&manifest).await;
+    #[rustfmt::skip]
+    let rows = [
+        ("open",    "own",        "key-of-ann", "<Bearer own - ->"),
+        ("open",    "key-of-ann", "own",        "<- own ->"),
+        ("open",    "key-of-ann", "key-of-ann", "<- - ->"),
+        ("aws",     "own",        "key-of-ann", "<- - ->"),
+        ("checked", "own",        "key-of-ann", "<- - ->"),
+    ];
+    for (model, bearer, key, expected) in rows {
+        let request = TestRequest::chat(model).header("authorization", &format!("Bearer {bearer}"));
+        let response = gateway.send(&request.header("x-api-key", key).header("cookie", "a=b")).await;
+        assert!(response.text().contains(expected), "{model} {bearer} {key}: {}", response.text());
+    }
+}
+
+#[tokio::test]
+async fn either_set_of_metric_names_can_be_turned_off() {
+    for (names, expected) in [("both", [true, true]), ("tollgate", [true, false]), ("envoy", [false, true])] {
+        let gateway =
+            Gateway::with(Settings { arguments: &["--metric-names", names], ..Settings::default() }).await;
+        gateway.logged(&gateway.send(&TestRequest::chat("tollgate-demo")).await.expect(200)).await;
+        let text = gateway.metrics().await;
+        let has = |suffix| text.contains(&format!("\ngen_ai_server_request_duration{suffix}_count{{"));
+        assert_eq!(["", "_seconds"].map(has), expected, "{names}");
+        assert!(text.contains("\ngen_ai_client_token_usage_count{") && !text.contains("team="), "{names}");
+    }
+}
+
+#[tokio::test]
+async fn extra_labels_are_bounded_and_leave_room_for_other_consumers() {
+    let simulator = Simulator::start(&[]).await;
+    let manifest = &([GATEWAY, CONSUMER, &CONSUMER.replace("ann", "bob")].concat()
+        + &openai("one", &simulator.address())
+        + &route("all", "", &rule("m", "{name: one}", "")));
+    let variables = &[("OTEL_AIGW_REQUEST_HEADER_ATTRIBUTES", "x-tenant:tenant.id,x-tenant-2:le")];
+    let gateway =
+        Gateway::with(Settings { manifest, arguments: &["--metric-labels=team,consumer"], variables }).await;
+    let request = |model, name: &str, tenant: &str| {
+        let request = TestRequest::chat(model).header("authorization", &format!("Bearer key-of-{name}"));
+        request.header("x-tenant", tenant).header("agent-session-id", "s-1")
+    };
+    for number in 0..1_800 {
+        gateway.send(&request("unknown", "ann", &number.to_string())).await.expect(404);
+    }
+    let line = gateway.logged(&gateway.send(&request("m", "bob", "a\"b")).await.expect(200)).await;
+    assert_eq!(json!([line["tenant.id"], line["session.id"]]), json!(["a\"b", "s-1"]));
+    let own = r#"team="search",consumer="default/bob",tenant_id="a\"b""#;
+    let text =
+        until("bob's labels", async || Some(gateway.metrics().await).filter(|text| text.contains(own))).await;
+    assert!(text.contains(r#"team="_other",consumer="_other",tenant_id="_other"} 50"#));
+    assert_eq!(text.matches("\ntollgate_refusals_total{").count(), 1_751);
+}
