@@ -79,11 +79,15 @@ pub fn takes_any_key(backend: &Backend) -> bool {
     !has_credential(backend) && !is_aws && backend.credential_override.is_none()
 }
 
-/// Whether a header is one in which SDKs send an API key. An AWS signature is valid only for the gateway's address.
+/// Whether a header has an API key for a provider. An AWS signature is valid only for the gateway's address, and
+/// Tollgate's own keys and tokens, valid or not, are known by their prefixes.
 pub fn is_api_key(name: &HeaderName, value: &HeaderValue) -> bool {
+    let is_for_gateway = |word: &[u8]| {
+        [&b"AWS4-"[..], b"tollgate-", b"sk-tollgate-"].iter().any(|prefix| word.starts_with(prefix))
+    };
     CREDENTIAL_HEADERS.contains(name)
         && ![header::COOKIE, header::PROXY_AUTHORIZATION].contains(name)
-        && !value.as_bytes().starts_with(b"AWS4-")
+        && !value.as_bytes().split(u8::is_ascii_whitespace).any(is_for_gateway)
 }
 
 /// Whether a query parameter selects an account. Google takes any of its system parameters with a `$` in front.

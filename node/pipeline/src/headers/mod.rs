@@ -91,14 +91,15 @@ pub(crate) fn forwarded_headers(
     let uses_gateway_account = !has_own_key && credentials::client_key(&candidate.backend, client).is_none();
     let mut headers = HeaderMap::with_capacity(client.len() + 4);
     for (name, value) in hop::end_to_end(client) {
+        let is_own_key = has_own_key && credentials::is_api_key(name, value);
         let is_dropped = NOT_FORWARDED.contains(name)
-            || (credentials::is_credential(name) && !(has_own_key && credentials::is_api_key(name, value)))
+            || (credentials::is_credential(name) && !is_own_key)
             || rule
                 .candidates
                 .iter()
                 .any(|candidate| credentials::is_override_header(&candidate.backend, name))
             || (uses_gateway_account && credentials::is_account_header(&candidate.backend, name))
-            || translated_from.is_some_and(|dialect| exchange::belongs_to(dialect, name));
+            || translated_from.is_some_and(|dialect| !is_own_key && exchange::belongs_to(dialect, name));
         if !is_dropped {
             headers.append(name.clone(), value.clone());
         }
