@@ -45,6 +45,11 @@ async fn an_alias_stands_for_its_model() {
         }
     }
     gateway.ledger_row("small", 3).await;
+    let explain =
+        ["explain", "--model", "fast", "--consumer", "ann", "--admin", &gateway.admin.address.to_string()]
+            .map(str::to_owned);
+    let explained = std::process::Command::new(tollgate_harness::binary()).args(explain).output().unwrap();
+    assert!(String::from_utf8_lossy(&explained.stdout).contains("small at default/one"), "{explained:?}");
     let listed = send("ann", TestRequest::get("/v1/models")).await.json()["data"].take();
     let mut names: Vec<_> =
         listed.as_array().unwrap().iter().map(|model| model["id"].as_str().unwrap()).collect();

@@ -246,7 +246,7 @@ fn backends(gateway: &Gateway, snapshot: &Snapshot, sample: &Sample, run: &DryRu
                 consumer: consumer.authenticated(),
                 api_key: api_key.as_deref(),
                 session: run.session.as_deref(),
-                model: &sample.model,
+                model: &run.model,
                 rule,
                 candidate,
                 headers: &run.headers,

@@ -48,7 +48,9 @@ pub(super) enum KeyError {
     InvalidExpiry,
     #[error("It is blocked, or its team or user is")]
     Blocked,
-    #[error("No model is allowed by both the key and its team, user or organization")]
+    #[error(
+        "No model is allowed by both the key and its team, user or organization, once aliases are applied"
+    )]
     NoModels,
 }
 

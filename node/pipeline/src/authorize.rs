@@ -42,6 +42,10 @@ pub(crate) fn may_use(snapshot: &Snapshot, caller: &Caller, rule: &Rule, call: &
     };
     // A lookup checks each model that it returns.
     let has_wildcard_model = || call.kind == Kind::Lookup || !caller.limits_models() || has_example();
+    let mut aliases =
+        caller.consumer.authenticated().into_iter().flat_map(|known| known.model_aliases.iter());
     caller.authorize_route(rule).is_ok()
-        && (rule.models.iter().any(|model| allows(model)) || (rule.any_model && has_wildcard_model()))
+        && (rule.models.iter().any(|model| allows(model))
+            || (rule.any_model && has_wildcard_model())
+            || aliases.any(|(alias, model)| allows(alias) && is_routed(model)))
 }

@@ -27,6 +27,8 @@ use crate::{headers, route};
 #[derive(Default)]
 pub struct DryRun {
     pub rule: Option<Arc<Rule>>,
+    /// The model, after the caller's aliases.
+    pub model: String,
     /// The consumer, and the name of its key.
     pub caller: Option<(Consumer, Option<Arc<str>>)>,
     /// The consumer and its agent session.
@@ -85,6 +87,7 @@ impl DryRun {
         self.caller = Some((caller.consumer.clone(), caller.api_key.clone()));
         self.session.clone_from(&caller.session);
         self.headers.clone_from(&call.headers);
+        self.model.clone_from(&call.peek.model);
         let Authorized(mut state) = ingress.plan(identified, call, context).await?;
         state.plan.is_dry_run = true;
         state.select_guard(&[], context)?;
