@@ -1,6 +1,7 @@
 //! The labels that an operator adds to request metrics: the team, the consumer, and request headers. Their number of
 //! combinations is limited, because each has over 100 series and clients choose the values of headers.
 
+use std::borrow::Cow;
 use std::hash::{BuildHasher, Hash};
 use std::sync::{Mutex, PoisonError};
 
@@ -13,7 +14,7 @@ use super::attributes::{HeaderAttributes, Signal};
 use super::context::RequestContext;
 
 /// The max number of label sets that have the values of extra labels.
-const MAX_LABEL_SETS: usize = 2_000;
+const MAX_LABEL_SETS: usize = 1_000;
 /// Ends each value. Header values cannot contain it.
 const END: char = '\0';
 /// The labels that request metrics already have, by their start or in full.
@@ -86,31 +87,48 @@ impl ExtraLabels {
         values
     }
 
-    /// Returns `values` if there is room for them next to the `other` labels, and otherwise `_other` for each.
+    /// Returns `values` if there is room for them next to the `other` labels. Otherwise the values of headers become
+    /// `_other`, and if there is no room for that either, all do.
     pub(super) fn admit<'a>(
         &'a self,
         other: &impl Hash,
         values: &'a str,
         context: &RequestContext,
-    ) -> &'a str {
+    ) -> Cow<'a, str> {
         if values.len() == self.sources.len() {
-            return values; // All are empty.
+            return values.into(); // All are empty.
         }
-        let hash = self.hasher.hash_one((other, values));
         let (sets, by_consumer) = &mut *self.admitted.lock().unwrap_or_else(PoisonError::into_inner);
-        if sets.contains(&hash) {
-            return values;
-        }
         let name = context.consumer.as_ref().map_or("", Consumer::name);
-        let held = by_consumer.get(name).copied().unwrap_or(0);
-        if sets.len() >= MAX_LABEL_SETS
-            || (held > 0 && !is_fair_share(held + 1, MAX_LABEL_SETS - sets.len() - 1))
-        {
-            return &self.others;
+        let mut has_room = |values: &str, is_chosen_by_client: bool| {
+            let hash = self.hasher.hash_one((other, values));
+            if sets.contains(&hash) {
+                return true;
+            }
+            let held = by_consumer.get(name).copied().unwrap_or(0);
+            if sets.len() >= MAX_LABEL_SETS
+                || (is_chosen_by_client
+                    && held > 0
+                    && !is_fair_share(held + 1, MAX_LABEL_SETS - sets.len() - 1))
+            {
+                return false;
+            }
+            by_consumer.insert(name.to_owned(), held + 1);
+            sets.insert(hash)
+        };
+        if has_room(values, true) {
+            return values.into();
         }
-        sets.insert(hash);
-        by_consumer.insert(name.to_owned(), held + 1);
-        values
+        let mut identity = String::new();
+        for ((_, source), value) in self.sources.iter().zip(values.split(END)) {
+            identity.push_str(if matches!(source, Source::Identity(_)) { value } else { "_other" });
+            identity.push(END);
+        }
+        if identity != values && has_room(&identity, false) {
+            identity.into()
+        } else {
+            (&*self.others).into()
+        }
     }
 
     /// The labels that have a value.

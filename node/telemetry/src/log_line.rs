@@ -16,11 +16,11 @@ use super::context::RequestContext;
 
 /// Appends the log line for `context`. Fields without a value are omitted.
 pub(super) fn write(buffer: &mut Vec<u8>, context: &RequestContext) {
+    let start = buffer.len();
     let mut line = Line { buffer };
     line.buffer.extend_from_slice(b"{\"time_ms\":");
     line.value(&clock::unix_ms());
-    // They come first, because JSON parsers keep the last of two fields with one name.
-    context.attributes.of(Signal::Log).for_each(|(name, value)| line.custom("", name, &value));
+
     line.unescaped("request_id", &[context.request_id()]);
     line.address("peer", context.peer);
     if context.client != context.peer.ip() {
@@ -50,6 +50,12 @@ pub(super) fn write(buffer: &mut Vec<u8>, context: &RequestContext) {
         match cost {
             Ok(cost) => line.custom("cost.", key, cost),
             Err(reason) => line.custom("cost_error.", key, &reason.to_string()),
+        }
+    }
+    for (name, value) in context.attributes.of(Signal::Log) {
+        // Quotes inside values are escaped, so this finds only a field.
+        if memchr::memmem::find(&line.buffer[start..], format!("\"{name}\":").as_bytes()).is_none() {
+            line.custom("", name, &value);
         }
     }
     line.buffer.extend_from_slice(b"}\n");

@@ -99,7 +99,7 @@ pub(super) fn record(
     };
     let backend = context.rule.as_ref().and_then(|rule| rule.name.clone()).filter(|_| context.attempts > 0);
     let extra: Vec<Label> =
-        extra_labels.labels(extra_labels.admit(&(method, error, &backend), values, context)).collect();
+        extra_labels.labels(&extra_labels.admit(&(method, error, &backend), values, context)).collect();
     let key = |name: &'static str, labels: &[Label]| Key::from_parts(name, [labels, &extra].concat());
     let mut labels = vec![
         Label::from_static_parts("mcp.method.name", method),

@@ -265,7 +265,7 @@ impl Metrics {
         let extra = self.extra_labels.values(context);
         if let EndReason::Refused(reason) = context.end {
             let mut labels = vec![Label::from_static_parts("reason", reason)];
-            labels.extend(self.extra_labels.labels(self.extra_labels.admit(&reason, &extra, context)));
+            labels.extend(self.extra_labels.labels(&self.extra_labels.admit(&reason, &extra, context)));
             let key = Key::from_parts(REFUSALS, labels);
             self.recorder.register_counter(&key, &METADATA).increment(1);
         }

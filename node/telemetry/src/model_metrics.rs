@@ -3,7 +3,8 @@
 //! Looking up instruments by six labels would cost more than serving the request, so the handles for each label set are
 //! cached. Clients choose model names, so `model_names` limits which of them become labels.
 
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::{Arc, Mutex, OnceLock, PoisonError};
+use std::time::Duration;
 
 use arc_swap::ArcSwap;
 use hashbrown::{Equivalent, HashMap, HashSet};
@@ -77,15 +78,23 @@ impl Labels<&str> {
     }
 }
 
+/// The histograms of a label set, by name and token type.
+const HISTOGRAMS: [(&str, Option<&str>); 8] = [
+    (REQUEST_DURATION, None),
+    (TIME_TO_FIRST_TOKEN, None),
+    (TIME_PER_OUTPUT_TOKEN, None),
+    (TOKEN_USAGE, Some("input")),
+    (TOKEN_USAGE, Some("output")),
+    (TOKEN_USAGE, Some("cached_input")),
+    (TOKEN_USAGE, Some("cache_creation_input")),
+    (TOKEN_USAGE, Some("reasoning")),
+];
+
 struct Instruments {
-    duration: Histogram,
-    first_token: Histogram,
-    per_token: Histogram,
-    input: Histogram,
-    output: Histogram,
-    cached_input: Histogram,
-    cache_creation_input: Histogram,
-    reasoning: Histogram,
+    labels: Vec<Label>,
+    failed: bool,
+    /// In the order of [`HISTOGRAMS`].
+    histograms: [OnceLock<Histogram>; HISTOGRAMS.len()],
     cost: Counter,
 }
 
@@ -118,8 +127,10 @@ impl ModelMetrics {
         };
 
         match self.instruments.load().get(&labels) {
-            Some(instruments) => instruments.record(context),
-            None => self.get_or_register((recorder, extra_labels), labels, rule, context).record(context),
+            Some(instruments) => instruments.record(recorder, context),
+            None => self
+                .get_or_register((recorder, extra_labels), labels, rule, context)
+                .record(recorder, context),
         }
     }
 
@@ -149,7 +160,8 @@ impl ModelMetrics {
         let has_label = allowed.contains(&base) || names.allow(base.original_model, evidence, consumer);
         let base = if has_label { base } else { base.with_other_model() };
         allowed.get_or_insert_with(&base, |base| base.map(|text| (*text).to_owned()));
-        let labels = Labels { extra: extra_labels.admit(&base, labels.extra, context), ..base };
+        let extra = extra_labels.admit(&base, labels.extra, context);
+        let labels = Labels { extra: &*extra, ..base };
         if let Some(instruments) = current.get(&labels) {
             return Arc::clone(instruments);
         }
@@ -173,51 +185,45 @@ impl Instruments {
             Label::new("gen_ai.backend", format!("{}/{}", labels.backend_namespace, labels.backend_name)),
         ];
         common.extend(extra_labels.labels(labels.extra));
-        let histogram = |name: &'static str, extra: Option<Label>| {
-            let labels: Vec<Label> = common.iter().cloned().chain(extra).collect();
-            recorder.register_histogram(&Key::from_parts(name, labels), &METADATA)
-        };
-        let tokens = |kind| histogram(TOKEN_USAGE, Some(Label::from_static_parts("gen_ai.token.type", kind)));
-        let error_type = labels.failed.then(|| Label::from_static_parts("error.type", OTHER_ERROR));
-        Self {
-            input: tokens("input"),
-            output: tokens("output"),
-            cached_input: tokens("cached_input"),
-            cache_creation_input: tokens("cache_creation_input"),
-            reasoning: tokens("reasoning"),
-            cost: recorder.register_counter(&Key::from_parts(COST, common.clone()), &METADATA),
-            duration: histogram(REQUEST_DURATION, error_type.clone()),
-            first_token: histogram(TIME_TO_FIRST_TOKEN, error_type.clone()),
-            per_token: histogram(TIME_PER_OUTPUT_TOKEN, error_type),
+        let cost = recorder.register_counter(&Key::from_parts(COST, common.clone()), &METADATA);
+        let instruments =
+            Self { labels: common, failed: labels.failed, histograms: Default::default(), cost };
+        // Extra labels multiply the series, so their empty histograms are left out.
+        if extra_labels.labels(labels.extra).next().is_none() {
+            (0..HISTOGRAMS.len()).for_each(|index| _ = instruments.histogram(recorder, index));
         }
+        instruments
     }
 
-    fn record(&self, context: &RequestContext) {
-        self.duration.record(context.started.elapsed());
-        let Some((usage, _)) = context.usage else {
-            return;
-        };
-        self.cost.increment(context.cost_nano_usd.unwrap_or_default());
-        let kinds = [
-            (&self.input, usage.input),
-            (&self.output, usage.output),
-            (&self.cached_input, usage.cached_input),
-            (&self.cache_creation_input, usage.cache_creation_input),
-            (&self.reasoning, usage.reasoning),
-        ];
-        for (histogram, tokens) in kinds {
-            if tokens > 0 {
-                #[expect(clippy::cast_precision_loss, reason = "token counts are far below 2^52")]
-                histogram.record(tokens as f64);
-            }
+    fn histogram(&self, recorder: &PrometheusRecorder, index: usize) -> &Histogram {
+        self.histograms[index].get_or_init(|| {
+            let (name, token_type) = HISTOGRAMS[index];
+            let token_type = token_type.map(|kind| Label::from_static_parts("gen_ai.token.type", kind));
+            let error_type = self.failed.then(|| Label::from_static_parts("error.type", OTHER_ERROR));
+            let labels: Vec<Label> = self.labels.iter().cloned().chain(token_type.or(error_type)).collect();
+            recorder.register_histogram(&Key::from_parts(name, labels), &METADATA)
+        })
+    }
+
+    fn record(&self, recorder: &PrometheusRecorder, context: &RequestContext) {
+        let (usage, timing) = (context.usage.map(|(usage, _)| usage), &context.timing);
+        if usage.is_some() {
+            self.cost.increment(context.cost_nano_usd.unwrap_or_default());
         }
-        if context.streamed {
-            if let Some(first) = context.timing.time_to_first(context.started) {
-                self.first_token.record(first);
-            }
-            if let Some(per_token) = context.timing.time_per_token(usage.output) {
-                self.per_token.record(per_token);
-            }
+        let streamed = usage.filter(|_| context.streamed);
+        let times = [
+            Some(context.started.elapsed()),
+            streamed.and_then(|_| timing.time_to_first(context.started)),
+            streamed.and_then(|usage| timing.time_per_token(usage.output)),
+        ];
+        let tokens = usage.map_or([0; 5], |usage| {
+            [usage.input, usage.output, usage.cached_input, usage.cache_creation_input, usage.reasoning]
+        });
+        #[expect(clippy::cast_precision_loss, reason = "token counts are far below 2^52")]
+        let tokens = tokens.map(|count| (count > 0).then_some(count as f64));
+        let values = times.map(|time| time.as_ref().map(Duration::as_secs_f64)).into_iter().chain(tokens);
+        for (index, value) in values.enumerate() {
+            value.inspect(|value| self.histogram(recorder, index).record(*value));
         }
     }
 }
