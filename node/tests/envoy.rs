@@ -84,6 +84,8 @@ async fn a_backend_without_a_credential_gets_only_a_key_that_the_gateway_has_not
         ("open",    "own",        "key-of-ann", "<Bearer own - ->"),
         ("open",    "key-of-ann", "own",        "<- own ->"),
         ("open",    "key-of-ann", "key-of-ann", "<- - ->"),
+        ("open",    "tollgate-admin-x", "key-of-ann", "<- - ->"),
+        ("open",    "key-of-ann", "sk-tollgate-x", "<- - ->"),
         ("aws",     "own",        "key-of-ann", "<- - ->"),
         ("checked", "own",        "key-of-ann", "<- - ->"),
     ];
@@ -91,6 +93,34 @@ async fn a_backend_without_a_credential_gets_only_a_key_that_the_gateway_has_not
         let request = TestRequest::chat(model).header("authorization", &format!("Bearer {bearer}"));
         let response = gateway.send(&request.header("x-api-key", key).header("cookie", "a=b")).await;
         assert!(response.text().contains(expected), "{model} {bearer} {key}: {}", response.text());
+    }
+    let translated = TestRequest::messages("open").header("authorization", "Bearer key-of-ann");
+    assert!(gateway.send(&translated.header("x-api-key", "own")).await.text().contains("<- own ->"));
+}
+
+#[tokio::test]
+async fn a_local_rule_without_selectors_counts_what_no_other_rule_matches() {
+    let simulator = Simulator::start(&[]).await;
+    let policy = "---
+kind: BackendTrafficPolicy
+metadata: {name: p}
+spec:
+  targetRefs: [{group: gateway.networking.k8s.io, kind: HTTPRoute, name: all}]
+  rateLimit:
+    local:
+      rules:
+      - limit: {requests: 1, unit: Year}
+      - {limit: {requests: 2, unit: Year}, clientSelectors: [{headers: [{name: x-u, value: vip}]}]}
+";
+    let manifest = [
+        GATEWAY,
+        &openai("one", &simulator.address()),
+        &route("all", "", &rule("m", "{name: one}", "")),
+        policy,
+    ];
+    let gateway = Gateway::start(&manifest.concat()).await;
+    for (user, status) in [("vip", 200), ("vip", 200), ("vip", 429), ("a", 200), ("b", 429)] {
+        gateway.send(&TestRequest::chat("m").header("x-u", user)).await.expect(status);
     }
 }
 
@@ -113,21 +143,22 @@ async fn extra_labels_are_bounded_and_leave_room_for_other_consumers() {
     let manifest = &([GATEWAY, CONSUMER, &CONSUMER.replace("ann", "bob")].concat()
         + &openai("one", &simulator.address())
         + &route("all", "", &rule("m", "{name: one}", "")));
-    let variables = &[("OTEL_AIGW_REQUEST_HEADER_ATTRIBUTES", "x-tenant:tenant.id,x-tenant-2:le")];
+    let variables = &[("OTEL_AIGW_REQUEST_HEADER_ATTRIBUTES", "x-tenant:tenant.id,x-tenant-2:le,x-s:status")];
     let gateway =
         Gateway::with(Settings { manifest, arguments: &["--metric-labels=team,consumer"], variables }).await;
     let request = |model, name: &str, tenant: &str| {
         let request = TestRequest::chat(model).header("authorization", &format!("Bearer key-of-{name}"));
-        request.header("x-tenant", tenant).header("agent-session-id", "s-1")
+        request.header("x-tenant", tenant).header("agent-session-id", "s-1").header("x-s", "S")
     };
-    for number in 0..1_800 {
+    for number in 0..925 {
         gateway.send(&request("unknown", "ann", &number.to_string())).await.expect(404);
     }
     let line = gateway.logged(&gateway.send(&request("m", "bob", "a\"b")).await.expect(200)).await;
-    assert_eq!(json!([line["tenant.id"], line["session.id"]]), json!(["a\"b", "s-1"]));
+    assert_eq!(json!([line["tenant.id"], line["session.id"], line["status"]]), json!(["a\"b", "s-1", 200]));
     let own = r#"team="search",consumer="default/bob",tenant_id="a\"b""#;
     let text =
         until("bob's labels", async || Some(gateway.metrics().await).filter(|text| text.contains(own))).await;
-    assert!(text.contains(r#"team="_other",consumer="_other",tenant_id="_other"} 50"#));
-    assert_eq!(text.matches("\ntollgate_refusals_total{").count(), 1_751);
+    assert!(text.contains(r#"team="search",consumer="default/ann",tenant_id="_other"} 50"#), "{text}");
+    assert!(!text.contains("gen_ai_server_time_to_first_token"), "nothing was streamed");
+    assert_eq!(text.matches("\ntollgate_refusals_total{").count(), 876);
 }

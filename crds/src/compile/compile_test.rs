@@ -98,6 +98,13 @@ fn truncated_input_compiles_deterministically_without_panics() {
     }
 }
 
+const DEFAULT_GATEWAY: &str = "
+apiVersion: gateway.networking.k8s.io/v1
+kind: Gateway
+metadata: {name: g}
+spec: {gatewayClassName: c, defaultScope: All, listeners: [{name: http, protocol: HTTP, port: 80}]}
+---";
+
 #[test]
 fn an_http_route_reaches_a_service_with_tls_over_http_1() {
     let manifest = "
@@ -113,6 +120,25 @@ spec:
   targetRefs: [{group: '', kind: Service, name: app}]
   validation: {hostname: app.example, wellKnownCACertificates: System}
 ";
-    let (snapshot, _) = compile(&parse("in.yaml", manifest, &variables).0);
+    let (snapshot, _) = compile(&parse("in.yaml", &(DEFAULT_GATEWAY.to_owned() + manifest), &variables).0);
     assert!(!snapshot.backends[0].tls.as_ref().unwrap().offers_h2);
+}
+
+#[test]
+fn retry_settings_without_an_effect_are_reported() {
+    let manifest = "
+apiVersion: gateway.networking.k8s.io/v1
+kind: HTTPRoute
+metadata: {name: r}
+spec: {rules: [{backendRefs: [{name: app, port: 80}]}]}
+---
+kind: BackendTrafficPolicy
+metadata: {name: p}
+spec:
+  targetRefs: [{group: gateway.networking.k8s.io, kind: HTTPRoute, name: r}]
+  retry: {retryOn: {triggers: [reset, 5XX]}}
+";
+    let (_, problems) = compile(&parse("in.yaml", &(DEFAULT_GATEWAY.to_owned() + manifest), &variables).0);
+    let fields: Vec<&str> = problems.iter().map(|problem| &*problem.field).collect();
+    assert_eq!(fields, ["spec.retry.retryOn.triggers[1]", "spec.retry"]);
 }

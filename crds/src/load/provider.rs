@@ -4,6 +4,7 @@ use serde_json::{Map, Value, json};
 
 use super::inline_backend::KIND;
 use super::yaml::{DocumentError, Tree};
+use crate::problem::excerpt;
 use crate::providers::{self, Api, PROVIDERS};
 
 /// Returns an error if the provider is unknown, or needs something that is missing.
@@ -16,7 +17,12 @@ pub(super) fn expand(
     let name = spec.remove("provider")?;
     let expected = complete(spec, name.as_str().unwrap_or_default(), variable).err()?;
     let field = "spec.provider".to_owned();
-    Some(DocumentError { line: lines.find(&field).0, field, value: String::new(), expected })
+    Some(DocumentError {
+        line: lines.find(&field).0,
+        field,
+        value: excerpt(name.as_str().unwrap_or_default()),
+        expected,
+    })
 }
 
 fn complete(

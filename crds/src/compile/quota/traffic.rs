@@ -27,12 +27,29 @@ use crate::resources::{
     BackendTrafficPolicySpec, CostFrom, CostMetadata, CostSpecifier, RateLimit, RateLimitCost, RateLimitRule,
     RateLimitType, RateLimitUnit, RateLimitValue, TRAFFIC_FIELDS,
 };
-use crate::snapshot::{BudgetBuilder, CompiledBudget, MissingDimension, ReservationMode};
+use crate::snapshot::{BudgetBuilder, CompiledBudget, Condition, MissingDimension, ReservationMode};
 
 /// The metadata namespace of `llmRequestCosts`.
 const COST_NAMESPACE: &str = "io.envoy.ai_gateway";
 /// The cost of a request if `cost.request` is not set.
 const DEFAULT_REQUEST_COST: u64 = 1;
+
+/// Envoy Gateway's `TriggerEnum`.
+const RETRY_TRIGGERS: [&str; 13] = [
+    "5xx",
+    "gateway-error",
+    "retriable-4xx",
+    "retriable-status-codes",
+    "connect-failure",
+    "reset",
+    "reset-before-request",
+    "refused-stream",
+    "cancelled",
+    "deadline-exceeded",
+    "internal",
+    "resource-exhausted",
+    "unavailable",
+];
 
 /// The route rules of one target that have the same cost expression.
 struct CostGroup {
@@ -58,8 +75,16 @@ pub(super) fn compile(context: &Context<'_, '_>, budgets: &mut BudgetBuilder, pr
         if let Some(max) = max.filter(|max| *max > 0) {
             concurrency_limit(loaded, (max, &claims), (budgets, problems));
         }
+        report_retries(context, Entry { loaded, spec }, &claims, problems);
         for (place, rule) in rules(spec) {
-            compile_rule(context, loaded, (&place, rule, &claims), (budgets, problems));
+            let Some(mut selected) = selectors::read(loaded, &place.path, &rule.client_selectors, problems)
+            else {
+                continue;
+            };
+            if place.is_local && rule.client_selectors.is_empty() {
+                selected.conditions.extend(unless_other_local_rules(loaded, spec));
+            }
+            compile_rule(context, loaded, (&place, rule, &selected, &claims), (budgets, problems));
         }
     }
 }
@@ -80,6 +105,49 @@ fn report_unsupported(loaded: &Loaded, spec: &BackendTrafficPolicySpec, problems
     if target_refs(spec).is_empty() {
         problems.push(loaded.problem("spec.targetRefs", "none", "at least one target"));
     }
+}
+
+/// Reports the retry and timeout settings that have no effect.
+fn report_retries(
+    context: &Context<'_, '_>,
+    Entry { loaded, spec }: Entry<'_, BackendTrafficPolicySpec>,
+    claims: &[&Claim],
+    problems: &mut Vec<Problem>,
+) {
+    let triggers = spec.retry.iter().flat_map(|retry| &retry.retry_on).flat_map(|on| &on.triggers);
+    for (i, _) in triggers.enumerate().filter(|(_, trigger)| !RETRY_TRIGGERS.contains(&&***trigger)) {
+        let field = format!("spec.retry.retryOn.triggers[{i}]");
+        problems.push(loaded.not_honoured(&field, format!("one of {}", RETRY_TRIGGERS.join(", "))));
+    }
+    let mut routes = claims.iter().flat_map(|claim| &claim.rules).map(|rule| &context.rules[*rule].route);
+    let index = context.index;
+    if let Some(route) =
+        routes.find(|route| index.http_routes.find(route).is_some() && index.routes.find(route).is_none())
+    {
+        for (field, _) in [("spec.retry", spec.retry.is_some()), ("spec.timeout", spec.timeout.is_some())]
+            .into_iter()
+            .filter(|(_, is_set)| *is_set)
+        {
+            let expected =
+                format!("only AIGatewayRoutes as targets (it has no effect on the HTTPRoute {route})");
+            problems.push(loaded.not_honoured(field, expected));
+        }
+    }
+}
+
+/// A local rule without selectors counts only the requests that no other matches (`AlwaysConsumeDefaultTokenBucket` in
+/// Envoy Gateway's `local_ratelimit.go`).
+fn unless_other_local_rules(loaded: &Loaded, spec: &BackendTrafficPolicySpec) -> Vec<Condition> {
+    let others =
+        rules(spec).into_iter().filter(|(place, rule)| place.is_local && !rule.client_selectors.is_empty());
+    let selections = others.filter_map(|(place, rule)| {
+        selectors::read(loaded, &place.path, &rule.client_selectors, &mut Vec::new())
+    });
+    selections
+        .map(|Selection { matchers, conditions, per }| {
+            Condition::Unless(BudgetSelector { matchers }, conditions, per)
+        })
+        .collect()
 }
 
 /// The paths of the unsupported fields below `path`.
@@ -129,6 +197,7 @@ struct RulePlace {
     path: String,
     /// Its part of the budget's name.
     label: String,
+    is_local: bool,
 }
 
 /// The rules that `rateLimit.type` selects.
@@ -144,6 +213,7 @@ fn rules(spec: &BackendTrafficPolicySpec) -> Vec<(RulePlace, &RateLimitRule)> {
                 RulePlace {
                     path: format!("spec.rateLimit.{field}.rules[{i}]"),
                     label: format!("{prefix}{i}"),
+                    is_local: field == "local",
                 },
                 rule,
             )
@@ -155,15 +225,20 @@ fn rules(spec: &BackendTrafficPolicySpec) -> Vec<(RulePlace, &RateLimitRule)> {
 fn compile_rule(
     context: &Context<'_, '_>,
     loaded: &Loaded,
-    (RulePlace { path, label: rule_label }, rule, claims): (&RulePlace, &RateLimitRule, &[&Claim]),
+    (RulePlace { path, label: rule_label, .. }, rule, selected, claims): (
+        &RulePlace,
+        &RateLimitRule,
+        &Selection,
+        &[&Claim],
+    ),
     (budgets, problems): (&mut BudgetBuilder, &mut Vec<Problem>),
 ) {
-    let RateLimitRule { client_selectors, limit, cost, shared, shadow_mode } = rule;
+    let RateLimitRule { client_selectors: _, limit, cost, shared, shadow_mode } = rule;
     if limit.from_metadata.is_some() {
         let expected = "requests and unit instead (limits from dynamic metadata are not supported)";
         problems.push(loaded.not_honoured(&format!("{path}.limit.fromMetadata"), expected));
     }
-    let Some(selected) = selectors::read(loaded, path, client_selectors, problems) else { return };
+
     let claimed: Vec<(String, Vec<usize>)> = if *shared {
         let mut all: Vec<usize> = claims.iter().flat_map(|claimed| &claimed.rules).copied().collect();
         all.sort_unstable();
@@ -184,8 +259,7 @@ fn compile_rule(
             problems.push(loaded.not_honoured(&format!("{path}.shared"), expected));
         }
         for group in groups {
-            let compiled =
-                rule_budget(loaded, (rule_label, limit, *shadow_mode), (group, *shared), &selected);
+            let compiled = rule_budget(loaded, (rule_label, limit, *shadow_mode), (group, *shared), selected);
             match compiled {
                 Ok(compiled) => add((loaded, path), compiled, (budgets, problems)),
                 Err(expected) => problems.push(loaded.problem(&format!("{path}.cost"), "", expected)),

@@ -132,7 +132,7 @@ impl CompiledBudget {
         rule_matches
             && !is_skipped
             && self.budget.covers.matches(attributes)
-            && self.conditions.iter().all(|condition| condition.matches(request))
+            && self.conditions.iter().all(|condition| condition.matches(request, attributes))
     }
 
     /// Returns the request's bucket key, or `None` if the budget does not apply because a dimension is missing.

@@ -5,6 +5,7 @@ use std::fmt;
 
 use http::Method;
 use regex::Regex;
+use tollgate_ratelimit::selector::{BudgetSelector, Dimension, RequestAttributes};
 
 use super::BudgetRequest;
 use crate::snapshot::{HeaderMatch, Network};
@@ -31,6 +32,8 @@ pub(crate) enum Condition {
     UpstreamModel(String),
     /// The consumer or the route is in this namespace.
     Namespace(String),
+    /// Not all of these hold. A dimension holds if the request has a value for it.
+    Unless(BudgetSelector, Vec<Self>, Vec<Dimension>),
 }
 
 /// A condition on the path.
@@ -46,13 +49,22 @@ impl Condition {
     /// Whether the condition depends on more than the consumer, model, rule and candidate.
     pub(super) fn uses_request_attributes(&self) -> bool {
         match self {
-            Self::Header { .. } | Self::Methods(_) | Self::Path { .. } | Self::Source { .. } => true,
+            Self::Header { .. }
+            | Self::Methods(_)
+            | Self::Path { .. }
+            | Self::Source { .. }
+            | Self::Unless(..) => true,
             Self::UpstreamModel(_) | Self::Namespace(_) => false,
         }
     }
 
-    pub(super) fn matches(&self, request: &BudgetRequest<'_>) -> bool {
+    pub(super) fn matches(&self, request: &BudgetRequest<'_>, attributes: &RequestAttributes<'_>) -> bool {
         match self {
+            Self::Unless(selector, conditions, dimensions) => {
+                !(selector.matches(attributes)
+                    && conditions.iter().all(|condition| condition.matches(request, attributes))
+                    && dimensions.iter().all(|dimension| attributes.value(dimension).is_some()))
+            }
             Self::Header { matched, inverted } => {
                 matched.matches(request.model, request.headers) != *inverted
             }
@@ -97,6 +109,7 @@ impl fmt::Display for Condition {
             Self::Path { matched, inverted } => write!(f, "{}path {matched}", not(inverted)),
             Self::Source { network, inverted } => write!(f, "{}from {network}", not(inverted)),
             Self::UpstreamModel(model) => write!(f, "upstream model {model}"),
+            Self::Unless(..) => f.write_str("unless another rule matches"),
             Self::Namespace(namespace) => write!(f, "namespace {namespace}"),
         }
     }

@@ -18,7 +18,9 @@ impl Coverage {
     /// Whether it covers a request. An empty model matches any.
     pub fn includes(&self, quota: &Quota, request: &BudgetRequest<'_>) -> bool {
         let selector = if request.model.is_empty() { &self.any_model } else { &self.selector };
-        self.tenant.as_ref().is_none_or(|tenant| tenant.matches(request))
-            && quota.budgets.with_attributes(request, |attributes| selector.matches(attributes))
+        quota.budgets.with_attributes(request, |attributes| {
+            self.tenant.as_ref().is_none_or(|tenant| tenant.matches(request, attributes))
+                && selector.matches(attributes)
+        })
     }
 }
