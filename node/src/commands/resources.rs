@@ -21,7 +21,7 @@ const PAGE_RESOURCES: usize = 20_000;
 
 pub(crate) fn apply(settings: &Apply) -> ExitCode {
     let query = query(&[("dry-run", settings.dry_run), ("take-over", settings.take_over)]);
-    let loaded = match read(&settings.files) {
+    let loaded = match read(&settings.files, &|name| std::env::var(name).ok()) {
         Ok(loaded) => loaded,
         Err(message) => return fail(&message),
     };
@@ -60,7 +60,13 @@ fn query(flags: &[(&str, bool)]) -> String {
 pub(crate) fn delete(settings: &Delete) -> ExitCode {
     let query = query(&[("take-over", settings.take_over)]);
     if !settings.files.is_empty() {
-        let loaded = read(&settings.files);
+        // Only the names matter, so the providers' keys need not be set.
+        let variable = |name: &str| {
+            std::env::var(name)
+                .ok()
+                .or_else(|| ["_KEY", "_TOKEN"].iter().any(|end| name.ends_with(end)).then(|| name.to_owned()))
+        };
+        let loaded = read(&settings.files, &variable);
         return print_changes(
             loaded.and_then(|loaded| send(&settings.target, Method::DELETE, &query, loaded.iter())),
         );
@@ -149,12 +155,12 @@ fn fetch_list(target: &AdminArgs, path: &str) -> Result<Vec<Value>, String> {
 }
 
 /// Loads resources from files and substitutes environment variables. Reports problems before any request is sent.
-fn read(files: &[PathBuf]) -> Result<Vec<Loaded>, String> {
+fn read(files: &[PathBuf], variable: &dyn Fn(&str) -> Option<String>) -> Result<Vec<Loaded>, String> {
     let (mut loaded, mut rejected) = (Vec::new(), Vec::new());
     for file in config::read_files(files) {
         let name = file.path.display().to_string();
         let text = file.text.map_err(|reason| format!("{name}: {reason}"))?;
-        let (of_file, problems) = tollgate_crds::parse(&name, &text, &|name| std::env::var(name).ok());
+        let (of_file, problems) = tollgate_crds::parse(&name, &text, variable);
         loaded.extend(of_file);
         for problem in problems.into_iter().chain(file.server_list.into_iter().flatten()) {
             match problem.severity {
