@@ -39,6 +39,9 @@ async fn data_folders_of_every_release_open() {
 }
 
 pub(crate) fn faketime() -> Option<PathBuf> {
+    if let Some(library) = std::env::var_os("TOLLGATE_TEST_FAKETIME") {
+        return Some(PathBuf::from(library)).filter(|library| library.exists());
+    }
     let per_architecture = fs::read_dir("/usr/lib").ok()?.flatten().map(|entry| entry.path());
     let folders = per_architecture.chain(["/usr/lib", "/usr/lib64"].map(PathBuf::from));
     folders.map(|folder| folder.join("faketime/libfaketimeMT.so.1")).find(|library| library.exists())
