@@ -34,9 +34,21 @@ pub(crate) async fn run(raft: Raft<Types, StateMachine>, setup: Arc<Setup>) {
         for command in setup.global.with_state(|state| plan(state, &view)) {
             let proposal = Proposal::Quota { at: stamp(), commands: vec![command.clone().into()] };
             if setup.global_forward.write_as_leader(proposal, term, WRITE_TIMEOUT).await.is_ok() {
-                tracing::info!("applied a regional group command: {command:?}");
+                log_applied(&command);
             }
         }
+    }
+}
+
+fn log_applied(command: &RegionCommand) {
+    if let RegionCommand::CreateGroup { region, .. } = command {
+        tracing::info!(region, "created a regional group");
+    } else if let RegionCommand::Close { group } = command {
+        tracing::info!(group = group.0, "closing a regional group");
+    } else if let RegionCommand::GiveUp { group } = command {
+        tracing::info!(group = group.0, "gave up a regional group that has lost its quorum");
+    } else {
+        tracing::debug!(?command, "applied a regional group command");
     }
 }
 
