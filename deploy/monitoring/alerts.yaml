@@ -54,7 +54,7 @@ groups:
     for: 10m
     labels: {severity: critical}
     annotations:
-      summary: "Ledger rows are not being written to volumes. Check tollgate volume list and the leader's log."
+      summary: "Ledger rows are not being written to segments. Check tollgate segment list and the leader's log."
   - alert: TollgateVolumesMissing
     expr: tollgate_ledger_volumes_missing > 0
     for: 30m
@@ -65,7 +65,7 @@ groups:
     expr: increase(tollgate_ledger_files_damaged_total[1h]) > 0
     labels: {severity: warning}
     annotations:
-      summary: "{{ $labels.instance }} found damaged ledger files. Check its disk and tollgate volume list."
+      summary: "{{ $labels.instance }} found damaged ledger files. Check its disk and tollgate segment list."
   - alert: TollgateExportBehind
     expr: tollgate_ledger_volumes_unexported > 0
     for: 30m

@@ -12,12 +12,13 @@ mod wiring;
 
 use std::process::ExitCode;
 
-use clap::Parser;
+use clap::FromArgMatches as _;
 
 use settings::{Cli, Command};
 
 fn main() -> ExitCode {
-    match Cli::parse().command {
+    let cli = Cli::from_arg_matches(&settings::command().get_matches());
+    match cli.unwrap_or_else(|error| error.exit()).command {
         Command::Run(settings) => commands::run::run(settings),
         Command::Init { file } => commands::init::run(&file),
         Command::Import(command) => commands::import::run(&command),

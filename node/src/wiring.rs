@@ -160,9 +160,8 @@ impl Node {
         started: Instant,
     ) -> Result<Self, Box<dyn Error>> {
         let BoundListeners { clients: listener, admin: admin_listener, admin_port } = listeners;
-        let metrics = metrics(settings)?;
+        let (metrics, tasks, background) = (metrics(settings)?, Tasks::default(), Tasks::default());
         let (prometheus, gauges) = (metrics.0.handle(), metrics.0.gauges());
-        let (tasks, background) = (Tasks::default(), Tasks::default());
         let count = std::thread::available_parallelism().map_or(1, usize::from);
         let workers =
             Workers::start(count).map_err(|error| format!("cannot start the worker threads: {error}"))?;
@@ -206,6 +205,8 @@ impl Node {
         gateway.member.node.inquiry().set_handler(handler);
         let ((drain, draining), (serving, is_serving)) = (watch::channel(false), watch::channel(false));
         let admin_state = Admin {
+            commit: crate::settings::COMMIT,
+
             gateway: Arc::clone(&gateway.pipeline),
             prometheus,
             metric_names: settings.metrics.metric_names,

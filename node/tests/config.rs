@@ -166,7 +166,7 @@ async fn startup_errors_name_their_cause() {
         (&["--admin", "127.0.0.1:0"],           &[azure],                     1, &["AZURE_OPENAI_ENDPOINT", "OPENAI_API_VERSION"]),
         (&["--admin", "127.0.0.1:0"],           &[("OPENAI_API_KEY", "k"), ("OPENAI_BASE_URL", "ftp://x")], 1, &["OPENAI_BASE_URL", "ftp://x"]),
         (&["--admim", "127.0.0.1:0"],           &[],                          2, &["--admim", "--admin"]),
-        (&["--max-running", "0"],               &[],                          2, &["--max-running"]),
+        (&["--max-running", "0"],               &[],                          2, &["--max-concurrent-requests"]),
         (&["--admin", "127.0.0.1:0", "--access-log", "/nowhere/at/all"], &[], 1, &["--access-log /nowhere/at/all"]),
     ];
     for (arguments, variables, code, words) in cases {
@@ -218,6 +218,9 @@ async fn the_admin_api_lists_its_endpoints() {
     let status = gateway.admin_json("/v1/status").await;
     assert_eq!(status["config"]["revision"], 1, "{status}");
     assert_eq!(status["version"], env!("CARGO_PKG_VERSION"));
+    let build = format!("(commit {}, data format {})", env!("TOLLGATE_COMMIT"), status["data_format"]);
+    assert_eq!(status["commit"], env!("TOLLGATE_COMMIT"));
+    assert!(Process::run(&["--version"], &[]).await.1.contains(&build), "{build}");
 }
 
 /// Requests all the time, while the file is edited again and again: none fails.

@@ -69,5 +69,5 @@ pub(super) async fn volume(Call { admin, path, .. }: Call) -> Result<Binary, Api
         .parse::<usize>()
         .map_err(|_| ApiError::bad_request(format!("part: expected a number, got `{part}`")))?;
     let bytes = admin.gateway.history.archiver.read_part(digest, index);
-    bytes.map(Binary).ok_or_else(|| ApiError::not_found(format!("no reachable node has volume {digest}")))
+    bytes.map(Binary).ok_or_else(|| ApiError::not_found(format!("no reachable node has segment {digest}")))
 }

@@ -91,6 +91,8 @@ pub struct Admin {
     pub prometheus: PrometheusHandle,
     pub metric_names: tollgate_telemetry::metric_names::MetricNames,
     pub gauges: Gauges,
+    /// The commit that the binary was built from.
+    pub commit: &'static str,
     /// Set once the node accepts client connections.
     pub is_serving: watch::Receiver<bool>,
     pub draining: watch::Receiver<bool>,

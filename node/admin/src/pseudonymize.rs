@@ -101,7 +101,7 @@ pub(super) async fn pseudonymize(Call { admin, operator, body, .. }: Call) -> Js
     }
     .map_err(|reason| ApiError::unavailable(format!("{reason}. It is safe to repeat the operation")))?;
     let mut unreached: Vec<_> =
-        unreadable.iter().map(|(digest, why)| format!("volume {digest}: {why}")).collect();
+        unreadable.iter().map(|(digest, why)| format!("segment {digest}: {why}")).collect();
     unreached
         .extend(missing_regions::in_replica(&admin.gateway.member).into_iter().map(|region| region.message));
     let incidents = confirm.then(|| change_files(history, &person, &mut unreached)).transpose()?;
@@ -145,7 +145,7 @@ fn change_files(
 ) -> Result<u64, ApiError> {
     let (request, local) =
         (LedgerRequest::Pseudonymize(person.person.clone()), history.pseudonymize_files(person));
-    Ok(on_all_nodes(history, (&request, local), "the incidents and volume files", unreached)?.iter().sum())
+    Ok(on_all_nodes(history, (&request, local), "the incidents and segment files", unreached)?.iter().sum())
 }
 
 /// Has every node change its request log and erase the person's content. Returns the numbers of both.

@@ -175,7 +175,7 @@ pub(super) async fn release(Call { admin, uri, .. }: Call) -> JsonResult<Release
     if lost.is_empty() {
         let message = format!(
             "nothing is withheld for region `{region}`: its regional group counts as lost only after 30 s without contact and after \
-             a majority of the group's nodes are removed (tollgate node forget)"
+             a majority of the group's nodes are removed (tollgate node remove)"
         );
         return Err(ApiError::conflict(message));
     }

@@ -80,7 +80,7 @@ fn describe_loss(archive: &Archive, days: Option<u32>, now: Timestamp) -> Option
     let cutoff = TimePeriod::of(Granularity::Day, now.day().saturating_sub(days).saturating_mul(24));
     (count > 0 || archive.retention.days.is_none_or(|current| days < current)).then(|| {
         format!(
-            "a retention of {days} days permanently deletes usage before {cutoff} from all nodes: {count} volumes \
+            "a retention of {days} days permanently deletes usage before {cutoff} from all nodes: {count} segments \
              with {rows} rows now, and one more day every day"
         )
     })

@@ -70,9 +70,9 @@ fn usage() -> Vec<Route> {
             .kind(Kind::LedgerQuery).query(reconciliation::EXPORT_PARAMETERS).body([Content::of::<reconciliation::Exports>(JSON)]),
         Route::new(Method::GET, "/v1/reconciliation/daily", Readers, reconciliation::daily, "Get the totals of the latest daily comparisons."),
         Route::new(Method::GET, "/v1/volumes", Readers, volumes::list, "List the files that hold older ledger rows."),
-        Route::new(Method::POST, "/v1/volumes/close", Admins, volumes::close, "Write all current ledger rows to a volume.")
+        Route::new(Method::POST, "/v1/volumes/close", Admins, volumes::close, "Write all current ledger rows to a segment.")
             .audited(),
-        Route::new(Method::POST, "/v1/volumes/retention", Admins, retention::set, "Set how long the cluster keeps volumes.")
+        Route::new(Method::POST, "/v1/volumes/retention", Admins, retention::set, "Set how long the cluster keeps segments.")
             .body([Content::of::<retention::RetentionChange>(JSON)]),
         Route::new(Method::GET, "/v1/requests", AllRoles, requests::list, "Search the request logs of all nodes.")
             .query(requests::parameters()),
@@ -156,7 +156,7 @@ fn cluster() -> Vec<Route> {
             .audited(),
         Route::new(Method::POST, backup::PATH, Admins, backup::state, "Get an encrypted copy of the replicated state.")
             .kind(Kind::LedgerQuery).body([Content::of::<backup::BackupRequest>(JSON)]),
-        Route::new(Method::GET, "/v1/backup/volumes/{digest}/{part}", Admins, backup::volume, "Get 6 MiB of a volume. The first part is 0.")
+        Route::new(Method::GET, "/v1/backup/volumes/{digest}/{part}", Admins, backup::volume, "Get 6 MiB of a segment. The first part is 0.")
             .kind(Kind::LedgerQuery),
         Route::new(Method::POST, "/v1/snapshot", Admins, nodes::snapshot, "Write a Raft snapshot on this node."),
     ]

@@ -155,7 +155,10 @@ fn notes(query: &Query, found: &QueryResult) -> Vec<String> {
     let is_shifted =
         found.lines.first().is_some_and(|line| time::local(line.last_hour, &query.zone).minute() != 0);
     let notes = [
-        (found.missing > 0, &*format!("{} volumes are excluded because this node lacks them", found.missing)),
+        (
+            found.missing > 0,
+            &*format!("{} segments are excluded because this node lacks them", found.missing),
+        ),
         (found.is_coarse, "some old rows are totals of UTC days or months and are counted in full"),
         (is_shifted, "rows are UTC hours: the hour spanning local midnight counts as the previous day"),
         (query.hours.1 <= query.hours.0, "the time range is empty: until is exclusive"),

@@ -27,10 +27,14 @@ const PROMETHEUS: &str = "text/plain; version=0.0.4; charset=utf-8";
 #[derive(Serialize, JsonSchema)]
 pub(super) struct Status {
     version: &'static str,
+    /// The commit that the binary was built from, or `unknown`.
+    commit: &'static str,
+    /// The data format that the cluster uses.
+    data_format: Option<u32>,
     uptime_s: u64,
     draining: bool,
     running_requests: u64,
-    /// The limit on concurrent requests (`--max-running`).
+    /// The limit on concurrent requests (`--max-concurrent-requests`).
     most_running_requests: u64,
     config: ConfigStatus,
     /// Keys and certificates that expire soon. In each, `what` is the name and `ends` is the expiry time.
@@ -172,6 +176,8 @@ pub(super) async fn status(Call { admin, .. }: Call) -> Json<Status> {
     });
     Json(Status {
         version: env!("CARGO_PKG_VERSION"),
+        commit: admin.commit,
+        data_format: admin.gateway.member.node.replica().with_state(|state| Some(state.cluster()?.format)),
         uptime_s: now_ms / 1_000,
         draining: *admin.draining.borrow(),
         running_requests: admin.gateway.slots.used() as u64,

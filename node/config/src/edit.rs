@@ -26,7 +26,7 @@ pub struct ApplyRequest {
 pub enum EditScope {
     /// Only resources created through the admin API.
     ApiOnly,
-    /// Also resources that came from files (`--take-over`), for when no node has those files any more.
+    /// Also resources that came from files (`--force`), for when no node has those files any more.
     ApiAndFiles,
 }
 
@@ -54,10 +54,10 @@ impl EditScope {
     }
 
     /// Returns the hint to append to the error for a resource that is out of scope. The hint names the commands,
-    /// because `tollgate key` gets the same error and has no `--take-over` flag.
+    /// because `tollgate key` gets the same error and has no `--force` flag.
     fn hint(stored: &StoredResource) -> &'static str {
         if stored.entry.source == Source::Files {
-            "; if no node has the file any more, pass --take-over to `tollgate apply` or `tollgate delete`"
+            "; if no node has the file any more, pass --force to `tollgate apply` or `tollgate delete`"
         } else {
             ""
         }
@@ -314,7 +314,7 @@ mod tests {
         let problems = delete(&resources, std::slice::from_ref(&key), EditScope::ApiOnly).unwrap_err();
         assert!(problems[0].to_string().contains("at its source, files (api:1)"), "{problems:?}");
         let problems = apply(&resources, apply_request(&secret("k", "sk-2"))).unwrap_err();
-        assert!(problems[0].expected.contains("--take-over to `tollgate apply`"), "{problems:?}");
+        assert!(problems[0].expected.contains("--force to `tollgate apply`"), "{problems:?}");
 
         // The file no longer exists on any node.
         let taken = ApplyRequest { scope: EditScope::ApiAndFiles, ..apply_request(&secret("k", "sk-1")) };

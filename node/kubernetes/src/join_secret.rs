@@ -64,7 +64,7 @@ enum Cause {
     InvalidToken { reason: String },
     #[error("the Secret has no token, but a node at {address} is running and may be in a cluster")]
     PeerIsRunning { address: SocketAddr },
-    #[error("the Secret has no token yet; the bootstrap node (--founder) writes it")]
+    #[error("the Secret has no token yet; --bootstrap-node writes it")]
     NoToken,
     #[error("the token belongs to another cluster, so two clusters exist")]
     TwoClusters,

@@ -171,7 +171,7 @@ impl Member {
         }
         if self.node.is_voter() {
             tracing::error!(
-                "this node is still a voter, so it has not left the cluster; run `tollgate node forget` when another node can replace it"
+                "this node is still a voter, so it has not left the cluster; run `tollgate node remove` when another node can replace it"
             );
             return;
         }

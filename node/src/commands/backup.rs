@@ -76,5 +76,8 @@ fn summarize(Report { id, cluster, volumes, copied, skipped }: &Report) -> Strin
     for cause in skipped {
         eprintln!("tollgate: warning: {cause}");
     }
-    format!("backup {id} of cluster {cluster}: {volumes} volumes, {copied} copied, {} skipped", skipped.len())
+    format!(
+        "backup {id} of cluster {cluster}: {volumes} segments, {copied} copied, {} skipped",
+        skipped.len()
+    )
 }

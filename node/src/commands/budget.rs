@@ -84,8 +84,8 @@ fn format_budgets(response: &Value) -> String {
         let (spent, held, full_at) = (shown("spent"), shown("held"), format_time(&budget["whole_ms"]));
         json!([budget["name"], budget["counts"], limit, spent, held, left, full_at, enforcement(budget)])
     });
-    // HELD is the part of LEFT that is leased to nodes. WHOLE AGAIN is when the budget is full again.
-    align(&["NAME", "UNIT", "LIMIT", "SPENT", "HELD", "LEFT", "WHOLE AGAIN", "ENFORCEMENT"], rows)
+    // LEASED is the part of LEFT that nodes hold. RESETS is when the budget is full again.
+    align(&["NAME", "UNIT", "LIMIT", "SPENT", "LEASED", "LEFT", "RESETS", "ENFORCEMENT"], rows)
 }
 
 /// The field with the amount that can still be spent. Older nodes send only the amount that can still be leased.
@@ -98,11 +98,11 @@ fn format_budget(budget: &Value) -> String {
     let rows = items(&budget["buckets"]).map(|bucket| {
         let [allowed, spent, held, left] = ["allowed", "spent", "leased", left_field(bucket)]
             .map(|field| format_amount(counts, &bucket[field]));
-        json!([bucket["for"], allowed, spent, held, left, format_time(&bucket["whole_ms"])])
+        json!([bucket_name(bucket), allowed, spent, held, left, format_time(&bucket["whole_ms"])])
     });
     let [name, unit] = format_fields(budget, ["name", "counts"]);
     format!("{name}: {} {unit}, {}\n", format_amount(counts, &budget["limit"]), enforcement(budget))
-        + &align(&["FOR", "ALLOWED", "SPENT", "HELD", "LEFT", "WHOLE AGAIN"], rows)
+        + &align(&["FOR", "ALLOWED", "SPENT", "LEASED", "LEFT", "RESETS"], rows)
 }
 
 /// Formats buckets with their balances and forecasts.
@@ -119,7 +119,7 @@ pub(super) fn format_forecasts(buckets: &Value) -> String {
             (false, Value::Null) => json!("no"),
             (false, at_ms) => json!(format_time(at_ms)),
         };
-        json!([bucket["budget"], bucket["for"], counts, allowed, spent, left, ends, forecast, runs_out])
+        json!([bucket["budget"], bucket_name(bucket), counts, allowed, spent, left, ends, forecast, runs_out])
     });
     align(&["BUDGET", "FOR", "UNIT", "ALLOWED", "SPENT", "LEFT", "WINDOW ENDS", "FORECAST", "RUNS OUT"], rows)
 }
@@ -129,10 +129,23 @@ fn format_log(entries: &Value) -> String {
         items(&entry["changes"]).map(move |change| {
             let at = format_time(&entry["at_ms"]);
             let given = format_amount(&change["counts"], &change["amount"]);
-            json!([at, entry["by"], change["budget"], change["for"], given, entry["reason"], entry["id"]])
+            json!([
+                at,
+                entry["by"],
+                change["budget"],
+                bucket_name(change),
+                given,
+                entry["reason"],
+                entry["id"]
+            ])
         })
     });
-    align(&["AT", "BY", "BUDGET", "FOR", "GIVEN", "REASON", "ID"], rows)
+    align(&["AT", "BY", "BUDGET", "FOR", "CREDITED", "REASON", "ID"], rows)
+}
+
+/// The bucket of a row. The API calls the only bucket of a budget without `per` "everybody".
+fn bucket_name(row: &Value) -> Value {
+    if row["for"] == "everybody" { "all".into() } else { row["for"].clone() }
 }
 
 /// Formats a cost as USD, and any other amount as a plain number.

@@ -3,30 +3,29 @@
 use std::path::Path;
 use std::process::ExitCode;
 
-use clap::CommandFactory as _;
 use clap_complete::Shell;
 
 use super::fail;
 use super::print;
-use crate::settings::Cli;
+use crate::settings;
 
 pub(crate) fn completions(shell: Shell) -> ExitCode {
     let mut script = Vec::new();
-    clap_complete::generate(shell, &mut Cli::command(), "tollgate", &mut script);
+    clap_complete::generate(shell, &mut settings::command(), "tollgate", &mut script);
     print(&String::from_utf8_lossy(&script))
 }
 
 /// Writes one man page per command into `folder`.
 pub(crate) fn write_man_pages(folder: &Path) -> ExitCode {
-    match clap_mangen::generate_to(Cli::command(), folder) {
+    match clap_mangen::generate_to(settings::command(), folder) {
         Ok(()) => ExitCode::SUCCESS,
         Err(error) => fail(&format!("{}: {error}", folder.display())),
     }
 }
 
-/// Prints the man page of a subcommand, such as `budget give`.
+/// Prints the man page of a subcommand, such as `budget credit`.
 pub(crate) fn man(path: &[String]) -> ExitCode {
-    let mut command = Cli::command();
+    let mut command = settings::command();
     command.build();
     for name in path {
         let Some(found) = command.find_subcommand(name) else {

@@ -20,8 +20,10 @@ pub(crate) fn status(query_args: &QueryArgs) -> ExitCode {
         is_healthy = failure.is_none();
         let [id, node, name, leader, term, applied, lag] =
             format_fields(cluster, ["id", "node", "name", "leader", "term", "applied", "lag"]);
+        let [version, commit, format] = format_fields(status, ["version", "commit", "data_format"]);
         let mut text = format!(
-            "cluster {id}\nnode {node} ({name}), leader {leader}, term {term}, entry {applied} applied, {lag} behind\n\n"
+            "cluster {id}\nnode {node} ({name}), leader {leader}, term {term}, entry {applied} applied, {lag} behind\n\
+             version {version}, commit {commit}, data format {format}\n\n"
         );
         if let Some(failure) = failure {
             let _infallible = writeln!(text, "{failure}\n");
@@ -97,7 +99,7 @@ pub(super) const NODE_COLUMNS: &[(&str, &str)] = &[
     ("ZONE", "zone"),
     ("ROLE", "role"),
     ("LEADER", "leader"),
-    ("DUTY", "duty"), // Serving, draining or leaving.
+    ("STATE", "duty"), // Serving, draining or leaving.
     ("APPLIED", "applied"),
 ];
 

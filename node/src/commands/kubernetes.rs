@@ -26,7 +26,7 @@ pub(crate) fn run(command: &KubernetesCommand) -> ExitCode {
         }
         KubernetesCommand::Forget { cluster, query } => {
             call((query, Method::POST), (cluster, "forget"), |_| {
-                format!("removed {cluster} and its endpoints; remove its nodes with `tollgate node forget`\n")
+                format!("removed {cluster} and its endpoints; remove its nodes with `tollgate node remove`\n")
             })
         }
     }

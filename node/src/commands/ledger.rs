@@ -1,4 +1,4 @@
-//! `tollgate ledger` and `tollgate volume`: usage reports and the files that store the ledger.
+//! `tollgate ledger` and `tollgate segment`: usage reports and the files that store the ledger.
 
 use std::process::ExitCode;
 
@@ -123,7 +123,7 @@ pub(crate) fn volumes(command: &VolumeCommand) -> ExitCode {
             ("UNTIL", "until"),
             ("ROWS", "rows"),
             ("BYTES", "bytes"),
-            ("HERE", "here"),
+            ("LOCAL", "here"),
             ("DAMAGED", "damaged"),
         ];
         let exported =
@@ -134,7 +134,7 @@ pub(crate) fn volumes(command: &VolumeCommand) -> ExitCode {
             .map_or_else(|| "forever".to_owned(), |days| format!("{days}d"));
         let expired = response["expired"].as_u64().unwrap_or(0);
         format!(
-            "{}\ndata format {format}, {rows} rows in memory{exported}\nretention {retention}, {expired} volumes expired\n",
+            "{}\ndata format {format}, {rows} rows in memory{exported}\nretention {retention}, {expired} segments expired\n",
             table(&response["volumes"], &columns)
         )
     })

@@ -23,8 +23,7 @@ fn format_refusals(response: &Value) -> String {
         let at = format_time(&row["time_ms"]);
         json!([at, row["node_name"], row["consumer"], row["model"], row["status"], row["reason"], message])
     });
-    let mut text =
-        align(&["AT", "NODE", "CONSUMER", "MODEL", "STATUS", "REASON", "WHAT THE CLIENT WAS TOLD"], rows);
+    let mut text = align(&["AT", "NODE", "CONSUMER", "MODEL", "STATUS", "REASON", "MESSAGE"], rows);
     for peer in items(&response["unanswered"]) {
         let [node, name, reason] = format_fields(peer, ["node", "name", "why"]);
         let _infallible = writeln!(text, "node {node} ({name}) did not respond: {reason}");

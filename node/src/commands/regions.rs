@@ -51,27 +51,24 @@ fn format_regions(regions: &Value) -> String {
         region["trip"] = region["round_trip_ms"].as_f64().map(|ms| format!("{ms} ms")).into();
         region["alone"] = match region["alone_s"].as_u64() {
             _ if region["nodes"] == 0 => Value::Null,
-            None => "for good".into(),
+            None => "unlimited".into(),
             Some(seconds @ 0..120) => format!("up to {seconds} s").into(),
             Some(seconds) => format!("up to {} min", seconds / 60).into(),
         };
-        region["loss"] =
-            if region["may_be_lost"] == true { "the rest goes on" } else { "no majority" }.into();
+        region["loss"] = if region["may_be_lost"] == true { "quorum kept" } else { "no majority" }.into();
         region["holds"] = format_amounts(&region["holds"], MAX_LISTED_BUDGETS).into();
     }
-    // GOES ON ALONE: how long the region can serve during a partition. WITHOUT IT: whether the other regions keep a
-    // quorum. OWN QUOTA: the state of its regional group. HOLDS: the amounts leased to it.
     let columns = [
         ("REGION", "name"),
         ("NODES", "nodes"),
-        ("SEEN", "seen"),
+        ("REACHABLE", "seen"),
         ("VOTERS", "voters"),
-        ("LEADS", "leads"),
+        ("LEADER", "leads"),
         ("ROUND TRIP", "trip"),
-        ("GOES ON ALONE", "alone"),
-        ("WITHOUT IT", "loss"),
-        ("OWN QUOTA", "quota"),
-        ("HOLDS", "holds"),
+        ("PARTITION TOLERANCE", "alone"),
+        ("QUORUM IF LOST", "loss"),
+        ("REGIONAL GROUP", "quota"),
+        ("LEASED", "holds"),
         ("ADVANCES", "advances"),
     ];
     table(&regions.into(), &columns) + &notes.concat()

@@ -19,10 +19,10 @@ pub(crate) struct BackupArgs {
     pub(crate) destination: String,
     #[command(flatten)]
     pub(crate) passphrase: PassphraseArgs,
-    /// Read the volumes that are already at the destination, and replace damaged ones.
+    /// Read the segments that are already at the destination, and replace damaged ones.
     #[arg(long)]
     pub(crate) verify: bool,
-    /// Skip volumes that no node has instead of failing.
+    /// Skip segments that no node has instead of failing.
     #[arg(long)]
     pub(crate) partial: bool,
     #[command(flatten)]
@@ -42,7 +42,7 @@ pub(crate) struct RestoreArgs {
     data: Option<PathBuf>,
     #[command(flatten)]
     pub(crate) passphrase: PassphraseArgs,
-    /// Skip missing and damaged volumes instead of failing.
+    /// Skip missing and damaged segments instead of failing.
     #[arg(long)]
     pub(crate) partial: bool,
 }

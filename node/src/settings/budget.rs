@@ -26,6 +26,7 @@ pub(crate) enum BudgetCommand {
         query_args: QueryArgs,
     },
     /// Top up a budget for its current window only.
+    #[command(name = "credit", alias = "give")]
     Give {
         #[command(flatten)]
         entry: AdjustmentArgs,
@@ -38,7 +39,7 @@ pub(crate) enum BudgetCommand {
     Log(QueryArgs),
 }
 
-/// Arguments shared by `tollgate budget give` and `tollgate budget reset`.
+/// Arguments shared by `tollgate budget credit` and `tollgate budget reset`.
 #[derive(Debug, Args)]
 pub(crate) struct AdjustmentArgs {
     /// Budget name, as shown by `budget list`.

@@ -53,7 +53,7 @@ pub(crate) struct CreateKeyArgs {
     #[arg(long = "model", value_name = "MODEL")]
     pub(crate) models: Vec<String>,
     /// Maximum number of concurrent requests with this key, across all nodes.
-    #[arg(long, value_name = "N", value_parser = clap::value_parser!(u32).range(1..=1_000_000))]
+    #[arg(long = "max-concurrent-requests", alias = "at-once", value_name = "N", value_parser = clap::value_parser!(u32).range(1..=1_000_000))]
     pub(crate) at_once: Option<u32>,
     #[command(flatten)]
     pub(crate) target: AdminArgs,

@@ -15,7 +15,7 @@ pub(crate) struct KubernetesArgs {
     #[arg(long, value_name = "NAME", value_parser = label)]
     pub(crate) kubernetes_cluster: Option<String>,
 
-    /// Comma-separated namespaces whose resources affect everybody. Every other namespace then affects only itself.
+    /// Comma-separated namespaces whose resources affect all tenants. Every other namespace then affects only itself.
     ///
     /// The value in the config cluster applies to all nodes.
     #[arg(long, value_name = "NAMESPACES", value_delimiter = ',', value_parser = label)]
@@ -67,6 +67,7 @@ pub(crate) enum KubernetesCommand {
         query: QueryArgs,
     },
     /// Remove a standby cluster that has no running node, and its endpoints.
+    #[command(name = "remove", alias = "forget")]
     Forget {
         /// Name of the standby cluster.
         cluster: String,

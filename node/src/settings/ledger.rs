@@ -11,7 +11,7 @@ use super::QueryArgs;
 /// Arguments of `tollgate run` for the ledger, budget alerts and the data format.
 #[derive(Debug, Args)]
 pub(crate) struct HistoryArgs {
-    /// Export each ledger volume to this directory or to s3://BUCKET/PREFIX. S3 is configured by the AWS_* variables.
+    /// Export each ledger segment to this directory or to s3://BUCKET/PREFIX. S3 is configured by the AWS_* variables.
     #[arg(long, value_name = "DESTINATION", env = "TOLLGATE_LEDGER_EXPORT")]
     pub(crate) ledger_export: Option<String>,
     /// URL that receives a POST when a budget reaches 50%, 80% and 100% of its limit. Use the same URL on all nodes.
@@ -123,7 +123,7 @@ pub(crate) struct LedgerArgs {
     /// Read the node's local replica without contacting the leader. The result may be stale.
     #[arg(long)]
     pub(crate) replica: bool,
-    /// Skip unavailable volumes instead of failing.
+    /// Skip unavailable segments instead of failing.
     #[arg(long)]
     pub(crate) partial: bool,
 }
@@ -183,15 +183,15 @@ pub(crate) struct StatementArgs {
 
 #[derive(Debug, Subcommand)]
 pub(crate) enum VolumeCommand {
-    /// List all volumes and whether the node has a copy.
+    /// List all segments and whether the node has a copy.
     List(QueryArgs),
-    /// Write all rows recorded so far to a new volume.
+    /// Write all rows recorded so far to a new segment.
     Close(QueryArgs),
-    /// Set how long the cluster keeps volumes. Older volumes are permanently deleted from all nodes.
+    /// Set how long the cluster keeps segments. Older segments are permanently deleted from all nodes.
     Retention {
         /// A number of days, such as 400d, or `forever`. The minimum is 7d.
         keep: String,
-        /// Apply a change that shortens the retention or deletes volumes. Without this flag, the command only reports
+        /// Apply a change that shortens the retention or deletes segments. Without this flag, the command only reports
         /// what such a change would delete.
         #[arg(long)]
         confirm: bool,

@@ -19,6 +19,7 @@ pub(crate) enum NodeCommand {
         target: AdminArgs,
     },
     /// Remove a node that is permanently lost. Its leases count as spent.
+    #[command(name = "remove", alias = "forget")]
     Forget {
         /// Node name or ID.
         node: String,

@@ -1,12 +1,175 @@
-//! Resolves the arguments of `tollgate run` to the values that the node uses.
+//! The arguments of `tollgate run`, and the values that the node derives from them.
 
 use std::net::SocketAddr;
 use std::path::PathBuf;
 use std::time::Duration;
 
+use clap::Args;
 use tollgate_crds::CompileSettings;
+use tollgate_ratelimit::ledger::regions::Rules;
+use tollgate_runtime::clock;
 
-use super::{DEFAULT_CLUSTER, DEFAULT_LISTEN, Run};
+use super::values::{self, nonzero_seconds, secret};
+use super::{
+    DEFAULT_ADMIN, DEFAULT_CLUSTER, DEFAULT_CONTROLLER, DEFAULT_LISTEN, HistoryArgs, KubernetesArgs, Switch,
+    metrics, network, requests,
+};
+
+/// Arguments of `tollgate run`.
+#[derive(Debug, Args)]
+pub(crate) struct Run {
+    /// Manifest files, or directories of .yaml, .yml and .json files. Reloaded on change. Can be repeated.
+    #[arg(short = 'f', long = "file", value_name = "FILE_OR_DIR", num_args = 1..)]
+    files: Vec<PathBuf>,
+
+    /// JSON files that list MCP servers under `mcpServers`.
+    ///
+    /// The servers are served at /mcp, and stdio servers run on this node. The files are reloaded on change.
+    #[arg(long, value_name = "FILE", num_args = 1..)]
+    mcp_config: Vec<PathBuf>,
+
+    /// Address to listen on for client requests [default: 127.0.0.1:1975].
+    ///
+    /// This address serves the Gateway that has the same port. If no Gateway has that port, it serves the Gateway that
+    /// matches the request's host, or else the oldest Gateway. If any listener is then unreachable, all Gateway ports
+    /// are opened too.
+    #[arg(long, value_name = "ADDR")]
+    listen: Option<SocketAddr>,
+
+    /// Always open all Gateway ports, on the IP address of --listen. This is the default without --listen.
+    #[arg(long)]
+    gateway_ports: bool,
+
+    /// Address for health checks, metrics and the admin API. A non-loopback address requires TOLLGATE_ADMIN_TOKEN.
+    #[arg(long, value_name = "ADDR", default_value = DEFAULT_ADMIN)]
+    pub(crate) admin: SocketAddr,
+
+    /// Token that the admin API requires, even on loopback.
+    #[arg(long, env = "TOLLGATE_ADMIN_TOKEN", hide_env_values = true, value_name = "TOKEN", value_parser = secret)]
+    pub(crate) admin_token: Option<String>,
+
+    #[command(flatten)]
+    pub(crate) network: network::NetworkArgs,
+
+    /// Where to write the access log: `stdout`, `off`, or a file to append to.
+    #[arg(long, value_name = "SINK", default_value = "stdout")]
+    pub(crate) access_log: String,
+
+    #[command(flatten)]
+    pub(crate) metrics: metrics::MetricArgs,
+
+    /// Directory for the node's identity, Raft log and journal [default: $XDG_DATA_HOME/tollgate or
+    /// ~/.local/share/tollgate].
+    #[arg(long, env = "TOLLGATE_DATA", value_name = "DIR")]
+    data: Option<PathBuf>,
+
+    /// TCP and UDP address for traffic between nodes [default: 127.0.0.1:1976, or a free port if that is in use].
+    #[arg(long, value_name = "ADDR")]
+    pub(crate) cluster: Option<SocketAddr>,
+
+    /// Address that other nodes use to reach this one [default: the --cluster address].
+    #[arg(long, value_name = "HOST:PORT")]
+    pub(crate) advertise: Option<String>,
+
+    /// Addresses of nodes in the cluster to join. Can be repeated.
+    ///
+    /// All addresses of a DNS name are tried repeatedly. An existing member uses these addresses only to discover
+    /// peers.
+    #[arg(long, value_name = "HOST:PORT", num_args = 1..)]
+    pub(crate) join: Vec<String>,
+
+    /// File that contains the join token. The first node writes it to `join-token` in its data directory.
+    #[arg(long, value_name = "FILE")]
+    pub(crate) join_token_file: Option<PathBuf>,
+
+    /// The join token, as an alternative to --join-token-file.
+    #[arg(long, env = "TOLLGATE_JOIN_TOKEN", hide_env_values = true, value_name = "TOKEN", value_parser = secret)]
+    pub(crate) join_token: Option<String>,
+
+    /// Kubernetes Secret that holds the join token under the key `token`.
+    ///
+    /// The Secret must exist in the namespace of this pod or of KUBECONFIG, but may be empty. The bootstrap node writes
+    /// the token, and the other nodes wait for it.
+    #[arg(long, value_name = "SECRET", conflicts_with_all = ["join_token_file", "join_token"], requires = "join")]
+    pub(crate) join_secret: Option<String>,
+
+    /// Name of the node that bootstraps the cluster if --join-secret has no token and no --join address responds.
+    #[arg(long = "bootstrap-node", alias = "founder", value_name = "NODE", requires = "join_secret")]
+    pub(crate) founder: Option<String>,
+
+    /// Number of Raft voters [default: 3 for a new cluster, otherwise unchanged].
+    #[arg(long, value_name = "N", value_parser = ["1", "3", "5"])]
+    voters: Option<String>,
+
+    /// Serve traffic but never vote, even if the cluster lacks voters. Use this for autoscaled nodes.
+    #[arg(long, requires = "join")]
+    pub(crate) learner: bool,
+
+    /// Name of this node [default: the hostname].
+    #[arg(long, value_name = "NAME")]
+    node: Option<String>,
+
+    /// Region of this node. Backends in the same region are preferred, and voters are spread across regions.
+    #[arg(long, value_name = "REGION", default_value = "")]
+    pub(crate) region: String,
+
+    /// Availability zone of this node. Within a region, voters are spread across zones.
+    #[arg(long, value_name = "ZONE", default_value = "")]
+    pub(crate) zone: String,
+
+    /// Disable regional quota for this node's region: all its nodes lease directly from the cluster leader.
+    #[arg(long)]
+    pub(crate) no_region_quota: bool,
+
+    /// Max time that a partitioned region keeps serving, from 1m to 7d. Applies to the whole cluster, and stays until a node starts with another value [default: 74m].
+    #[arg(long, value_name = "DURATION", value_parser = values::partition_timeout)]
+    pub(crate) partition_timeout: Option<Rules>,
+
+    /// Read resources from the Kubernetes API server of KUBECONFIG or of the pod [default: on in a pod, otherwise off].
+    #[arg(long, value_name = "MODE", num_args = 0..=1, default_missing_value = "on")]
+    pub(crate) kubernetes: Option<Switch>,
+
+    /// In Kubernetes, serve only the GatewayClasses with this `controllerName`.
+    #[arg(long, value_name = "NAME", default_value = DEFAULT_CONTROLLER)]
+    pub(crate) controller_name: String,
+
+    #[command(flatten)]
+    pub(crate) in_kubernetes: KubernetesArgs,
+
+    /// Maximum size of a request body in bytes, unless a ClientTrafficPolicy overrides it.
+    #[arg(long, value_name = "BYTES", default_value_t = 32 * 1024 * 1024)]
+    pub(crate) max_body: usize,
+
+    /// Maximum memory for request bodies, with their copies and buffers, in bytes. Requests that do not fit are refused
+    /// with 503. A body is buffered until its response starts.
+    #[arg(long, value_name = "BYTES", default_value_t = 512 * 1024 * 1024)]
+    pub(crate) body_memory: usize,
+
+    /// Disconnect a client that sends no request or reads no response data for this long. A bare number is in seconds.
+    #[arg(long, value_name = "DURATION", default_value = "60s", value_parser = nonzero_seconds)]
+    pub(crate) client_timeout: Duration,
+
+    /// Maximum number of concurrent requests. Further requests are refused with 503.
+    #[arg(long = "max-concurrent-requests", alias = "max-running", value_name = "N", default_value_t = 16_384, value_parser = clap::value_parser!(u64).range(1..))]
+    pub(crate) max_running: u64,
+
+    /// Maximum time that a request waits for budget before it is refused. A bare number is in milliseconds.
+    ///
+    /// By default, there are two limits. A request waits up to 250ms plus five times the measured latency of a lease for
+    /// one from the cluster, and up to 5s more for a leader election or for budget that in-flight requests have reserved.
+    #[arg(long, value_name = "DURATION", value_parser = clock::milliseconds)]
+    pub(crate) admission_wait: Option<Duration>,
+
+    /// Time that in-flight requests get to finish after SIGTERM. A bare number is in seconds.
+    #[arg(long, value_name = "DURATION", default_value = "30s", value_parser = clock::seconds)]
+    pub(crate) drain_timeout: Duration,
+
+    #[command(flatten)]
+    pub(crate) history: HistoryArgs,
+
+    #[command(flatten)]
+    pub(super) logs: requests::LogArgs,
+}
 
 impl Run {
     /// All configuration paths: manifests and `mcpServers` files.

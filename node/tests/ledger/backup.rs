@@ -102,20 +102,20 @@ async fn backups_are_incremental_and_damage_is_reported() {
         check(&["backup", destination, "--admin", &admin], 1, words).await;
     }
     check(&restore, 1, "No such file or directory").await;
-    check(&backup, 0, "1 volumes, 1 copied").await;
-    check(&backup, 0, "1 volumes, 0 copied").await;
+    check(&backup, 0, "1 segments, 1 copied").await;
+    check(&backup, 0, "1 segments, 0 copied").await;
     let (code, text) = Process::run(&restore, &[(PASSPHRASE.0, "another long passphrase")]).await;
     assert!(code == 1 && text.contains("passphrase is wrong"), "{text}");
 
     let volume = files(&store.join("volumes")).remove(0);
     flip_a_bit(&volume);
     check(&restore, 1, "SHA-256 does not match").await;
-    check(&[&backup[..], &["--verify"]].concat(), 0, "1 volumes, 1 copied").await;
+    check(&[&backup[..], &["--verify"]].concat(), 0, "1 segments, 1 copied").await;
 
     // Without a good copy anywhere, a backup fails and adds no manifest.
     fs::remove_file(&volume).unwrap();
     flip_a_bit(&files(&own.join("ledger/volumes"))[0]);
-    check(&backup, 1, "no reachable node has volume").await;
+    check(&backup, 1, "no reachable node has segment").await;
     assert_eq!(eventually(&node, "ledger --group-by user", "which is damaged").await.0, 1);
     assert_eq!(files(&store.join("manifests")).len(), 3);
 

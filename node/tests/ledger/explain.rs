@@ -41,7 +41,7 @@ async fn explain_and_audit_work_on_any_node_after_a_restart() {
         ("explain --key bob/laptop --model assistant",   1, "Refused: Budget default/trial has nothing left"),
         ("explain --key sk-nobody --model assistant",    1, "no Consumer has this key"),
         ("explain --consumer alice --model other",       1, "no route serves"),
-        ("budget forecast",                              0, "default/trial everybody requests 10 10 0"),
+        ("budget forecast",                              0, "default/trial all requests 10 10 0"),
         ("audit budget extra",                           0, "zoë from 127.0.0.1 changed Budget default/extra spec.limit: 5 USD -> 7 USD"),
         ("budget give trial 5 --reason launch --id one", 0, "launch"),
         ("audit trial --by zoë",                         0, "gave Budget default/trial 5 for everybody: launch"),

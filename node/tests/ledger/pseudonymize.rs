@@ -46,11 +46,11 @@ async fn a_person_is_pseudonymized_on_all_nodes_and_the_totals_stay() {
     let (down, other) = ((leader + 1) % 3, (leader + 2) % 3);
     let folders = |index| ["ledger/volumes", "incidents"].map(|name| company.cluster.data(index).join(name));
     let folders = [0, 1, 2].map(folders);
-    until("the first volume", async || names_bob(&folders[down][0]).then_some(())).await;
+    until("the first segment", async || names_bob(&folders[down][0]).then_some(())).await;
     company.cluster.stop(down).await;
     let (code, text) = eventually(company.node(other), "pseudonymize bob --confirm", "Changed").await;
     for words in
-        ["2 ledger rows in 2 volumes, and 2 incidents", &format!("files of node node-{down}"), "backups"]
+        ["2 ledger rows in 2 segments, and 2 incidents", &format!("files of node node-{down}"), "backups"]
     {
         assert!(code == 1 && text.contains(words), "{words}: {text}");
     }
@@ -58,7 +58,7 @@ async fn a_person_is_pseudonymized_on_all_nodes_and_the_totals_stay() {
 
     company.cluster.restart(down).await;
     let (code, text) = eventually(company.node(leader), "pseudonymize bob --confirm", "Changed").await;
-    assert!(code == 0 && text.contains("0 ledger rows in 0 volumes, and 1 incidents"), "{text}");
+    assert!(code == 0 && text.contains("0 ledger rows in 0 segments, and 1 incidents"), "{text}");
     for (node, folders) in company.cluster.running().zip(&folders) {
         assert!(!folders.iter().any(|folder| names_bob(folder)));
         eventually(node, TOTALS, &totals).await;

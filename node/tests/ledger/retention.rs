@@ -31,7 +31,7 @@ async fn add_volume(node: &Gateway, requests: u64) {
 
 async fn wait_for_files(data: &Path, volumes: usize) {
     let count = |folder: &str| std::fs::read_dir(data.join(folder)).map_or(0, Iterator::count);
-    until(&format!("{volumes} volumes with their summaries and checksums"), async || {
+    until(&format!("{volumes} segments with their summaries and checksums"), async || {
         (count("ledger/volumes") == volumes && count("ledger/summaries") == 2 * volumes).then_some(())
     })
     .await;
@@ -40,7 +40,7 @@ async fn wait_for_files(data: &Path, volumes: usize) {
 #[tokio::test]
 async fn expired_volumes_leave_queries_and_the_disk_of_a_node_that_was_away() {
     let Some(faketime) = faketime() else {
-        return skip("an old volume needs a clock that is set back", "libfaketime");
+        return skip("an old segment needs a clock that is set back", "libfaketime");
     };
     let past = [
         ("LD_PRELOAD", faketime.to_str().unwrap()),
@@ -64,10 +64,10 @@ async fn expired_volumes_leave_queries_and_the_disk_of_a_node_that_was_away() {
     for (command, code, words) in [
         ("volume retention 10", 1, "such as 400d"),
         ("volume retention 1d --confirm", 1, "7 to 36500 days"),
-        ("volume retention 10d", 1, "1 volumes with 1 rows now"),
-        ("volume list", 0, "retention forever, 0 volumes expired"),
-        ("volume retention 10d --confirm", 0, "retention 10d, 1 volumes expired"),
-        ("volume retention 15d", 0, "retention 15d, 1 volumes expired"),
+        ("volume retention 10d", 1, "1 segments with 1 rows now"),
+        ("volume list", 0, "retention forever, 0 segments expired"),
+        ("volume retention 10d --confirm", 0, "retention 10d, 1 segments expired"),
+        ("volume retention 15d", 0, "retention 15d, 1 segments expired"),
         ("ledger --group-by model", 0, "tollgate-demo 1 "),
         ("ledger --csv", 0, "retention has deleted it"),
         ("audit retention", 0, "forever to 10d"),

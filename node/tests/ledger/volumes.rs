@@ -102,8 +102,8 @@ async fn a_learner_fetches_on_demand_and_reports_missing_volumes() {
     assert_eq!(eventually(company.node(3), "node leave", "no other node has more than 0").await.0, 1);
     fs::rename(&volumes, &backup).unwrap();
     let (complete, partial) = tokio::join!(
-        eventually(company.node(3), "ledger --replica", "lacks 1 volumes"),
-        eventually(company.node(3), "ledger --replica --partial", "1 volumes are excluded"),
+        eventually(company.node(3), "ledger --replica", "lacks 1 segments"),
+        eventually(company.node(3), "ledger --replica --partial", "1 segments are excluded"),
     );
     assert_eq!((complete.0, partial.0), (1, 0));
     fs::rename(&backup, &volumes).unwrap();

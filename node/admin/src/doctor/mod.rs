@@ -72,7 +72,7 @@ pub(super) async fn report(Call { admin, .. }: Call) -> Json<Report> {
             vec![Finding::new(
                 Check::Nodes,
                 problem,
-                "Start or upgrade it. If it is gone for good, run `tollgate node forget`.",
+                "Start or upgrade it. If it is permanently lost, run `tollgate node remove`.",
             )]
         }));
     }

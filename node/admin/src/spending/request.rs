@@ -52,7 +52,7 @@ pub(crate) fn parameters() -> Vec<Parameter> {
             "Comma-separated filter fields, and `hour`, `day` or `month`.",
         ),
         Parameter::new("top", Values::PositiveInteger, "Return only this number of the largest rows."),
-        Parameter::new("partial", Values::Boolean, "Respond even if this node lacks some volumes."),
+        Parameter::new("partial", Values::Boolean, "Respond even if this node lacks some segments."),
         Parameter::new(
             "format",
             Values::OneOf(&["json", "csv", "focus"]),

@@ -45,7 +45,7 @@ pub struct Observation<'a> {
     pub membership: &'a Membership,
     /// The followers' replication progress.
     pub replication: &'a Replication,
-    /// Nodes that an operator removed with `tollgate node forget`. A node that leaves by itself announces that through
+    /// Nodes that an operator removed with `tollgate node remove`. A node that leaves by itself announces that through
     /// gossip.
     pub leaving: &'a BTreeSet<NodeId>,
 }

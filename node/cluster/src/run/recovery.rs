@@ -26,7 +26,7 @@ impl Node {
     pub async fn lost_members(&self) -> Result<BTreeMap<u64, Member>, String> {
         if self.global.forward.catch_up(ELECTION_WAIT).await.is_ok() {
             return Err(
-                "the cluster has a majority; `tollgate node forget` removes individual nodes that are gone"
+                "the cluster has a majority; `tollgate node remove` removes individual nodes that are gone"
                     .to_owned(),
             );
         }

@@ -44,13 +44,13 @@ impl Closer {
         if let Some(volume) = closing.offered.filter(|volume| folder.verify(volume.digest).is_ok()) {
             if is_on_quorum(cluster, &volume)? {
                 step(Step::Commit(volume.digest))?;
-                tracing::info!(rows = volume.rows, "volume {} is closed", volume.digest);
+                tracing::info!(rows = volume.rows, "segment {} is closed", volume.digest);
             }
             return Ok(());
         }
         let Some(consumers) = consumers() else { return Ok(()) };
         let (volume, bytes) = run_low_priority(|| volume::write(&closing.rows, number, &consumers))?;
-        folder.offer(volume.digest, &bytes).map_err(|error| format!("cannot write volume: {error}"))?;
+        folder.offer(volume.digest, &bytes).map_err(|error| format!("cannot write segment: {error}"))?;
         step(Step::Offer(volume))
     }
 
@@ -110,7 +110,7 @@ mod tests {
             (47, 48 * 60 + 5,  true,  "over"),
             (47, 48 * 60 + 6,  true,  "until it is sealed"),
             (48, 48 * 60 + 7,  false, "the new table"),
-            (47, 50 * 60,      false, "a late row waits for the next volume"),
+            (47, 50 * 60,      false, "a late row waits for the next segment"),
             (47, 73 * 60,      true,  "which comes a day later"),
         ];
         let mut closer = Closer::default();

@@ -69,7 +69,7 @@ impl Fetcher {
             if folder.find(digest).is_some()
                 && let Err(error) = folder.verify(digest)
             {
-                tracing::warn!("volume {digest}: {error}");
+                tracing::warn!("segment {digest}: {error}");
             }
             folder.prune_checksums();
         }
@@ -103,7 +103,7 @@ impl Fetcher {
     fn delete_obsolete(&mut self, folder: &Folder, archive: &Archive) -> Result<(), String> {
         let expired = archive.expired.iter().skip(self.deleted.0).map(|digest| (*digest, "ledger retention"));
         let replaced =
-            archive.replaced.iter().skip(self.deleted.1).map(|one| (one.old.digest, "replaced volume"));
+            archive.replaced.iter().skip(self.deleted.1).map(|one| (one.old.digest, "replaced segment"));
         for (digest, reason) in expired.chain(replaced) {
             // The list of volumes has changed.
             (self.missing, self.scanned) = (BTreeSet::new(), 0);
@@ -117,7 +117,7 @@ impl Fetcher {
 }
 
 fn commit(folder: &Folder, digest: Digest) -> Result<(), String> {
-    run_low_priority(|| folder.commit(digest)).map_err(|error| format!("volume {digest}: {error}"))
+    run_low_priority(|| folder.commit(digest)).map_err(|error| format!("segment {digest}: {error}"))
 }
 
 /// Removes uncommitted files. Catches up first, because a lagging replica may not know that a file counts toward a
@@ -141,11 +141,11 @@ fn fetch(ArchiverSetup { cluster, folder, .. }: &ArchiverSetup, volume: &Volume)
         return Ok(());
     }
     match download(cluster, volume) {
-        Some(bytes) => folder.offer(name, &bytes).map_err(|error| format!("cannot write volume: {error}")),
+        Some(bytes) => folder.offer(name, &bytes).map_err(|error| format!("cannot write segment: {error}")),
         None if folder.is_damaged(name) => {
-            Err(format!("volume {name} is damaged, and no reachable node has a good copy"))
+            Err(format!("segment {name} is damaged, and no reachable node has a good copy"))
         }
-        None => Err(format!("no reachable node has volume {name}")),
+        None => Err(format!("no reachable node has segment {name}")),
     }
 }
 

@@ -99,7 +99,7 @@ impl Archiver {
             }
             std::thread::sleep(POLL_INTERVAL);
         }
-        Err("the volume is not on a majority of the voters yet; the cluster keeps retrying".to_owned())
+        Err("the segment is not on a majority of the voters yet; the cluster keeps retrying".to_owned())
     }
 
     /// The number of consecutive volumes, starting with the first, that this node has.
@@ -144,7 +144,7 @@ impl Archiver {
             return Ok(());
         }
         Err(format!(
-            "this node has {local_count} ledger volumes, but no other node has more than {max_peer_count} yet"
+            "this node has {local_count} ledger segments, but no other node has more than {max_peer_count} yet"
         ))
     }
 

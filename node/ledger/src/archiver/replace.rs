@@ -89,7 +89,7 @@ impl Archiver {
             .any(|one| folder.find(one.old.digest).is_some() || folder.is_damaged(one.old.digest))
         {
             if Instant::now() >= deadline {
-                return Err("it has not deleted its old volumes yet".to_owned());
+                return Err("it has not deleted its old segments yet".to_owned());
             }
             std::thread::sleep(POLL_INTERVAL);
         }
@@ -126,7 +126,7 @@ impl Archiver {
                 self.setup
                     .folder
                     .offer(one.new.digest, content)
-                    .map_err(|error| format!("cannot write volume: {error}"))?;
+                    .map_err(|error| format!("cannot write segment: {error}"))?;
             }
             cluster.record(Record::OfferReplacements(offered.clone()))?;
             cluster.catch_up()?;
@@ -134,7 +134,7 @@ impl Archiver {
         let deadline = Instant::now() + CLOSE_TIMEOUT;
         while offered.iter().any(|one| self.archive().replacing.contains(one)) {
             if Instant::now() >= deadline {
-                return Err("the new volumes are not on a majority of the voters yet".to_owned());
+                return Err("the new segments are not on a majority of the voters yet".to_owned());
             }
             std::thread::sleep(POLL_INTERVAL);
         }
@@ -144,7 +144,7 @@ impl Archiver {
         if offered.iter().all(is_done) {
             Ok(())
         } else {
-            Err("another operation changed the same volumes".to_owned())
+            Err("another operation changed the same segments".to_owned())
         }
     }
 }

@@ -94,10 +94,10 @@ fn copy(source: &BackupSource<'_>, store: &Store, volume: &Volume) -> io::Result
     let (name, mut context) = (volume.digest, Context::new(&SHA256));
     store.write(&volume_name(name), volume.bytes, |index| {
         let part = (source.part)(name, index).map_err(io::Error::other)?;
-        let part = part.ok_or_else(|| damage(format!("no reachable node has volume {name}")))?;
+        let part = part.ok_or_else(|| damage(format!("no reachable node has segment {name}")))?;
         context.update(&part);
         if index + 1 == part_count(volume.bytes) && finish(context.clone()) != name {
-            return Err(io::Error::other(format!("volume {name} was damaged in transit")));
+            return Err(io::Error::other(format!("segment {name} was damaged in transit")));
         }
         Ok(part)
     })

@@ -163,7 +163,7 @@ impl Query {
         };
         if self.hours.0 < retention.first_hour {
             return Err(LedgerQueryError::Interrupted(
-                "a volume in the time range has just expired".to_owned(),
+                "a segment in the time range has just expired".to_owned(),
             ));
         }
         if let Some(closing) = closing {
@@ -180,7 +180,7 @@ impl Query {
         if let Some(first) = missing.first().filter(|_| !self.allow_partial) {
             let cause = if setup.folder.is_damaged(first.digest) { ", which is damaged" } else { "" };
             return Err(LedgerQueryError::Unavailable(format!(
-                "this node lacks {} volumes in the time range, such as {}{cause}: retry later, query another node, or accept a partial result with partial=true (--partial)",
+                "this node lacks {} segments in the time range, such as {}{cause}: retry later, query another node, or accept a partial result with partial=true (--partial)",
                 missing.len(),
                 first.digest
             )));
@@ -226,7 +226,7 @@ impl Query {
         }
         for volume in &volumes {
             if let Err(cause) = self.add_volume(folder, volume, sums) {
-                failure = Some(format!("cannot read volume {}: {cause}", volume.digest));
+                failure = Some(format!("cannot read segment {}: {cause}", volume.digest));
             }
             check(sums)?;
         }

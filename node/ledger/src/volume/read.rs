@@ -168,7 +168,7 @@ pub(super) fn read_text(group: &dyn RowGroupReader, column: Column) -> Result<Ve
 
 /// Reads a column of a row group, one value per row.
 pub(super) fn read_column<T: DataType>(group: &dyn RowGroupReader, index: usize) -> Result<Vec<T::T>> {
-    let schema_error = || ParquetError::General(format!("column {index} does not match the volume schema"));
+    let schema_error = || ParquetError::General(format!("column {index} does not match the segment schema"));
     let (rows, mut values) = (usize::try_from(group.metadata().num_rows())?, Vec::new());
     let mut reader = T::get_column_reader(group.get_column_reader(index)?).ok_or_else(schema_error)?;
     reader.read_records(rows, None, None, &mut values)?;

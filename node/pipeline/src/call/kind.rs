@@ -49,7 +49,7 @@ pub enum Step {
     Guardrails,
     /// The call's content is stored by its ContentLogs.
     ContentLog,
-    /// The call counts toward `--max-running`.
+    /// The call counts toward `--max-concurrent-requests`.
     Slot,
     /// The call reserves from its budgets, and gets a ledger row.
     Budgets,

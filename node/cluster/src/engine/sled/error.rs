@@ -27,7 +27,7 @@ pub enum OpenError {
     /// The log has lost data. The node must never vote under its ID again, and must rejoin as a new node.
     #[error(
         "{path}: the Raft log lost data: {}, found {}. This node must rejoin under a new ID: \
-         remove its data folder, start it with --join, and remove the old node (tollgate node forget)",
+         remove its data folder, start it with --join, and remove the old node (tollgate node remove)",
         .expected.map_or("the marker file is missing".to_owned(), |expected| format!("expected {}", describe_progress(expected))),
         .found.map_or("no usable log".to_owned(), describe_progress)
     )]
