@@ -89,7 +89,7 @@ fn the_tarball_installs_under_a_prefix() {
         .arg(artifact)
         .args(["--strip-components", "1", "-C"])
         .arg(folder.path()));
-    let page = folder.path().join("share/man/man1/tollgate-budget-give.1.gz");
+    let page = folder.path().join("share/man/man1/tollgate-budget-credit.1.gz");
     assert!(page.is_file(), "each command has a man page");
     assert_serves(
         &mut Command::new(folder.path().join("bin/tollgate")),
