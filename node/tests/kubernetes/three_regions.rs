@@ -39,9 +39,12 @@ async fn run_pod(kubernetes: &Kubernetes, (region, address): (&str, &str), volum
     })
     .await;
     let container = &set["spec"]["template"]["spec"]["containers"][0];
+    let pod_address = format!("127.0.1.{}", 1 + REGIONS.iter().position(|one| *one == region).unwrap());
     let local = |argument: &Value| match argument.as_str().unwrap().split_once('=') {
         Some(("--data", _)) => format!("--data={}", volume.display()),
-        Some((flag @ ("--listen" | "--admin"), _)) => format!("{flag}=127.0.0.1:0"),
+        // The port stays, because the Gateway's status says whether the Service leads to its listener.
+        Some(("--listen", all)) => format!("--listen={pod_address}:{}", all.rsplit(':').next().unwrap()),
+        Some(("--admin", _)) => "--admin=127.0.0.1:0".to_owned(),
         Some(("--cluster", _)) => format!("--cluster={address}"),
         Some(("--join", name)) if name.starts_with("tollgate-peers") => format!("--join={address}"),
         Some(_) | None => argument.as_str().unwrap().replace("$(POD_NAME)", "tollgate-0"),
