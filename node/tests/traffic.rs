@@ -139,6 +139,24 @@ async fn no_answer_is_cut_in_vain_and_nothing_is_overspent() {
     }
 }
 
+/// The test above allows no slack, so the gateway and the provider must count a prompt alike.
+#[tokio::test]
+async fn an_answer_may_use_the_last_token_of_a_budget() {
+    let request = Request {
+        model: Model::Continuing,
+        output: 652,
+        cap: Some(64_000),
+        is_streamed: false,
+        ..draw::draw(&Plan { requests: 1, users: 1, ..plan() }).remove(0)
+    };
+    for (short_by, expected) in [(0, Outcome::Complete), (1, Outcome::Cut(651))] {
+        let (simulator, limit) = (Simulator::start(&[]).await, request.total() - short_by);
+        let cluster = Cluster::start(1, &manifest(&simulator, 1, Limits { each: limit, all: limit })).await;
+        let ended = send(&cluster, vec![Request { at: Duration::ZERO, ..request.clone() }]).await;
+        assert_eq!((ended[0].end, bill(&simulator, 0, request.model).await), (expected, limit));
+    }
+}
+
 impl Trial {
     async fn run(plan: &Plan) -> Self {
         let requests = draw::draw(plan);
@@ -296,7 +314,8 @@ async fn exchange(client: Client, request: Request) -> RequestResult {
 fn build_request(request: &Request) -> TestRequest {
     let Request { user, model, input, output, reasoning, cap, is_streamed, .. } = request;
     let words = usize::try_from(input.saturating_sub(OVERHEAD_TOKENS)).unwrap().max(1);
-    let mut content = json!("word ".repeat(words));
+    // A real provider bills a trailing space as a token, and the gateway reserves it, but the simulator would not.
+    let mut content = json!("word ".repeat(words).trim_end());
     if request.extra == Some(Extra::Image) {
         let image = json!({"type": "image_url", "image_url": {"url": "https://images.invalid/a.png"}});
         content = json!([{"type": "text", "text": content}, image]);
