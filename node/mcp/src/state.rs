@@ -53,6 +53,8 @@ pub struct McpState {
     pub(super) sessionless: Cache<String, ()>,
     /// For each server, the path to which it redirects.
     pub(super) redirects: Cache<String, String>,
+    /// The servers that accept their bare token only as a bearer token.
+    pub(super) needs_bearer: Cache<String, ()>,
     /// Exchanged access tokens, by a hash of the exchange settings and the user's token.
     pub(super) tokens: Cache<String, String>,
     /// The sessions that their clients have ended.
@@ -76,6 +78,7 @@ impl McpState {
             protocols: Cache::new(SERVER_TTL),
             sessionless: Cache::new(SERVER_TTL),
             redirects: Cache::new(SERVER_TTL),
+            needs_bearer: Cache::new(SERVER_TTL),
             tokens: Cache::new(Duration::ZERO),
             ended_sessions: Cache::new(SESSION_TTL),
             lost_sessions: Cache::new(SESSION_TTL),

@@ -101,3 +101,38 @@ async fn a_servers_challenge_reaches_only_a_client_that_can_answer_it() {
         assert_eq!(response.header("www-authenticate"), challenge, "{why}");
     }
 }
+
+#[tokio::test]
+async fn a_bare_token_is_sent_in_the_form_that_the_server_accepts() {
+    #[rustfmt::skip]
+    let rows = [
+        // written    accepted        rejections  why
+        ("good",      "good",         Some(0),    "as written"),
+        ("good",      "Bearer good",  Some(1),    "as early releases sent it, which is then remembered"),
+        ("Basic abc", "Bearer good",  None,       "a value with a scheme is never changed"),
+    ];
+    for (written, accepted, rejections, why) in rows {
+        let server = Mock::start(move |request| {
+            if request.headers()["authorization"] == accepted {
+                respond(request)
+            } else {
+                Script::json(401, "")
+            }
+        })
+        .await;
+        let entry =
+            json!({"url": format!("http://{}/mcp", server.address), "headers": {"Authorization": written}});
+        let (gateway, _folder) = start(&json!({"db": entry}), "").await;
+        let ann = User::unconnected(vec![gateway.client], "ann", STATELESS);
+        let listed = gateway.send(&ann.request("tools/list", json!({}))).await.json();
+        assert_eq!(
+            listed["result"]["tools"][0]["name"] == "db__query",
+            rejections.is_some(),
+            "{why}: {listed}"
+        );
+        let sent: Vec<_> =
+            server.take_requests().iter().map(|one| one.headers()["authorization"].clone()).collect();
+        let unchanged = sent.iter().filter(|value| *value == written && *value != accepted).count();
+        assert_eq!(unchanged, rejections.unwrap_or(sent.len()), "{why}: {sent:?}");
+    }
+}

@@ -60,6 +60,9 @@ impl Target {
 
     /// Sends a request, preferably to the replica at `address`, and waits for the response headers. Also returns the
     /// address that was used.
+    ///
+    /// An `Authorization` value without a scheme is sent as written. If it is rejected, it is sent as a bearer token,
+    /// because early releases added that scheme to the values of `mcpServers` files.
     pub(crate) async fn send(
         &self,
         gateway: &McpGateway,
@@ -67,8 +70,46 @@ impl Target {
         outgoing: &Outgoing,
         timeout: Duration,
     ) -> Result<(Response<PermitBody>, String), Failure> {
+        let send = |token| self.send_with(gateway, (address, token), outgoing, timeout);
+        let (bearer, known) = (self.bare_token_as_bearer(), &gateway.mcp.needs_bearer);
+        let starts_with_bearer = bearer.is_some() && known.get(&self.key).is_some();
+        let result = send(bearer.as_ref().filter(|_| starts_with_bearer)).await;
+        if bearer.is_none() || !matches!(result, Err(Failure::CredentialRejected)) {
+            return result;
+        }
+        let response = Box::pin(send(bearer.as_ref().filter(|_| !starts_with_bearer))).await?;
+        if starts_with_bearer {
+            known.remove(&self.key);
+        } else {
+            known.insert(self.key.clone(), ());
+        }
+        Ok(response)
+    }
+
+    /// `None` unless the gateway's own `Authorization` value has no scheme.
+    fn bare_token_as_bearer(&self) -> Option<HeaderValue> {
+        let token = self.headers.get(header::AUTHORIZATION).filter(|_| !self.uses_client_token)?.as_bytes();
+        if token.contains(&b' ') {
+            return None;
+        }
+        let mut value = HeaderValue::try_from([b"Bearer ", token].concat()).ok()?;
+        value.set_sensitive(true);
+        Some(value)
+    }
+
+    /// Sends a request, with another `Authorization` value if one is given, and follows redirects.
+    async fn send_with(
+        &self,
+        gateway: &McpGateway,
+        (address, authorization): (&str, Option<&HeaderValue>),
+        outgoing: &Outgoing,
+        timeout: Duration,
+    ) -> Result<(Response<PermitBody>, String), Failure> {
         let (mut headers, mut address) = (self.headers.clone(), address.to_owned());
         headers.extend(outgoing.headers.clone());
+        if let Some(value) = authorization {
+            headers.insert(header::AUTHORIZATION, value.clone());
+        }
         headers.entry(header::USER_AGENT).or_insert(USER_AGENT);
         let path = outgoing.path.clone().or_else(|| gateway.mcp.redirects.get(&self.key));
         let mut path = path.unwrap_or_else(|| self.path.clone());
