@@ -1,6 +1,7 @@
 //! Manifests applied with kubectl to a real API server take effect on every node. An invalid object keeps its last good
 //! version and reports the error in its status. A deleted object is removed, even if the event was missed.
 
+mod chart_upgrade;
 mod clusters;
 mod endpoints;
 mod gateway_api;
@@ -8,6 +9,7 @@ mod gateway_services;
 mod pods;
 mod tenants;
 mod three_regions;
+use tollgate_harness::programs::{from_conda_forge, on_path};
 use tollgate_harness::skip;
 
 use std::sync::Arc;
@@ -365,4 +367,13 @@ async fn a_word_from_the_api_server_is_noticed() {
     until("an event", async || (count(&gateway, age).await < 2).then_some(())).await;
     kubernetes.pause();
     until("silence again", async || (count(&gateway, age).await >= 3).then_some(())).await;
+}
+
+/// Skips the test if Helm is unavailable.
+fn helm() -> Option<std::path::PathBuf> {
+    let install = |_| from_conda_forge("helm", &["kubernetes-helm=4"]).map(|folder| folder.join("helm"));
+    on_path("helm")
+        .or_else(install)
+        .inspect_err(|reason| skip::skip(reason, "helm on PATH, or micromamba"))
+        .ok()
 }

@@ -112,7 +112,7 @@ spec:
       valueFrom:
         fieldRef:
           fieldPath: status.podIP
-    {{- if $values.admin.existingSecret }}
+    {{- if or $values.admin.existingSecret (include "tollgate.keepsTokenVariable" $root) }}
     - name: TOLLGATE_ADMIN_TOKEN
       valueFrom:
         secretKeyRef:
@@ -207,4 +207,20 @@ spec:
   affinity:
     {{- toYaml . | nindent 4 }}
   {{- end }}
+{{- end }}
+
+{{/*
+Not empty if the installed pods have the admin token in a variable, as older charts gave it to them. A new release's
+pods cannot, because its Secret is empty until the first node has started.
+*/}}
+{{- define "tollgate.keepsTokenVariable" -}}
+{{- $secret := include "tollgate.adminSecret" . -}}
+{{- if dig "data" "token" "" (lookup "v1" "Secret" .Release.Namespace $secret | default dict) -}}
+{{- $installed := lookup "apps/v1" "StatefulSet" .Release.Namespace (include "tollgate.fullname" .) | default dict -}}
+{{- range dig "spec" "template" "spec" "containers" list $installed -}}
+{{- range .env -}}
+{{- if and (eq .name "TOLLGATE_ADMIN_TOKEN") (eq (dig "valueFrom" "secretKeyRef" "name" "" .) $secret) }}true{{ end -}}
+{{- end -}}
+{{- end -}}
+{{- end -}}
 {{- end }}

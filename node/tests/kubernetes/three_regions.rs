@@ -8,10 +8,8 @@ use base64::Engine as _;
 use base64::prelude::BASE64_STANDARD as BASE64;
 use serde_json::Value;
 
-use super::started;
+use super::{helm, started};
 use tollgate_harness::kubernetes::Kubernetes;
-use tollgate_harness::programs::{from_conda_forge, on_path};
-use tollgate_harness::skip::skip;
 use tollgate_harness::{Process, ports, until};
 
 const REGIONS: [&str; 3] = ["eu", "us", "ap"];
@@ -64,11 +62,7 @@ async fn run_pod(kubernetes: &Kubernetes, (region, address): (&str, &str), volum
 
 #[tokio::test]
 async fn the_manuals_commands_install_three_regions() {
-    let install = |_| from_conda_forge("helm", &["kubernetes-helm=4"]).map(|folder| folder.join("helm"));
-    let helm = match on_path("helm").or_else(install) {
-        Ok(helm) => helm,
-        Err(reason) => return skip(&reason, "helm on PATH, or micromamba"),
-    };
+    let Some(helm) = helm() else { return };
     let (Some(eu), Some(us), Some(ap)) = tokio::join!(started(), started(), started()) else {
         return;
     };
