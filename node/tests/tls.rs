@@ -10,6 +10,7 @@ use tokio_rustls::client::TlsStream;
 
 use tollgate_harness::client::{open_over, send_h2_over};
 use tollgate_harness::manifest::{GATEWAY, KeyKind, key, openai, route, rule};
+use tollgate_harness::mock::{Mock, Script};
 use tollgate_harness::tls::{Authority, Identity, TlsTerminator, indented};
 use tollgate_harness::{Gateway, Process, Simulator, TestRequest, until};
 
@@ -263,4 +264,62 @@ async fn the_upstream_http_version_is_negotiated() {
         in_flight
     }));
     assert_eq!(started.await.len(), 700);
+}
+
+#[tokio::test]
+async fn a_service_gets_the_clients_host_and_grpc_calls_over_http_2() {
+    let (service, authority) = (Mock::start(|_| Script::json(200, "{}")).await, Authority::new());
+    let front =
+        TlsTerminator::in_front_of(&authority.sign(&["app.test"]), service.address, &["h2", "http/1.1"])
+            .await;
+    let (port, roots) = (front.port, indented(&authority.pem()));
+    let gateway = Gateway::start(&format!(
+        "{GATEWAY}---
+kind: HTTPRoute
+metadata: {{name: app}}
+spec: {{parentRefs: [{{name: tollgate}}], rules: [{{backendRefs: [{{name: app, port: 443}}]}}]}}
+---
+apiVersion: v1
+kind: Service
+metadata: {{name: app}}
+spec: {{ports: [{{name: https, port: 443}}]}}
+---
+apiVersion: discovery.k8s.io/v1
+kind: EndpointSlice
+metadata: {{name: app-a, labels: {{kubernetes.io/service-name: app}}}}
+addressType: IPv4
+ports: [{{name: https, port: {port}}}]
+endpoints: [{{addresses: [127.0.0.1]}}]
+---
+apiVersion: gateway.networking.k8s.io/v1
+kind: BackendTLSPolicy
+metadata: {{name: app}}
+spec:
+  targetRefs: [{{group: '', kind: Service, name: app}}]
+  validation: {{hostname: app.test, caCertificateRefs: [{{group: '', kind: ConfigMap, name: ca}}]}}
+---
+apiVersion: v1
+kind: ConfigMap
+metadata: {{name: ca}}
+data:
+  ca.crt: |
+{roots}"
+    ))
+    .await;
+    for (content_type, version) in [
+        ("application/json", http::Version::HTTP_11),
+        ("application/grpc-web", http::Version::HTTP_11),
+        ("application/grpc", http::Version::HTTP_2),
+        ("application/grpc+proto", http::Version::HTTP_2),
+    ] {
+        let request =
+            TestRequest::get("/app").header("host", "shop.test").header("content-type", content_type);
+        gateway.send(&request).await.expect(200);
+        let received = service.take_requests().remove(0);
+        assert_eq!(received.version(), version, "{content_type}");
+        assert!(
+            version == http::Version::HTTP_2 || received.headers()["host"] == "shop.test",
+            "{received:?}"
+        );
+    }
 }

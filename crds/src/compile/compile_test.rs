@@ -106,25 +106,6 @@ spec: {gatewayClassName: c, defaultScope: All, listeners: [{name: http, protocol
 ---";
 
 #[test]
-fn an_http_route_reaches_a_service_with_tls_over_http_1() {
-    let manifest = "
-apiVersion: gateway.networking.k8s.io/v1
-kind: HTTPRoute
-metadata: {name: r}
-spec: {rules: [{backendRefs: [{name: app, port: 443}]}]}
----
-apiVersion: gateway.networking.k8s.io/v1
-kind: BackendTLSPolicy
-metadata: {name: t}
-spec:
-  targetRefs: [{group: '', kind: Service, name: app}]
-  validation: {hostname: app.example, wellKnownCACertificates: System}
-";
-    let (snapshot, _) = compile(&parse("in.yaml", &(DEFAULT_GATEWAY.to_owned() + manifest), &variables).0);
-    assert!(!snapshot.backends[0].tls.as_ref().unwrap().offers_h2);
-}
-
-#[test]
 fn retry_settings_without_an_effect_are_reported() {
     let manifest = "
 apiVersion: gateway.networking.k8s.io/v1

@@ -44,6 +44,7 @@ impl Upstream {
             localities,
             tls,
             h2,
+            needs_client_host: false,
             credential: None,
             google: None,
             aws: None,

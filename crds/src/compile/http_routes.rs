@@ -172,10 +172,7 @@ fn candidate(
     let name = format!("{}/{}{port}", kind.to_ascii_lowercase(), target.name);
     let name = ResourceName::new(target.namespace, name);
     let mut backend = upstream.into_backend(name);
-    // A Service must get the client's host. Over HTTP/2, `:authority` would be the address of its pod.
-    if let Some(tls) = backend.tls.as_mut().filter(|_| &**kind == "Service" && !backend.h2) {
-        tls.offers_h2 = false;
-    }
+    backend.needs_client_host = &**kind == "Service";
     Some((http.candidate(backend, *weight), changes))
 }
 

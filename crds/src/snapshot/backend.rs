@@ -31,6 +31,8 @@ pub struct Backend {
     pub tls: Option<UpstreamTls>,
     /// Use HTTP/2 without negotiation (h2c prior knowledge, or only `h2` in ALPN).
     pub h2: bool,
+    /// Whether the upstream must get the client's host, which only HTTP/1.1 can carry apart from the address.
+    pub needs_client_host: bool,
     /// The API keys with which the gateway authenticates.
     pub credential: Option<Credential>,
     /// The Google Cloud project and identity, for a Google Cloud backend.

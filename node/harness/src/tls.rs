@@ -1,5 +1,6 @@
 //! Test certificates, and a TLS terminator for the simulator.
 
+use std::net::SocketAddr;
 use std::sync::Arc;
 
 use rcgen::{BasicConstraints, CertificateParams, CertifiedIssuer, IsCa, KeyPair};
@@ -70,6 +71,11 @@ pub struct TlsTerminator {
 impl TlsTerminator {
     /// Starts a terminator that accepts these ALPN protocols.
     pub async fn start(identity: &Identity, simulator: &Simulator, protocols: &[&str]) -> Self {
+        Self::in_front_of(identity, simulator.client.address, protocols).await
+    }
+
+    /// Like `start`, for any server.
+    pub async fn in_front_of(identity: &Identity, upstream: SocketAddr, protocols: &[&str]) -> Self {
         let chain = CertificateDer::from_pem_slice(identity.certificate.as_bytes()).unwrap();
         let key = PrivateKeyDer::from_pem_slice(identity.key.as_bytes()).unwrap();
         let mut config = ServerConfig::builder_with_provider(Arc::new(ring::default_provider()))
@@ -82,7 +88,6 @@ impl TlsTerminator {
         let acceptor = TlsAcceptor::from(Arc::new(config));
         let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
         let port = listener.local_addr().unwrap().port();
-        let upstream = simulator.client.address;
         let serving = tokio::spawn(async move {
             let mut connections = tokio::task::JoinSet::new();
             loop {

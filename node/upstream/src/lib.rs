@@ -127,6 +127,8 @@ pub struct Endpoint {
     scheme: Scheme,
     authority: Authority,
     clients: PerWorker,
+    /// The clients for gRPC calls, if `clients` are limited to HTTP/1.1 only to send the client's host.
+    grpc_clients: Option<PerWorker>,
     distance: Distance,
     /// The endpoint's circuit breaker.
     pub breaker: Arc<Breaker>,
@@ -238,13 +240,19 @@ fn resolve(
     // Endpoint pickers always include the port, so the default port is omitted only for round robin.
     let omits_default_port = backend.load_balancing == LoadBalancing::RoundRobin && backend.tls.is_some();
     for endpoint in &backend.endpoints {
-        let clients = transport(TransportConfig::for_endpoint(backend, endpoint))?;
+        let config = TransportConfig::for_endpoint(backend, endpoint);
+        let (clients, grpc_clients) = if backend.needs_client_host && !config.h2 && config.may_h2() {
+            (transport(config.clone().http1_only())?, Some(transport(config)?))
+        } else {
+            (transport(config)?, None)
+        };
         let name = format!("{} {}", backend.name, authority(endpoint, None)?);
         let authority = authority(endpoint, omits_default_port.then_some(443))?;
         let breaker =
             retained.breakers.get(&name).or_else(|| breakers.get(&name)).cloned().unwrap_or_default();
         retained.breakers.insert(name, Arc::clone(&breaker));
-        endpoints.push(Endpoint::new((scheme.clone(), authority), clients, breaker));
+        endpoints
+            .push(Endpoint { grpc_clients, ..Endpoint::new((scheme.clone(), authority), clients, breaker) });
     }
     Ok(Upstream {
         endpoints,
@@ -385,6 +393,7 @@ impl Endpoint {
             scheme,
             authority,
             clients,
+            grpc_clients: None,
             distance: Distance::Far,
             breaker,
             keeps_connections: Arc::default(),
@@ -396,9 +405,15 @@ impl Endpoint {
         self.authority.as_str()
     }
 
-    /// Returns this worker's HTTP client and a stream permit. Hold the permit until the response body ends.
-    pub fn client(&self) -> (&HttpClient, StreamPermit) {
-        self.clients[workers::index().min(self.clients.len() - 1)].acquire()
+    /// Returns this worker's HTTP client for a request with these headers, and a stream permit. Hold the permit until
+    /// the response body ends.
+    pub fn client(&self, headers: &http::HeaderMap) -> (&HttpClient, StreamPermit) {
+        let is_grpc = || {
+            let content_type = headers.get(http::header::CONTENT_TYPE).and_then(|value| value.to_str().ok());
+            content_type.and_then(|text| text.split(['+', ';']).next()) == Some("application/grpc")
+        };
+        let clients = self.grpc_clients.as_ref().filter(|_| is_grpc()).unwrap_or(&self.clients);
+        clients[workers::index().min(clients.len() - 1)].acquire()
     }
 
     /// The URI of `path` (with its query) at this endpoint.

@@ -22,6 +22,7 @@ fn backend(name: &str, schema: Schema) -> Backend {
         localities: Vec::new(),
         tls: None,
         h2: false,
+        needs_client_host: false,
         credential: None,
         google: None,
         aws: None,

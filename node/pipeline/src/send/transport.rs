@@ -68,7 +68,7 @@ pub(crate) fn start(
     endpoint: &Endpoint,
     mut request: Request<UpstreamBody>,
 ) -> impl Future<Output = Result<Response<PermitBody>, ClientError>> + use<> {
-    let (client, permit) = endpoint.client();
+    let (client, permit) = endpoint.client(request.headers());
     // Capturing allocates, so it is skipped for servers that are known not to need it.
     let keeps_connections = Arc::clone(&endpoint.keeps_connections);
     let connection = (!keeps_connections.load(Ordering::Relaxed)).then(|| capture_connection(&mut request));

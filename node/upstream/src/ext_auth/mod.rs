@@ -126,7 +126,7 @@ async fn send(
     let mut request = Request::new(Segments::from(body).into());
     *request.uri_mut() = endpoint.uri(path)?;
     (*request.method_mut(), *request.headers_mut()) = (method.clone(), headers);
-    let (client, _permit) = endpoint.client();
+    let (client, _permit) = endpoint.client(request.headers());
     let (head, body) =
         client.request(request).await.map_err(|error| crate::fetch::with_cause(&error))?.into_parts();
     let body = Limited::new(body, MAX_RESPONSE_BYTES).collect().await.map_err(|error| error.to_string())?;
