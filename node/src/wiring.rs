@@ -408,15 +408,19 @@ fn start_sources(
 ) -> Result<ConfigSources, Box<dyn Error>> {
     if kubernetes::start(settings.kubernetes_options(), kubernetes, metrics)? {
         // No default routes are generated: nothing is served until it is configured.
-        return Ok(ConfigSources { files: settings.files(), generated: String::new() });
+        return Ok(ConfigSources {
+            files: settings.files(),
+            generated: String::new(),
+            data: settings.data()?,
+        });
     }
     Ok(config_sources(settings, background)?)
 }
 
 fn config_sources(settings: &Run, background: &Spawner) -> Result<ConfigSources, String> {
-    let files = settings.files();
+    let (files, data) = (settings.files(), settings.data()?);
     if !files.is_empty() && !config::omits_routing(&files) {
-        return Ok(ConfigSources { files, generated: String::new() });
+        return Ok(ConfigSources { files, generated: String::new(), data });
     }
     let demo = bind("demo model", SocketAddr::from(([127, 0, 0, 1], 0)))?;
     let address = demo.local_addr().map_err(|error| error.to_string())?;
@@ -435,7 +439,7 @@ fn config_sources(settings: &Run, background: &Spawner) -> Result<ConfigSources,
         generated.providers.join(", ")
     };
     tracing::info!(%providers, demo = environment::DEMO_MODEL, "routes generated from the environment");
-    Ok(ConfigSources { files, generated: generated.manifest })
+    Ok(ConfigSources { files, generated: generated.manifest, data })
 }
 
 fn limits(settings: &Run) -> Result<Limits, String> {

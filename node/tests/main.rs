@@ -27,6 +27,7 @@ mod consumers;
 mod counting;
 mod dropped_fields;
 mod embeddings;
+mod empty_directory;
 mod envoy;
 mod errors;
 mod every_route;

@@ -110,6 +110,7 @@ fn a_debian_package_has_the_service() {
     run(Command::new("dpkg-deb").arg("--extract").arg(&artifact).arg(&root));
     let unit = std::fs::read_to_string(root.join("usr/lib/systemd/system/tollgate.service")).unwrap();
     assert!(unit.contains("ExecStart=/usr/bin/tollgate run "), "{unit}");
+    assert!(root.join("etc/tollgate/manifests").is_dir(), "the unit passes it with -f");
     assert_serves(
         &mut Command::new(root.join("usr/bin/tollgate")),
         folder.path().join("data").to_str().unwrap(),

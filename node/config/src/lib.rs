@@ -25,6 +25,7 @@ pub mod environment;
 pub mod expiry;
 mod fail_closed;
 mod file_edit;
+mod file_history;
 mod files;
 mod identities;
 mod local_objects;

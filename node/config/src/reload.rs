@@ -22,6 +22,7 @@ use tollgate_upstream::Upstreams;
 use super::batches::split_changes;
 use super::debounce::{Debouncer, PollResult};
 use super::file_edit::Synced;
+use super::file_history::FileHistory;
 use super::plan::{FileText, Plan, PlanInput, plan};
 use super::publisher::{FileStatus, Publisher, parse_generated};
 use super::store::{Store, StoreWriteError};
@@ -51,6 +52,8 @@ pub struct ConfigSources {
     pub files: Vec<PathBuf>,
     /// Manifests generated from the environment at startup. Empty if routes are defined elsewhere.
     pub generated: String,
+    /// The node's data directory.
+    pub data: PathBuf,
 }
 
 /// The inputs needed to start reloading.
@@ -87,7 +90,7 @@ impl Setup {
     /// Starts the threads. Blocks until the first revision is active or the initial load times out.
     pub fn start(self) -> Result<Reloader, StartError> {
         let Self { sources, store, config, gauges, upstreams } = self;
-        let ConfigSources { files: paths, generated: manifest } = sources;
+        let ConfigSources { files: paths, generated: manifest, data } = sources;
         let (generated, problems) = parse_generated(&manifest);
         for problem in problems {
             tracing::error!("{problem}");
@@ -108,6 +111,7 @@ impl Setup {
             store,
             status: status.clone(),
             loaded: Vec::new(),
+            history: FileHistory::open(&data),
             synced: None,
             needs_retry: true,
         };
@@ -187,6 +191,7 @@ pub(super) struct FileSource {
     status: watch::Sender<FileStatus>,
     /// The contents last passed to `apply`.
     pub(super) loaded: Vec<FileText>,
+    history: FileHistory,
     /// Set while the store is known to have had exactly the resources of `loaded`.
     synced: Option<Synced>,
     /// Whether some of the loaded resources are not in the store yet.
@@ -233,6 +238,7 @@ impl FileSource {
 
     /// Updates the store to match `texts`.
     pub(super) fn apply(&mut self, texts: Vec<FileText>) {
+        self.history.record(&texts);
         let earlier = std::mem::replace(&mut self.loaded, texts);
         let bytes: usize = self.loaded.iter().map(|file| file.text.as_ref().map_or(0, String::len)).sum();
         let synced = self.synced.take().filter(|_| bytes >= MIN_LARGE_BYTES);
@@ -290,6 +296,11 @@ impl FileSource {
                         .get(&change.key)
                         .is_some_and(|stored| is_own(&stored.entry.written.file))
             });
+        } else if !self.history.has_had_files() && plan.changes.iter().any(|change| change.entry.is_none()) {
+            tracing::warn!(
+                "this node has no configuration files, so it keeps the resources from other nodes' files"
+            );
+            plan.changes.retain(|change| change.entry.is_some());
         }
         plan
     }
