@@ -100,6 +100,11 @@ async fn nodes_are_replaced_one_by_one_and_no_request_fails() {
         wait_until_serving(back).await;
         service.add(back).await;
         cluster.voters(3).await;
+        let report = cluster.nodes[index].as_ref().unwrap().admin_json("/v1/doctor").await;
+        assert!(
+            report["passed"].as_array().unwrap().contains(&"voters".into()),
+            "older nodes vote: {report}"
+        );
     }
     service.wait_for_progress("requests over three new nodes").await;
     service.over.store(true, Ordering::Relaxed);

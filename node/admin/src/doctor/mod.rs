@@ -63,7 +63,7 @@ pub(super) async fn report(Call { admin, .. }: Call) -> Json<Report> {
     let silent: Vec<u64> = others
         .iter()
         .zip(&responses)
-        .filter(|(_, response)| response.is_err())
+        .filter(|(_, response)| !matches!(response, Ok(_) | Err(peers::ConfirmError::OlderVersion)))
         .map(|(peer, _)| peer.id)
         .collect();
     for (peer, response) in others.iter().zip(responses) {
