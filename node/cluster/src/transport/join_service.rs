@@ -109,14 +109,15 @@ impl UnaryService<Bytes> for JoinService {
     fn call(&mut self, request: Request<Bytes>) -> Self::Future {
         let service = self.clone();
         Box::pin(async move {
-            let address = request.extensions().get::<PeerInfo>().map(|peer| peer.address);
+            let address =
+                request.extensions().get::<PeerInfo>().map(|peer| tracing::field::display(peer.address));
             let admitted = timeout(JOIN_TIMEOUT, service.admit(request.get_ref())).await;
             let admitted = admitted.unwrap_or_else(|_| {
                 Err(Refusal::outcome_unknown(format!("no node id was assigned within {JOIN_TIMEOUT:?}")))
             });
             match &admitted {
-                Ok(admission) => tracing::info!(?address, "admitted node {} to the cluster", admission.node),
-                Err(refusal) => tracing::warn!(?address, "refused a join request: {refusal}"),
+                Ok(admission) => tracing::info!(address, "admitted node {} to the cluster", admission.node),
+                Err(refusal) => tracing::warn!(address, "refused a join request: {refusal}"),
             }
             admitted.map(|admission| Response::new(pack(&admission))).map_err(|refusal| refusal.status())
         })

@@ -53,8 +53,9 @@ impl PeerService {
             Ok(authorized) => authorized,
             Err(refusal) => {
                 metrics::counter!("tollgate_cluster_calls_refused_total").increment(1);
-                let address = request.extensions().get::<PeerInfo>().map(|peer| peer.address);
-                tracing::warn!(?address, call = request.uri().path(), "refused a call: {refusal}");
+                let address =
+                    request.extensions().get::<PeerInfo>().map(|peer| tracing::field::display(peer.address));
+                tracing::warn!(address, call = request.uri().path(), "refused a call: {refusal}");
                 return refusal.status().into_http();
             }
         };

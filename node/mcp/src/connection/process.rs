@@ -58,7 +58,7 @@ pub(super) fn spawn(
         command.current_dir(directory);
     }
     let child = command.spawn().map_err(|error| {
-        tracing::warn!(server = %program.name, command = %program.command, cwd = ?program.cwd, %error, "stdio MCP server failed to start");
+        tracing::warn!(server = %program.name, command = %program.command, cwd = program.cwd.as_ref().map(tracing::field::debug), %error, "stdio MCP server failed to start");
         Failure::NotSent(format!("its command cannot be started (check `command` and `cwd`): {error}"))
     })?;
     tracing::info!(server = %program.name, pid = child.id(), "stdio MCP server started");
