@@ -8,7 +8,7 @@ use std::time::{Duration, SystemTime};
 pub(crate) const CHUNKS: usize = 20;
 
 /// The API key of the requests that [`request`] builds.
-pub(crate) const CLIENT_KEY: &str = "bench-client-key";
+pub(crate) const CLIENT_KEY: &str = "sk-bench-0123456789abcdef0123456789";
 
 pub(crate) const KILOBYTE: usize = 1024;
 
@@ -29,11 +29,24 @@ pub(crate) enum Model {
     Agent,
     /// One chunk, then nothing until the client disconnects.
     Idle,
+    /// Like `Small`, in Anthropic's API.
+    Message,
+    /// Like `Stream`, in Anthropic's API.
+    MessageStream,
 }
 
 impl Model {
-    pub(crate) const ALL: [Self; 7] =
-        [Self::Small, Self::Large, Self::Stream, Self::Paced10, Self::Paced50, Self::Agent, Self::Idle];
+    pub(crate) const ALL: [Self; 9] = [
+        Self::Small,
+        Self::Large,
+        Self::Stream,
+        Self::Paced10,
+        Self::Paced50,
+        Self::Agent,
+        Self::Idle,
+        Self::Message,
+        Self::MessageStream,
+    ];
 
     pub(crate) fn name(self) -> &'static str {
         match self {
@@ -44,6 +57,8 @@ impl Model {
             Self::Paced50 => "bench-paced-50",
             Self::Agent => "bench-agent",
             Self::Idle => "bench-idle",
+            Self::Message => "bench-message",
+            Self::MessageStream => "bench-message-stream",
         }
     }
 
@@ -54,7 +69,9 @@ impl Model {
     /// The interval between chunks.
     pub(crate) fn chunk_interval(self) -> Duration {
         match self {
-            Self::Small | Self::Large | Self::Stream | Self::Idle => Duration::ZERO,
+            Self::Small | Self::Large | Self::Stream | Self::Idle | Self::Message | Self::MessageStream => {
+                Duration::ZERO
+            }
             Self::Paced10 => Duration::from_millis(10),
             Self::Paced50 => Duration::from_millis(50),
             Self::Agent => Duration::from_millis(475),
@@ -72,11 +89,12 @@ impl Model {
             + self.chunk_interval() * u32::try_from(CHUNKS - 1).expect("a stream has few chunks")
     }
 
-    fn streams(self) -> bool {
-        match self {
-            Self::Small | Self::Large => false,
-            Self::Stream | Self::Paced10 | Self::Paced50 | Self::Agent | Self::Idle => true,
-        }
+    pub(crate) fn streams(self) -> bool {
+        !matches!(self, Self::Small | Self::Large | Self::Message)
+    }
+
+    pub(crate) fn is_anthropic(self) -> bool {
+        matches!(self, Self::Message | Self::MessageStream)
     }
 }
 
@@ -118,6 +136,9 @@ pub(crate) fn response(model: Model) -> Vec<u8> {
 
 /// The response body, which a proxy must not change.
 pub(crate) fn response_body(model: Model) -> String {
+    if model.is_anthropic() {
+        return crate::messages::BODY.to_owned();
+    }
     let content = if model == Model::Large { prose(64 * KILOBYTE) } else { "Hello.".to_owned() };
     format!(
         "{{\"id\":\"chatcmpl-bench\",\"object\":\"chat.completion\",\"created\":1700000000,\"model\":\"bench\",\
@@ -158,7 +179,7 @@ pub(crate) fn push_end(out: &mut Vec<u8>) {
 
 const EVENT_START: &str = "\"id\":\"chatcmpl-bench\",\"object\":\"chat.completion.chunk\",\"created\":1700000000,\"model\":\"bench\"";
 
-fn push_chunk(out: &mut Vec<u8>, data: &[u8]) {
+pub(crate) fn push_chunk(out: &mut Vec<u8>, data: &[u8]) {
     out.extend_from_slice(format!("{:x}\r\n", data.len()).as_bytes());
     out.extend_from_slice(data);
     out.extend_from_slice(b"\r\n");
@@ -185,7 +206,7 @@ pub(crate) fn now_us() -> u64 {
 }
 
 /// Filler text with JSON escapes, which are common in real prompts.
-fn prose(length: usize) -> String {
+pub(crate) fn prose(length: usize) -> String {
     const LINE: &str = "The quick brown fox said \\\"how do you do\\\" to the lazy dog, and went on.\\n";
     let mut text = LINE.repeat(length / LINE.len());
     text.extend(std::iter::repeat_n('.', length - text.len()));

@@ -59,26 +59,28 @@ pub(crate) fn truncate_access_log(launcher: &Launcher) -> usize {
 
 /// A manifest that routes every model to the provider.
 pub(crate) fn manifest(upstream: SocketAddr) -> String {
-    let mut text = format!(
-        "{STATIC_RESOURCES}\
-         ---\napiVersion: gateway.envoyproxy.io/v1alpha1\nkind: Backend\nmetadata: {{name: provider}}\n\
-         spec:\n  endpoints: [{{ip: {{address: \"{}\", port: {}}}}}]\n\
-         ---\napiVersion: aigateway.envoyproxy.io/v1beta1\nkind: AIGatewayRoute\nmetadata: {{name: bench}}\n\
-         spec:\n  parentRefs: [{{name: bench}}]\n  rules:\n  - timeouts: {{request: 10m}}\n    \
-         backendRefs: [{{name: provider}}]\n    matches:\n",
-        upstream.ip(),
-        upstream.port()
-    );
-    for model in Model::ALL {
-        let name = model.name();
-        writeln!(text, "    - headers: [{{type: Exact, name: x-ai-eg-model, value: {name}}}]")
-            .expect("writing to a string cannot fail");
+    OWN_RESOURCES.to_owned() + &routing(upstream)
+}
+
+/// The resources that Envoy AI Gateway gets too. The route's `spec` is last.
+pub(crate) fn routing(upstream: SocketAddr) -> String {
+    let mut text =
+        ROUTING.replace("ADDRESS", &upstream.ip().to_string()).replace("PORT", &upstream.port().to_string());
+    for (backend, is_anthropic) in [("provider", false), ("messages", true)] {
+        writeln!(
+            text,
+            "  - timeouts: {{request: 10m}}\n    backendRefs: [{{name: {backend}}}]\n    matches:"
+        )
+        .expect("writing to a string cannot fail");
+        for model in Model::ALL.into_iter().filter(|model| model.is_anthropic() == is_anthropic) {
+            writeln!(text, "    - headers: [{{type: Exact, name: x-ai-eg-model, value: {}}}]", model.name())
+                .expect("writing to a string cannot fail");
+        }
     }
     text
 }
 
-/// The resources that have no parameters.
-const STATIC_RESOURCES: &str = "\
+const OWN_RESOURCES: &str = "\
 apiVersion: gateway.networking.k8s.io/v1
 kind: GatewayClass
 metadata: {name: tollgate}
@@ -91,29 +93,60 @@ spec:
   gatewayClassName: tollgate
   listeners: [{name: http, protocol: HTTP, port: 1975}]
 ---
+apiVersion: tollgate.dev/v1alpha1
+kind: PriceList
+metadata: {name: bench}
+spec:
+  prices: [{models: ['bench*'], perMillionTokens: {input: '3', output: '15'}}]
+";
+
+const ROUTING: &str = "\
+---
+apiVersion: gateway.envoyproxy.io/v1alpha1
+kind: Backend
+metadata: {name: provider, namespace: default}
+spec:
+  endpoints: [{ip: {address: 'ADDRESS', port: PORT}}]
+---
 apiVersion: aigateway.envoyproxy.io/v1beta1
 kind: AIServiceBackend
-metadata: {name: provider}
+metadata: {name: provider, namespace: default}
 spec:
   schema: {name: OpenAI}
   backendRef: {group: gateway.envoyproxy.io, kind: Backend, name: provider}
 ---
 apiVersion: v1
 kind: Secret
-metadata: {name: provider}
+metadata: {name: provider, namespace: default}
 stringData: {apiKey: bench-provider-key}
 ---
 apiVersion: aigateway.envoyproxy.io/v1beta1
 kind: BackendSecurityPolicy
-metadata: {name: provider}
+metadata: {name: provider, namespace: default}
 spec:
   type: APIKey
   apiKey: {secretRef: {name: provider}}
   targetRefs: [{group: aigateway.envoyproxy.io, kind: AIServiceBackend, name: provider}]
 ---
-apiVersion: tollgate.dev/v1alpha1
-kind: PriceList
-metadata: {name: bench}
+apiVersion: aigateway.envoyproxy.io/v1beta1
+kind: AIServiceBackend
+metadata: {name: messages, namespace: default}
 spec:
-  prices: [{models: ['bench*'], perMillionTokens: {input: '3', output: '15'}}]
+  schema: {name: Anthropic}
+  backendRef: {group: gateway.envoyproxy.io, kind: Backend, name: provider}
+---
+apiVersion: aigateway.envoyproxy.io/v1beta1
+kind: BackendSecurityPolicy
+metadata: {name: messages, namespace: default}
+spec:
+  type: AnthropicAPIKey
+  anthropicAPIKey: {secretRef: {name: provider}}
+  targetRefs: [{group: aigateway.envoyproxy.io, kind: AIServiceBackend, name: messages}]
+---
+apiVersion: aigateway.envoyproxy.io/v1beta1
+kind: AIGatewayRoute
+metadata: {name: bench, namespace: default}
+spec:
+  parentRefs: [{group: gateway.networking.k8s.io, kind: Gateway, name: bench}]
+  rules:
 ";

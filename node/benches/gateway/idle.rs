@@ -55,10 +55,11 @@ pub(crate) async fn run(launcher: &Launcher, streams: usize) -> Vec<IdleResult> 
 
 async fn measure(launcher: &Launcher, kind: TargetKind, streams: usize) -> Result<IdleMemory, String> {
     let target = launcher.start(kind).await?;
-    let pid = target.pid().ok_or("the target has no proxy process")?;
+    let memory =
+        || Memory::total(&target.pids())?.ok_or_else(|| "the target has no proxy process".to_owned());
     warm_up(&target).await?;
     sleep(SETTLE_TIME).await;
-    let before = Memory::of(pid)?;
+    let before = memory()?;
     let request = chat::request(target.address, Model::Idle, 1);
     let mut open = Vec::with_capacity(streams);
     for _ in 0..streams {
@@ -71,7 +72,7 @@ async fn measure(launcher: &Launcher, kind: TargetKind, streams: usize) -> Resul
         open.push(connection);
     }
     sleep(SETTLE_TIME).await;
-    let after = Memory::of(pid)?;
+    let after = memory()?;
     Ok(IdleMemory { streams: open.len(), before_kib: before.now_kib, after_kib: after.now_kib })
 }
 

@@ -64,6 +64,14 @@ pub(crate) struct Memory {
 }
 
 impl Memory {
+    /// The sum for several processes, or `None` if there are none.
+    pub(crate) fn total(pids: &[u32]) -> Result<Option<Self>, String> {
+        let each = pids.iter().copied().map(Self::of).collect::<Result<Vec<_>, _>>()?;
+        Ok(each
+            .into_iter()
+            .reduce(|a, b| Self { now_kib: a.now_kib + b.now_kib, peak_kib: a.peak_kib + b.peak_kib }))
+    }
+
     pub(crate) fn of(pid: u32) -> Result<Self, String> {
         let path = format!("/proc/{pid}/status");
         let text = std::fs::read_to_string(&path).map_err(|error| format!("{path}: {error}"))?;

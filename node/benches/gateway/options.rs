@@ -6,8 +6,7 @@ use clap::{Parser, ValueEnum};
 
 use crate::targets::TargetKind;
 
-const DESCRIPTION: &str =
-    "Benchmarks Tollgate against a bare hyper proxy, Envoy, LiteLLM and direct requests to the provider.";
+const DESCRIPTION: &str = "Benchmarks Tollgate against a bare hyper proxy, Envoy, Envoy AI Gateway, LiteLLM and direct requests to the provider.";
 
 const USAGE: &str = "cargo bench -p tollgate --bench gateway -- [OPTIONS]";
 
@@ -36,7 +35,7 @@ struct Arguments {
     #[arg(long, value_name = "N", default_value_t = 2, value_parser = clap::value_parser!(u16).range(1..))]
     workers: u16,
 
-    /// Do not install or measure Envoy
+    /// Do not install or measure Envoy and Envoy AI Gateway
     #[arg(long)]
     no_envoy: bool,
 
@@ -51,7 +50,7 @@ struct Arguments {
 
 const AFTER_HELP: &str = "\
 Reading the report: `vs bare` is the ratio to the bare hyper proxy, and `added` is the difference from direct requests to
-the provider. Both are computed per round, and the median is shown. `CPU` covers only the proxy process, so it is the most
+the provider. Both are computed per round, and the median is shown. `CPU` covers only the proxy's processes, so it is the most
 reliable number on a busy machine. Requests per second are for one machine that the load, the provider and the proxy share.
 
 Set TOLLGATE_BENCH_GATEWAY, TOLLGATE_BENCH_ENVOY or TOLLGATE_BENCH_LITELLM to measure a program other than the
@@ -130,7 +129,11 @@ pub(crate) fn read() -> Option<Options> {
     let durations = if arguments.quick { QUICK } else { FULL };
     let default_rounds = if arguments.quick { 1 } else { 3 };
     let all = || Part::value_variants().to_vec();
-    let flags = [(TargetKind::Envoy, arguments.no_envoy), (TargetKind::LiteLlm, arguments.no_litellm)];
+    let flags = [
+        (TargetKind::Envoy, arguments.no_envoy),
+        (TargetKind::EnvoyAiGateway, arguments.no_envoy),
+        (TargetKind::LiteLlm, arguments.no_litellm),
+    ];
     Some(Options {
         parts: if arguments.only.is_empty() { all() } else { arguments.only },
         rounds: arguments.rounds.unwrap_or(default_rounds).into(),

@@ -44,6 +44,21 @@ impl Process {
         self.child.id()
     }
 
+    /// The process and its descendants.
+    pub(crate) fn pids(&self) -> Vec<u32> {
+        let (mut pids, mut visited) = (vec![self.pid()], 0);
+        while let Some(pid) = pids.get(visited) {
+            let threads = std::fs::read_dir(format!("/proc/{pid}/task")).into_iter().flatten().flatten();
+            for children in
+                threads.filter_map(|thread| std::fs::read_to_string(thread.path().join("children")).ok())
+            {
+                pids.extend(children.split_ascii_whitespace().filter_map(|child| child.parse::<u32>().ok()));
+            }
+            visited += 1;
+        }
+        pids
+    }
+
     /// Waits until the process accepts connections.
     pub(crate) async fn wait_until_listening(&mut self, address: SocketAddr) -> Result<(), String> {
         let start = Instant::now();
@@ -75,10 +90,9 @@ impl Process {
 
 impl Drop for Process {
     fn drop(&mut self) {
-        // The standard library can only send SIGKILL. Send SIGTERM through the shell first, so that logs are flushed.
+        // SIGTERM comes first, so that logs are flushed.
         if matches!(self.child.try_wait(), Ok(None)) {
-            let script = format!("kill {}", self.child.id());
-            let _signalled = Command::new("sh").arg("-c").arg(script).stderr(Stdio::null()).status();
+            signal("TERM", &[self.pid()]);
         }
         let start = Instant::now();
         while start.elapsed() < STOP_TIMEOUT {
@@ -87,9 +101,16 @@ impl Drop for Process {
             }
             std::thread::sleep(POLL);
         }
-        let _killed = self.child.kill();
+        signal("KILL", &self.pids());
         let _reaped = self.child.wait();
     }
+}
+
+/// The standard library can only send SIGKILL, and only to a child.
+fn signal(name: &str, pids: &[u32]) {
+    let mut command = Command::new("sh");
+    command.args(["-c", &format!("kill -{name} \"$@\""), "sh"]).args(pids.iter().map(u32::to_string));
+    let _signalled = command.stderr(Stdio::null()).status();
 }
 
 /// Returns a loopback address that was just free, for a process that cannot report which port it bound.

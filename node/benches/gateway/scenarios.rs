@@ -51,6 +51,8 @@ impl Scenarios<'_> {
             ("1 KB request, small response", Model::Small, 1, &[1, 16, 64][..]),
             ("64 KB request, small response", Model::Small, 64, &[1, 16, 64]),
             ("1 KB request, 64 KB response", Model::Large, 1, &[16]),
+            ("Messages API, 1 KB request", Model::Message, 1, &[1, 16]),
+            ("Messages API, 64 KB request", Model::Message, 64, &[16]),
         ];
         let window = self.options.durations.plain;
         let mut comparisons = Vec::new();
@@ -68,9 +70,11 @@ impl Scenarios<'_> {
     pub(crate) async fn bursts(&mut self) -> Vec<Comparison> {
         let window = self.options.durations.burst;
         let mut comparisons = Vec::new();
-        for connections in [1, 64] {
-            let title = format!("20 chunks without a pause, {}", pluralize(connections, "stream"));
-            let setting = Setting { title, model: Model::Stream, kilobytes: 1, connections, window };
+        for (api, model, connections) in
+            [("", Model::Stream, 1), ("", Model::Stream, 64), ("Messages API, ", Model::MessageStream, 16)]
+        {
+            let title = format!("{api}20 chunks without a pause, {}", pluralize(connections, "stream"));
+            let setting = Setting { title, model, kilobytes: 1, connections, window };
             comparisons.push(self.compare(setting, report::BURSTS).await);
         }
         comparisons
@@ -98,7 +102,9 @@ impl Scenarios<'_> {
     /// Measures one setting and prints it immediately, so that an interrupted run still gives results.
     async fn compare(&mut self, setting: Setting, columns: &[Column]) -> Comparison {
         eprintln!("… {}", setting.title); // Progress, kept out of the report.
-        let copes = |target: &&Target| setting.connections <= target.kind.limits().max_connections;
+        let copes = |target: &&Target| {
+            target.kind.serves(setting.model) && setting.connections <= target.kind.limits().max_connections
+        };
         let targets: Vec<&Target> = self.targets.iter().filter(copes).collect();
         let fresh = |target: &Target| Row { kind: target.kind, samples: Vec::new(), failure: None };
         let mut rows: Vec<Row> = targets.iter().copied().map(fresh).collect();
@@ -107,7 +113,7 @@ impl Scenarios<'_> {
                 if row.failure.is_some() {
                     continue;
                 }
-                match load::run(plan(&setting, target, self.options), target.pid().as_slice()).await {
+                match load::run(plan(&setting, target, self.options), &target.pids()).await {
                     Ok(outcome) => row.samples.push(sample(outcome)),
                     Err(reason) => row.failure = Some(reason),
                 }
@@ -127,7 +133,7 @@ impl Scenarios<'_> {
         let logged = gateway::truncate_access_log(self.launcher);
         self.logged = Some(self.logged.unwrap_or(0) + logged);
         if connections <= USUAL_CONNECTIONS {
-            let memory = |target: &Target| Some((target.kind, Memory::of(target.pid()?).ok()?));
+            let memory = |target: &Target| Some((target.kind, Memory::total(&target.pids()).ok()??));
             self.resident = self.targets.iter().filter_map(memory).collect();
         }
     }
@@ -135,14 +141,16 @@ impl Scenarios<'_> {
 
 fn plan(setting: &Setting, target: &Target, options: &Options) -> Plan {
     let limits = target.kind.limits();
-    let expect = match setting.model {
-        Model::Small | Model::Large if limits.rewrites_responses => Expect::Rewritten,
-        Model::Small | Model::Large => Expect::Body { bytes: chat::response_body(setting.model).len() },
-        Model::Stream | Model::Paced10 | Model::Paced50 | Model::Agent | Model::Idle => Expect::Stream,
+    let expect = if setting.model.streams() {
+        Expect::Stream
+    } else if limits.rewrites_responses {
+        Expect::Rewritten
+    } else {
+        Expect::Body { bytes: chat::response_body(setting.model).len() }
     };
     Plan {
         addresses: vec![target.address],
-        requests: vec![chat::request(target.address, setting.model, setting.kilobytes)],
+        requests: vec![target.request(setting.model, setting.kilobytes)],
         body: Vec::new(),
         order: vec![0],
         expect,

@@ -12,10 +12,10 @@ use crate::http1::Connection;
 use crate::load::expect_success;
 use crate::options::Options;
 use crate::process::{Process, free_address};
-use crate::{envoy, gateway, litellm};
+use crate::{aigw, envoy, gateway, litellm, messages};
 
 /// The time from accepting connections to the first successful response.
-const SERVING_TIMEOUT: Duration = Duration::from_secs(20);
+const SERVING_TIMEOUT: Duration = Duration::from_mins(1);
 
 /// The kind of target.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -25,8 +25,12 @@ pub(crate) enum TargetKind {
     /// A minimal proxy on hyper.
     Bare,
     Tollgate,
+    /// Envoy as a plain proxy.
     Envoy,
+    EnvoyAiGateway,
+    /// The Python proxy.
     LiteLlm,
+    LiteLlmRust,
 }
 
 impl TargetKind {
@@ -36,13 +40,26 @@ impl TargetKind {
             Self::Bare => "bare hyper",
             Self::Tollgate => "tollgate",
             Self::Envoy => "envoy",
+            Self::EnvoyAiGateway => "envoy ai gw",
             Self::LiteLlm => "litellm",
+            Self::LiteLlmRust => "litellm rs",
         }
+    }
+
+    /// Whether it is another project's program, which the benchmark can do without.
+    pub(crate) fn is_peer(self) -> bool {
+        !matches!(self, Self::Direct | Self::Bare | Self::Tollgate)
+    }
+
+    /// LiteLLM's Rust gateway passes chat completions to the Python proxy.
+    pub(crate) fn serves(self, model: Model) -> bool {
+        self != Self::LiteLlmRust || model.is_anthropic()
     }
 
     pub(crate) fn limits(self) -> Limits {
         match self {
-            Self::LiteLlm => litellm::LIMITS,
+            Self::LiteLlm | Self::LiteLlmRust => litellm::LIMITS,
+            Self::EnvoyAiGateway => Limits { rewrites_responses: true, ..Self::Envoy.limits() },
             Self::Direct | Self::Bare | Self::Tollgate | Self::Envoy => Limits {
                 max_connections: usize::MAX,
                 min_window: Duration::ZERO,
@@ -74,8 +91,19 @@ pub(crate) struct Target {
 }
 
 impl Target {
-    pub(crate) fn pid(&self) -> Option<u32> {
-        self.process.as_ref().map(Process::pid)
+    /// The processes of the proxy.
+    pub(crate) fn pids(&self) -> Vec<u32> {
+        self.process.as_ref().map(Process::pids).unwrap_or_default()
+    }
+
+    /// An HTTP request in the model's API, with a body of about `kilobytes` KB.
+    pub(crate) fn request(&self, model: Model, kilobytes: usize) -> Vec<u8> {
+        if !model.is_anthropic() {
+            return chat::request(self.address, model, kilobytes);
+        }
+        let path =
+            if self.kind == TargetKind::EnvoyAiGateway { "/anthropic/v1/messages" } else { "/v1/messages" };
+        messages::request(self.address, path, model, kilobytes)
     }
 }
 
@@ -86,6 +114,7 @@ pub(crate) struct Launcher {
     pub(crate) workers: usize,
     pub(crate) gateway: Option<PathBuf>,
     envoy: Option<PathBuf>,
+    aigw: Option<PathBuf>,
     litellm: Option<PathBuf>,
     _upstream: Process,
 }
@@ -99,6 +128,7 @@ impl Launcher {
         };
         let gateway = find(TargetKind::Tollgate, gateway::binary);
         let envoy = find(TargetKind::Envoy, envoy::binary);
+        let aigw = find(TargetKind::EnvoyAiGateway, aigw::packages);
         let litellm = find(TargetKind::LiteLlm, litellm::binary);
         let upstream = free_address()?;
         let mut command = role_command("upstream", upstream)?;
@@ -111,6 +141,7 @@ impl Launcher {
             workers: options.workers,
             gateway,
             envoy,
+            aigw,
             litellm,
             _upstream: process,
         })
@@ -121,7 +152,8 @@ impl Launcher {
         let mut kinds = vec![TargetKind::Direct, TargetKind::Bare];
         kinds.extend(self.gateway.as_ref().map(|_| TargetKind::Tollgate));
         kinds.extend(self.envoy.as_ref().map(|_| TargetKind::Envoy));
-        kinds.extend(self.litellm.as_ref().map(|_| TargetKind::LiteLlm));
+        kinds.extend(self.aigw.as_ref().map(|_| TargetKind::EnvoyAiGateway));
+        kinds.extend(self.litellm.iter().flat_map(|_| [TargetKind::LiteLlm, TargetKind::LiteLlmRust]));
         kinds
     }
 
@@ -144,9 +176,15 @@ impl Launcher {
                 let binary = self.gateway.as_deref().ok_or("the tollgate binary was not found")?;
                 Some(gateway::command(binary, address, self, manifest)?)
             }
-            TargetKind::LiteLlm => {
+            TargetKind::LiteLlm | TargetKind::LiteLlmRust => {
                 let binary = self.litellm.as_deref().ok_or("the litellm program was not found")?;
-                Some(litellm::command(binary, address, self)?)
+                let command =
+                    if kind == TargetKind::LiteLlm { litellm::command } else { litellm::rust_command };
+                Some(command(binary, address, self)?)
+            }
+            TargetKind::EnvoyAiGateway => {
+                let packages = self.aigw.as_deref().ok_or("the aigw program was not found")?;
+                Some(aigw::command(packages, address, self)?)
             }
             TargetKind::Envoy => {
                 let binary = self.envoy.as_deref().ok_or("the envoy binary was not found")?;
@@ -165,7 +203,12 @@ impl Launcher {
         wait_until_serving(address)
             .await
             .map_err(|reason| format!("{name}: {reason}; {}", process.output_tail()))?;
-        Ok(Target { kind, address, process: Some(process) })
+        let target = Target { kind, address, process: Some(process) };
+        if kind == TargetKind::LiteLlmRust {
+            litellm::check_rust(address, &target.request(Model::Message, 1)).await?;
+            litellm::check_rust(address, &target.request(Model::MessageStream, 1)).await?;
+        }
+        Ok(target)
     }
 }
 

@@ -8,6 +8,7 @@ use tokio::time::{Instant, sleep_until};
 
 use crate::chat::{self, Model};
 use crate::http1::{Connection, find};
+use crate::messages;
 
 /// The model name is in this many bytes at the start of a body.
 const PREFIX_BYTES: usize = 512;
@@ -18,12 +19,13 @@ const SUFFIX_BYTES: usize = 16 * 1024;
 struct Responses {
     small: Vec<u8>,
     large: Vec<u8>,
+    message: Vec<u8>,
 }
 
 /// Serves until the process exits.
 pub(crate) async fn serve(listener: TcpListener) -> Result<(), String> {
-    let responses =
-        Arc::new(Responses { small: chat::response(Model::Small), large: chat::response(Model::Large) });
+    let [small, large, message] = [Model::Small, Model::Large, Model::Message].map(chat::response);
+    let responses = Arc::new(Responses { small, large, message });
     loop {
         let (stream, _peer) = listener.accept().await.map_err(|error| format!("accepting: {error}"))?;
         let responses = Arc::clone(&responses);
@@ -55,6 +57,8 @@ async fn serve_connection(stream: TcpStream, responses: &Responses) -> Result<()
             Some(model @ (Model::Stream | Model::Paced10 | Model::Paced50 | Model::Agent)) => {
                 stream_chunks(&mut connection, model).await?;
             }
+            Some(Model::Message) => connection.send(&responses.message).await?,
+            Some(Model::MessageStream) => stream_message(&mut connection).await?,
             Some(Model::Idle) => return stall(&mut connection).await,
             None => connection.send(NO_SUCH_MODEL).await?,
         }
@@ -84,6 +88,18 @@ async fn stream_chunks(connection: &mut Connection, model: Model) -> Result<(), 
         out.clear();
     }
     chat::push_end(&mut out);
+    connection.send(&out).await
+}
+
+async fn stream_message(connection: &mut Connection) -> Result<(), String> {
+    let mut out = chat::STREAM_HEAD.to_vec();
+    messages::push_start(&mut out);
+    for _ in 0..chat::CHUNKS {
+        messages::push_event(&mut out);
+        connection.send(&out).await?;
+        out.clear();
+    }
+    messages::push_end(&mut out);
     connection.send(&out).await
 }
 

@@ -50,6 +50,7 @@ const DIRECT: Path = Path {
 };
 const BARE: Path = Path { name: "bare hyper", kind: TargetKind::Bare, ..DIRECT };
 const ENVOY: Path = Path { name: "envoy", kind: TargetKind::Envoy, ..DIRECT };
+const AI_GATEWAY: Path = Path { name: "envoy ai gateway", kind: TargetKind::EnvoyAiGateway, ..DIRECT };
 const LITELLM: Path = Path { name: "litellm", kind: TargetKind::LiteLlm, ..DIRECT };
 const PASSED: Path = Path { name: "tollgate, passed", kind: TargetKind::Tollgate, ..DIRECT };
 const TRANSLATED: Path = Path { name: "tollgate, translated", dialect: Dialect::Anthropic, ..PASSED };
@@ -80,7 +81,7 @@ pub(crate) async fn compare(options: &Options, launcher: &Launcher) {
         (full, &[DIRECT, BARE, ENVOY, PASSED, TRANSLATED][..]),
         (
             Load { streams: full.streams.div_ceil(SCALE), ..full },
-            &[DIRECT, LITELLM, PASSED, TRANSLATED, COUNTED, GUARDED],
+            &[DIRECT, AI_GATEWAY, LITELLM, PASSED, TRANSLATED, COUNTED, GUARDED],
         ),
         (Load { kilobytes: KILOBYTES / SCALE, ..full }, &[DIRECT, PASSED, TRANSLATED]),
     ];
@@ -126,12 +127,12 @@ async fn measure(launcher: &Launcher, path: Path, load: Load) -> Result<Measured
         warm_up: Model::Agent.first_chunk_delay(),
         window: load.window,
     };
-    let mut outcome = load::run(plan, target.pid().as_slice()).await?;
+    let mut outcome = load::run(plan, &target.pids()).await?;
     let mut first_token_ms = [0.0; 2];
     for (ms, percent) in first_token_ms.iter_mut().zip([50, 99]) {
         *ms = percentile(&mut outcome.first_token_us, percent).ok_or("no stream started")? / 1000.0;
     }
-    let (requests, memory) = (to_f64(outcome.finished), target.pid().map(Memory::of).transpose()?);
+    let (requests, memory) = (to_f64(outcome.finished), Memory::total(&target.pids())?);
     let usage = outcome.cpu.zip(memory);
     Ok(Measured {
         per_second: requests / outcome.window.as_secs_f64(),
