@@ -110,13 +110,25 @@ impl Protocol {
         base.strip_suffix(&own).unwrap_or(base).to_owned() + &own
     }
 
+    /// The size of the pieces in which a longer text is sent.
+    pub const fn piece_bytes(&self) -> usize {
+        match self {
+            // It returns whole texts, so it gets them whole.
+            Self::Generic { .. } => usize::MAX,
+            // A call runs on one core, at as little as 10 KB per second. Small calls spread over the analyzer's
+            // workers, and finish well within the timeout.
+            Self::Presidio { .. } => 8 << 10,
+            Self::Bedrock { .. } | Self::Moderation { .. } => 64 << 10,
+        }
+    }
+
     /// Divides texts among calls.
     pub fn checks<'a>(&'a self, texts: &'a [Text<'a>]) -> Vec<Check<'a>> {
-        let mut bytes = 0;
+        let (mut bytes, max_bytes) = (0, DOCUMENT_BYTES.min(self.piece_bytes()));
         let documents: Vec<_> = texts
             .chunk_by(|last, next| {
                 bytes += last.text.len();
-                let is_joined = last.message == next.message && bytes + next.text.len() <= DOCUMENT_BYTES;
+                let is_joined = last.message == next.message && bytes + next.text.len() <= max_bytes;
                 bytes *= usize::from(is_joined);
                 is_joined
             })

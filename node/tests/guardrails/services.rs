@@ -64,6 +64,7 @@ async fn a_service_gets_only_new_messages_and_no_masked_value() {
         (requests[0].uri().path(), requests[0].headers()["x-api-key"].to_str().unwrap()),
         ("/beta/litellm_basic_guardrail_api", "key-of-the-guard")
     );
+    gateway.send(&chat(&["jailbreak"])).await.expect(400); // A rejected text is not cached as clean.
 }
 
 #[tokio::test]
@@ -86,6 +87,55 @@ async fn a_service_that_fails_refuses_the_request_unless_it_fails_open() {
             );
         }
     }
+}
+
+/// An analyzer that finds one name, or its first word at the end of a text.
+fn analyzer(request: &Request<Bytes>) -> Script {
+    let body = body(request);
+    let text = body["text"].as_str().unwrap();
+    let entity = |(start, _)| json!({"entity_type": "PERSON", "start": start, "end": text.len().min(start + "Ann Smith".len())});
+    Script::json(200, text.match_indices("Ann").map(entity).collect::<Value>().to_string())
+}
+
+#[tokio::test]
+async fn presidio_gets_small_pieces_and_a_name_between_two_is_masked_whole() {
+    let (backend, service) = (Backend::start().await, Mock::start(analyzer).await);
+    let rule = rule("names", ("Presidio", &service), "", "action: Mask");
+    let gateway = start_with(&backend.mock, &guardrail(&rule)).await;
+    // A line has 17 bytes, so the 17 cuts fall on each of its positions.
+    let lines: Vec<_> = (0..8200).map(|number| format!("{number:06} Ann Smith;")).collect();
+    backend.play(chat_stream(&["Hello"]));
+    gateway.send(&chat(&[&lines.concat()]).streamed()).await.expect(200);
+
+    let sizes = service.take_requests().into_iter().map(|call| body(&call)["text"].as_str().unwrap().len());
+    assert_eq!(sizes.max(), Some(8192 + 256));
+    let sent = body(&backend.mock.take_requests()[0]);
+    let sent = sent["messages"][0]["content"].as_str().unwrap();
+    let placeholder = &sent[sent.find("[PERSON_").unwrap()..sent.find(';').unwrap()];
+    assert_eq!(sent, lines.concat().replace("Ann Smith", placeholder));
+}
+
+#[tokio::test]
+async fn a_retry_after_a_timeout_sends_only_the_unanswered_texts() {
+    let gate = Arc::new(SetOnce::new());
+    let slow = Step::Gate(Arc::clone(&gate));
+    let service = Mock::start(move |request| {
+        let script = analyzer(request);
+        if body(request)["text"] == "slow" { script.with(0, slow.clone()) } else { script }
+    })
+    .await;
+    let upstream = Upstream::start().await;
+    let rule = rule("names", ("Presidio", &service), "", "action: Mask");
+    let gateway = start(&upstream, &guardrail(&rule)).await;
+    let request = chat(&["slow", "quick", "I am Ann Smith"]);
+    gateway.send(&request).await.expect(503);
+    service.take_requests();
+
+    gate.set(()).unwrap();
+    gateway.send(&request).await.expect(200);
+    let texts: Vec<_> = service.take_requests().iter().map(|call| body(call)["text"].take()).collect();
+    assert_eq!(texts, ["slow"]);
+    assert!(upstream.has_received("I am [PERSON_"));
 }
 
 #[tokio::test]

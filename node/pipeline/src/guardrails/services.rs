@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use futures_util::future::join_all;
-use futures_util::{StreamExt as _, TryStreamExt as _, stream};
+use futures_util::{StreamExt as _, TryFutureExt as _, TryStreamExt as _, stream};
 use http::{HeaderMap, HeaderName, HeaderValue, Method, Request, StatusCode, header};
 use http_body_util::{BodyExt as _, Limited};
 use ring::digest::{Context, SHA256};
@@ -29,8 +29,7 @@ use crate::send::transport;
 use crate::verdict_cache::Key;
 
 const CONCURRENT_CALLS: usize = 8;
-/// A longer text is sent in pieces that overlap. spaCy, for one, refuses more than a million characters.
-const PIECE_BYTES: usize = 64 << 10;
+/// A long text is sent in pieces that overlap. spaCy, for one, refuses more than a million characters.
 const OVERLAP_BYTES: usize = 256;
 /// A response may be this much larger than its request, plus a fixed size.
 const MAX_RESPONSE: (usize, usize) = (16, 1 << 20);
@@ -115,15 +114,13 @@ impl Services {
         Self { gateway: Arc::clone(gateway), config: Arc::clone(config), caller, call }
     }
 
-    /// The generic API returns whole texts, so it gets them whole.
     async fn check_in_pieces(
         &self,
         service: &GuardrailService,
         phase: Phase,
         texts: &[Text<'_>],
     ) -> Result<Verdict, ServiceError> {
-        let size =
-            if matches!(service.protocol, Protocol::Generic { .. }) { usize::MAX } else { PIECE_BYTES };
+        let size = service.protocol.piece_bytes();
         let (mut pieces, mut places) = (Vec::new(), Vec::new());
         for (index, &Text { text, message }) in texts.iter().enumerate() {
             for start in (0..text.len()).step_by(size) {
@@ -162,7 +159,16 @@ impl Services {
             });
         }
         let checks = service.protocol.checks(&new);
-        let calls: Vec<_> = checks.iter().map(|check| self.ask(service, phase, check)).collect();
+        // Verdicts are cached as they arrive, so a retry after a timeout sends only the rest.
+        let remember = |check: &Check<'_>, verdict: &Verdict| {
+            if !verdict.is_rejected {
+                for (key, findings) in new_keys[check.range.clone()].iter().zip(&verdict.findings) {
+                    cache.insert(*key, findings.clone());
+                }
+            }
+        };
+        let ask = |check| self.ask(service, phase, check).inspect_ok(move |verdict| remember(check, verdict));
+        let calls: Vec<_> = checks.iter().map(ask).collect();
         let mut verdicts = stream::iter(calls).buffered(CONCURRENT_CALLS);
         let deadline = tokio::time::Instant::now() + service.timeout;
         for check in &checks {
@@ -171,10 +177,7 @@ impl Services {
             if verdict.is_rejected {
                 return Ok(verdict);
             }
-            for (key, findings) in new_keys[check.range.clone()].iter().zip(verdict.findings) {
-                cache.insert(*key, findings.clone());
-                known.insert(*key, findings);
-            }
+            known.extend(new_keys[check.range.clone()].iter().copied().zip(verdict.findings));
         }
         Ok(Verdict { findings: keys.iter().map(|key| known[key].clone()).collect(), is_rejected: false })
     }
