@@ -71,7 +71,7 @@ fn budgets() {
         (with("window", json!({"every": "year", "month": 13})),        "spec.window.month: an integer from 1 to 12", "a year has twelve"),
         (with("window", json!({"rolling": "1 minute"})),               "a string matching", "as Gateway API writes times"),
         (with("per", json!(["header:X-Team", "label:tier", "user"])),  "", "dimensions"),
-        (with("per", json!(["header:"])),                              "a string matching", "of what header"),
+        (with("per", json!(["header:"])),                              "header:NAME",       "of what header"),
         (with("per", json!(["user", "user"])),                         "unique entries", "twice"),
         (with("per", times(9, |n| json!(format!("label:l{n}")))),      "at most 8 entries", "one too many"),
         (with("match", header("x y")),                                 "a string matching", "no header's name"),

@@ -5,6 +5,7 @@ use std::collections::BTreeSet;
 use std::sync::{Arc, LazyLock};
 
 use cel::{Context, Env};
+use regex::Regex;
 use serde_json::{Map, Value};
 
 use super::date_time;
@@ -162,10 +163,7 @@ impl Checker<'_> {
         } else if let Some(pattern) =
             shape.pattern.as_ref().map(Lazy::get).filter(|pattern| !pattern.is_match(value))
         {
-            let is_duration =
-                ["12h", "30m"].iter().all(|text| pattern.is_match(text)) && !pattern.is_match("12x");
-            let example = if is_duration { "a duration such as 12h or 30m, that is " } else { "" };
-            self.report(excerpt(value), format!("{example}a string matching {pattern}"));
+            self.report(excerpt(value), describe_pattern(pattern));
         } else if shape.date_time && date_time::parse_unix_seconds(value).is_none() {
             self.report(excerpt(value), "an RFC 3339 timestamp such as 2026-01-31T12:00:00Z".to_owned());
         }
@@ -285,6 +283,23 @@ fn describe_integer_range(min: i64, max: i64) -> String {
         (min, i64::MAX) => format!("an integer of at least {min}"),
         (min, max) => format!("an integer from {min} to {max}"),
     }
+}
+
+fn describe_pattern(pattern: &Regex) -> String {
+    if let Some(choices) = choices(pattern.as_str()) {
+        return format!("one of {choices}");
+    }
+    let is_duration = ["12h", "30m"].iter().all(|text| pattern.is_match(text)) && !pattern.is_match("12x");
+    let example = if is_duration { "a duration such as 12h or 30m, that is " } else { "" };
+    format!("{example}a string matching {pattern}")
+}
+
+/// Lists the alternatives of a pattern such as `^(team|label:[a-z]+)$`: `team, label:NAME`.
+fn choices(pattern: &str) -> Option<String> {
+    static NAME: LazyLock<Regex> =
+        LazyLock::new(|| Regex::new(r":\[[^\]]+\]\+").expect("the pattern is valid"));
+    let words = NAME.replace_all(pattern.strip_prefix("^(")?.strip_suffix(")$")?, ":NAME");
+    words.chars().all(|c| c.is_ascii_alphabetic() || ":|".contains(c)).then(|| words.replace('|', ", "))
 }
 
 fn describe_count(noun: &str, min: usize, max: usize) -> String {
