@@ -14,6 +14,7 @@ mod ledgers;
 mod node;
 pub mod plan;
 mod requests;
+pub mod small_limits;
 mod truth;
 mod world;
 

@@ -1,0 +1,42 @@
+//! Measures how well nine nodes in three regions share a small rate limit.
+
+use super::plan::{Kind, Plan};
+use super::{Outcome, Version, run};
+
+const LIMITS_PER_S: [u64; 6] = [1, 2, 4, 10, 20, 100];
+/// Whether arrivals are random, and their rate as a percentage of the limit.
+/// Up to 80 %, the simulator would stop at the first refusal of an evenly spaced request.
+const LOADS: [(bool, u64); 2] = [(false, 81), (true, 70)];
+
+/// Prints a table. Each cell is the worst result of fixed and rolling windows, with and without regional groups.
+///
+/// # Panics
+/// If a run violates a property.
+pub fn print() {
+    println!("| Arrivals | Limit per second | Refused | Median wait | Max wait |\n{}|", "| --- ".repeat(5));
+    for (is_random, percent) in LOADS {
+        for limit in LIMITS_PER_S {
+            let (mut refused_per_mille, mut median_ms, mut max_ms) = (0, 0, 0);
+            for mut plan in plans(limit) {
+                plan.traffic.is_random = is_random;
+                plan.traffic.interval_us = 100_000_000 / (percent * limit);
+                let Outcome { admitted, refused, .. } =
+                    run(&plan, Version::Current).expect("no property is violated");
+                let mut waits: Vec<u64> = admitted.iter().map(|(_, wait_ms)| *wait_ms).collect();
+                waits.sort_unstable();
+                refused_per_mille =
+                    refused_per_mille.max((1000 * refused.len()).div_ceil(refused.len() + waits.len()));
+                median_ms = median_ms.max(waits[waits.len() / 2]);
+                max_ms = max_ms.max(waits[waits.len() - 1]);
+            }
+            let arrivals = if is_random { "Random" } else { "Evenly spaced" };
+            let refused = format!("{}.{} %", refused_per_mille / 10, refused_per_mille % 10);
+            println!("| {arrivals}, at {percent} % | {limit} | {refused} | {median_ms} ms | {max_ms} ms |");
+        }
+    }
+}
+
+fn plans(limit: u64) -> impl Iterator<Item = Plan> {
+    let both = move |kind| [true, false].map(|has_groups| Plan { has_groups, ..Plan::healthy(kind, limit) });
+    [Kind::EverySecond, Kind::Rolling(1_000)].into_iter().flat_map(both)
+}
