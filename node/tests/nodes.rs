@@ -444,3 +444,11 @@ async fn status_names_the_file_and_line_of_a_problem() {
         "{output}"
     );
 }
+
+#[tokio::test]
+async fn the_node_list_shows_versions() {
+    let gateway = Gateway::start(GATEWAY).await;
+    let (_, output) = tollgate(&gateway, &["node", "list"]).await;
+    let last_column: Vec<_> = output.lines().filter_map(|line| line.split_whitespace().last()).collect();
+    assert_eq!(last_column, ["VERSION", env!("CARGO_PKG_VERSION")], "{output}");
+}

@@ -101,6 +101,7 @@ pub(super) const NODE_COLUMNS: &[(&str, &str)] = &[
     ("LEADER", "leader"),
     ("STATE", "duty"), // Serving, draining or leaving.
     ("APPLIED", "applied"),
+    ("VERSION", "version"),
 ];
 
 pub(super) fn print_result(result: Result<String, String>) -> ExitCode {
