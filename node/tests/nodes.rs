@@ -452,3 +452,18 @@ async fn the_node_list_shows_versions() {
     let last_column: Vec<_> = output.lines().filter_map(|line| line.split_whitespace().last()).collect();
     assert_eq!(last_column, ["VERSION", env!("CARGO_PKG_VERSION")], "{output}");
 }
+
+#[tokio::test]
+async fn a_graceful_shutdown_is_not_logged_as_a_raft_failure() {
+    let mut cluster = Cluster::start(3, GATEWAY).await;
+    // A call from the new leader races with each shutdown.
+    for _ in 0..5 {
+        let leader = cluster.leader().await;
+        let mut node = cluster.nodes[leader].take().unwrap();
+        node.process.terminate();
+        assert!(node.process.exited().await.success());
+        let output = node.process.output();
+        assert!(!output.contains("RaftCore"), "{output}");
+        cluster.restart(leader).await;
+    }
+}

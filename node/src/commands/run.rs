@@ -60,8 +60,10 @@ fn filter() -> Result<Targets, String> {
         Ok(_) | Err(_) => {
             let quiet = [("openraft", Level::ERROR), ("chitchat", Level::WARN), ("sled", Level::WARN)];
             let all = Targets::new().with_default(LevelFilter::INFO).with_targets(quiet);
-            // The callers log these failures themselves, with the resource kind.
-            Ok(all.with_target("kube_client", LevelFilter::OFF))
+            // These also return the errors that they log. openraft's are for calls that meet a stopped Raft, which is
+            // normal in a shutdown; its core logs the cause of any other stop.
+            let redundant = ["kube_client", "openraft::raft::raft_inner", "openraft::raft::stream_append"];
+            Ok(all.with_targets(redundant.map(|target| (target, LevelFilter::OFF))))
         }
     }
 }
