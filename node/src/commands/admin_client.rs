@@ -175,12 +175,25 @@ pub(super) fn admin_url(admin: &str, path: &str) -> Result<Uri, String> {
 /// Extracts the message from an error response.
 fn error_message(body: &[u8]) -> Option<String> {
     let value: serde_json::Value = serde_json::from_slice(body).ok()?;
-    value.pointer("/error/message")?.as_str().map(str::to_owned)
+    let hint = "the node may be older than this command (see `tollgate node list`)";
+    Some(value.pointer("/error/message")?.as_str()?.replace("GET / lists all operations", hint))
 }
 
 #[cfg(test)]
 mod tests {
-    use super::admin_url;
+    use super::{admin_url, error_message};
+
+    #[test]
+    fn an_unknown_operation_points_to_the_version_of_the_node() {
+        let shown = |message| {
+            error_message(serde_json::json!({"error": {"message": message}}).to_string().as_bytes()).unwrap()
+        };
+        assert_eq!(
+            shown("unknown operation GET /v1/doctor; GET / lists all operations"),
+            "unknown operation GET /v1/doctor; the node may be older than this command (see `tollgate node list`)"
+        );
+        assert_eq!(shown("unknown budget"), "unknown budget");
+    }
 
     #[test]
     fn an_admin_api_is_named_by_its_address_or_url() {
