@@ -297,7 +297,7 @@ impl FileSource {
                         .is_some_and(|stored| is_own(&stored.entry.written.file))
             });
         } else if !self.history.has_had_files() && plan.changes.iter().any(|change| change.entry.is_none()) {
-            tracing::warn!(
+            tracing::info!(
                 "this node has no configuration files, so it keeps the resources from other nodes' files"
             );
             plan.changes.retain(|change| change.entry.is_some());
