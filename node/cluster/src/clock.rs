@@ -8,9 +8,16 @@ use tollgate_ratelimit::time::{NodeTime, Timestamp};
 
 use crate::sync::lock;
 
+/// Linux stops its monotonic clock during suspend, so leases use the boot-time clock.
+#[cfg(not(target_os = "macos"))]
+const BOOT_CLOCK: ClockId = ClockId::Boottime;
+/// On macOS, this clock "will continue to increment while the system is asleep" (`man 3 clock_gettime`).
+#[cfg(target_os = "macos")]
+const BOOT_CLOCK: ClockId = ClockId::Monotonic;
+
 /// Milliseconds since boot.
 pub fn now() -> NodeTime {
-    let now = clock_gettime(ClockId::Boottime);
+    let now = clock_gettime(BOOT_CLOCK);
     let (seconds, nanos) = (now.tv_sec.unsigned_abs(), now.tv_nsec.unsigned_abs());
     NodeTime(seconds * 1_000 + nanos / 1_000_000)
 }

@@ -9,7 +9,8 @@ const MAX_OPEN_FILES: u64 = 1 << 20;
 pub fn raise_limit() -> u64 {
     let Rlimit { current, maximum } = getrlimit(Resource::Nofile);
     let soft_limit = current.unwrap_or(MAX_OPEN_FILES);
-    let target = maximum.unwrap_or(MAX_OPEN_FILES).min(MAX_OPEN_FILES);
+    let cap = crate::machine::open_files_cap().unwrap_or(MAX_OPEN_FILES);
+    let target = maximum.unwrap_or(cap).min(cap);
     if target <= soft_limit {
         return soft_limit;
     }

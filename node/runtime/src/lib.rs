@@ -5,6 +5,7 @@ pub mod certificates;
 pub mod clock;
 pub mod compute;
 pub mod files;
+pub mod machine;
 pub mod stop;
 pub mod tasks;
 pub mod workers;

@@ -210,8 +210,8 @@ impl Run {
 
     /// The node's name.
     pub(crate) fn node(&self) -> String {
-        let hostname = || std::fs::read_to_string("/proc/sys/kernel/hostname").ok();
-        let named = self.node.clone().or_else(hostname).map(|name| name.trim().to_owned());
+        let named =
+            self.node.clone().or_else(tollgate_runtime::machine::hostname).map(|name| name.trim().to_owned());
         named.filter(|name| !name.is_empty()).unwrap_or_else(|| "node".to_owned())
     }
 

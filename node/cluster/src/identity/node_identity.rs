@@ -20,8 +20,6 @@ use crate::state::cluster::{self, Secrets};
 
 const FILE: FileFormat = FileFormat { name: "identity", magic: *b"TGID", format: 1 };
 const TOKEN: &str = "join-token";
-/// Linux generates a new ID at each boot.
-const BOOT_ID_PATH: &str = "/proc/sys/kernel/random/boot_id";
 
 /// The result of opening a data folder.
 #[derive(Debug)]
@@ -238,7 +236,7 @@ fn write_token(folder: &Folder, token: &JoinToken) -> Result<(), FolderError> {
 }
 
 fn read_boot_id() -> String {
-    std::fs::read_to_string(BOOT_ID_PATH).unwrap_or_default().trim().to_owned()
+    tollgate_runtime::machine::boot_id().unwrap_or_default()
 }
 
 impl fmt::Debug for NodeIdentity {

@@ -1,7 +1,6 @@
 //! Converts the servers of all `mcpServers` files to Backends and to one MCPRoute.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::os::unix::fs::MetadataExt as _;
 use std::path::PathBuf;
 
 use base64::Engine;
@@ -163,7 +162,7 @@ pub(super) fn released_socket(Program { name, command, args, env, cwd, .. }: &Pr
         "Program {{ name: {name:?}, command: {command:?}, args: {args:?}, env: {env:?}, cwd: {cwd:?} }}"
     );
     let suffix = BASE64.encode(&digest(&SHA256, text.as_bytes()).as_ref()[..9]);
-    let user = std::fs::metadata("/proc/self").map_or(0, |process| process.uid());
+    let user = tollgate_runtime::machine::user_id();
     let path = std::env::temp_dir().join(format!("tollgate-tools-{user}/{name}-{suffix}.sock"));
     if path.as_os_str().len() <= MAX_SOCKET_BYTES { path } else { PathBuf::from("/dev/null") }
 }
