@@ -59,6 +59,7 @@ mod matrix;
 mod mcp_conformance;
 mod media;
 mod metering;
+mod mistyped_paths;
 mod model_aliases;
 mod model_lists;
 mod nodes;

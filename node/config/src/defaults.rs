@@ -236,7 +236,13 @@ mod tests {
         let read = |stored: &mut ResourceMap, content: &str, offered: &ResourceMap| {
             let known = CompileContext { defaults: offered, ..CompileContext::empty() };
             let texts = text(content);
-            let files = PlanInput { texts: &texts, variable: &|_| None, written_at_s: 0, context: known };
+            let files = PlanInput {
+                texts: &texts,
+                directories: &[],
+                variable: &|_| None,
+                written_at_s: 0,
+                context: known,
+            };
             let changes = plan(stored, &files).changes;
             let count = changes.len();
             apply_changes(stored, changes);

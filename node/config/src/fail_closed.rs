@@ -8,6 +8,7 @@
 //! | The last Consumer was deleted | None. The placeholder `nobody` is added; deleting it allows all clients |
 //! | A tenant's last Consumer was deleted | The same, but only where that tenant's Consumers are valid |
 //! | A file that has never loaded is unreadable | Clients with a key, until the file is readable |
+//! | That file is given in place of one that has loaded | The same as before |
 //! | A file that had Consumers is empty | The same as before. Delete the file to remove its Consumers |
 //!
 //! A `SignIn` counts as a Consumer in all of this.

@@ -176,6 +176,7 @@ mod tests {
                     .collect();
                 let input = PlanInput {
                     texts: &texts,
+                    directories: &[],
                     variable: &|_| None,
                     written_at_s: 0,
                     context: CompileContext::empty(),

@@ -101,6 +101,16 @@ pub fn read_as_is(paths: &[PathBuf]) -> Vec<File> {
     files
 }
 
+/// Returns the directory entries that `read` skips because they cannot be examined, such as dangling links.
+pub(crate) fn broken_entries(paths: &[PathBuf]) -> Vec<File> {
+    let entries = paths.iter().filter_map(|path| manifest_entries(path).ok()).flatten();
+    let broken = entries.filter_map(|path| {
+        let error = fs::metadata(&path).err()?;
+        Some(File { path, text: Err(error.into()), server_list: None })
+    });
+    broken.collect()
+}
+
 /// Returns the latest modification time of the files in Unix seconds, or `None` if there are no files.
 pub(crate) fn written_at_s(paths: &[PathBuf]) -> Option<u64> {
     let files = paths.iter().filter_map(|path| expand(path).ok()).flatten();
@@ -124,20 +134,28 @@ pub(crate) fn fingerprints(paths: &[PathBuf]) -> Option<Vec<Fingerprint>> {
         Some((path, file.map(|file| (file.ino(), file.len(), file.ctime(), file.ctime_nsec()))))
     };
     let files = paths.iter().flat_map(|path| expand(path).unwrap_or_else(|_| vec![path.clone()]));
-    files.map(fingerprint).collect()
+    let broken = broken_entries(paths).into_iter().map(|file| file.path);
+    files.chain(broken).map(fingerprint).collect()
 }
 
 fn expand(path: &Path) -> io::Result<Vec<PathBuf>> {
     if !fs::metadata(path)?.is_dir() {
         return Ok(vec![path.to_owned()]);
     }
+    let mut found = manifest_entries(path)?;
+    found.retain(|path| path.is_file());
+    Ok(found)
+}
+
+/// Returns the entries of a directory that are named like manifests, sorted by name.
+fn manifest_entries(directory: &Path) -> io::Result<Vec<PathBuf>> {
     let mut found = Vec::new();
-    for entry in fs::read_dir(path)? {
+    for entry in fs::read_dir(directory)? {
         let path = entry?.path();
         let manifest = path
             .extension()
             .is_some_and(|extension| ["yaml", "yml", "json"].iter().any(|known| extension == *known));
-        if manifest && path.is_file() {
+        if manifest {
             found.push(path);
         }
     }

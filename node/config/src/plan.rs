@@ -1,9 +1,10 @@
 //! Computes the changes that make the store match the configuration files. This module does no I/O.
 //!
 //! A resource that came from a file is deleted when no file defines it any more, unless its file is unreadable.
+//! Failing to read is never a deletion, even if the path that failed is not the one that the resource came from.
 
 use std::collections::{BTreeMap, BTreeSet, HashMap, HashSet, btree_map};
-use std::path::Path;
+use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 use tollgate_cluster::state::resources::{Expected, ResourceKey};
@@ -65,6 +66,8 @@ pub struct Plan {
 /// The files to synchronize, and what is needed to interpret them.
 pub struct PlanInput<'a> {
     pub texts: &'a [FileText],
+    /// The directories that could be listed. A file that is missing from one of them has been deleted.
+    pub directories: &'a [PathBuf],
     pub variable: Variable<'a>,
     /// Latest modification time of the files, in Unix seconds.
     pub written_at_s: u64,
@@ -85,7 +88,7 @@ struct DesiredState {
     moved: usize,
     problems: Vec<Problem>,
     conflicts: usize,
-    /// Files that could not be fully parsed. Their stored resources are not deleted.
+    /// Files that could not be fully parsed, or that an unreadable path may stand for. Their stored resources are not deleted.
     unreadable_files: BTreeSet<String>,
     /// Resources whose definition was rejected. They are not deleted either.
     rejected_resources: BTreeSet<String>,
@@ -100,6 +103,7 @@ pub fn plan(resources: &ResourceMap, files: &PlanInput<'_>) -> Plan {
     for text in files.texts {
         desired.read(text, resources, &known, files.variable);
     }
+    desired.allow_for_unread_files(resources, files);
     let referenced = desired.copy_providers(resources, files.context.defaults);
     compare(resources, resources.iter(), DesiredState { referenced, ..desired }, files)
 }
@@ -238,9 +242,6 @@ impl DesiredState {
             Err(reason) => (Vec::new(), vec![unreadable(file, &reason.to_string())]),
         };
         let is_from_file = |stored: &Arc<StoredResource>| stored.entry.written.file == file.name;
-        if file.text.is_err() && !resources.values().any(|stored| is_from(stored, file)) {
-            loaded.push(Arc::new(keyless_consumer(&file.name, UNREADABLE_PLACEHOLDER)));
-        }
         // A Budget or Guardrail without a readable name would refuse all requests. If the file has loaded before, skip it,
         // so that the file's last valid version stays active.
         let is_unnamed = |resource: &Arc<Loaded>| {
@@ -271,6 +272,37 @@ impl DesiredState {
         for resource in loaded {
             self.add(resource, resources);
         }
+    }
+
+    /// Keeps the resources of files that are no longer given, if a path that failed to load may be meant for them.
+    fn allow_for_unread_files(&mut self, resources: &ResourceMap, files: &PlanInput<'_>) {
+        let from_files = || {
+            resources.iter().filter(|(key, stored)| {
+                let is_placeholder = key.kind == CONSUMER && key.name == UNREADABLE_PLACEHOLDER;
+                stored.entry.source == Source::Files && !is_placeholder && !is_provider_copy(stored)
+            })
+        };
+        let has_loaded = |file: &FileText| from_files().any(|(_, stored)| is_from(stored, file));
+        let unknown_path = files.texts.iter().find(|file| file.text.is_err() && !has_loaded(file));
+        let is_partly_parsed =
+            |file: &FileText| file.text.is_ok() && self.unreadable_files.contains(&file.name);
+        if unknown_path.is_none() && !files.texts.iter().any(is_partly_parsed) {
+            return;
+        }
+        let missing = from_files().filter(|(key, _)| !self.resources.contains_key(*key));
+        let mut former_files: BTreeSet<&str> =
+            missing.map(|(_, stored)| &*stored.entry.written.file).collect();
+        former_files.retain(|former| {
+            let is_given = files.texts.iter().any(|file| Path::new(former).starts_with(&file.name));
+            !is_given && !is_in_directory(former, files.directories)
+        });
+        // A path that replaces no file has no earlier state to keep, and it may define Consumers.
+        if let Some(file) = unknown_path
+            && former_files.is_empty()
+        {
+            self.add(Arc::new(keyless_consumer(&file.name, UNREADABLE_PLACEHOLDER)), resources);
+        }
+        self.unreadable_files.extend(former_files.into_iter().map(str::to_owned));
     }
 
     /// Parses the documents of a file. Those that are stored unchanged and have no problems are not parsed again.
@@ -397,6 +429,11 @@ fn blocker_for(duplicate: &Loaded) -> Option<Loaded> {
 /// Whether the resource came from this file, or from a file in this directory.
 fn is_from(stored: &StoredResource, file: &FileText) -> bool {
     Path::new(&stored.entry.written.file).starts_with(&file.name)
+}
+
+/// Whether the file is directly in one of the directories.
+pub(crate) fn is_in_directory(file: &str, directories: &[PathBuf]) -> bool {
+    directories.iter().any(|directory| Path::new(file).parent() == Some(directory))
 }
 
 /// Returns the problem for a name that another source already uses. The existing resource is kept.

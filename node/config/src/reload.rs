@@ -21,9 +21,10 @@ use tollgate_upstream::Upstreams;
 
 use super::batches::split_changes;
 use super::debounce::{Debouncer, PollResult};
+use super::entry::Source;
 use super::file_edit::Synced;
 use super::file_history::FileHistory;
-use super::plan::{FileText, Plan, PlanInput, plan};
+use super::plan::{FileText, Plan, PlanInput, is_in_directory, plan};
 use super::publisher::{FileStatus, Publisher, parse_generated};
 use super::store::{Store, StoreWriteError};
 use super::watch::{DEBOUNCE_INTERVAL, Watcher};
@@ -201,7 +202,10 @@ pub(super) struct FileSource {
 impl FileSource {
     /// Reads the current contents of the files.
     pub(super) fn read(&self) -> Vec<FileText> {
-        let files = files::read(&self.paths).into_iter();
+        // A dangling link matters only if it had resources. Editors create such links as lock files.
+        let broken =
+            files::broken_entries(&self.paths).into_iter().filter(|file| self.has_resources_of(&file.path));
+        let files = files::read(&self.paths).into_iter().chain(broken);
         files
             .map(|file| FileText {
                 name: file.path.display().to_string(),
@@ -209,6 +213,14 @@ impl FileSource {
                 server_list: file.server_list,
             })
             .collect()
+    }
+
+    /// Whether a stored resource came from a file of this name. The directory may have been spelled differently.
+    fn has_resources_of(&self, path: &Path) -> bool {
+        self.store.view().resources.values().any(|stored| {
+            stored.entry.source == Source::Files
+                && Path::new(&stored.entry.written.file).file_name() == path.file_name()
+        })
     }
 
     /// Reads the files once they stop changing. They may be half written even at startup.
@@ -276,16 +288,27 @@ impl FileSource {
 
     fn plan(&self, earlier: Option<(&Synced, &[FileText])>) -> Plan {
         let view = self.store.view();
+        // A path that is a file, or that could not be read, has an entry of its own in `loaded`.
+        let mut directories = self.paths.clone();
+        directories.retain(|path| self.loaded.iter().all(|file| *path != file.name));
         let mut plan = self.store.with_context(&view, |context| {
             let written_at_s = files::written_at_s(&self.paths).unwrap_or_default();
             let variable = &|name: &str| std::env::var(name).ok();
-            let input = PlanInput { texts: &self.loaded, variable, written_at_s, context };
+            let input =
+                PlanInput { texts: &self.loaded, directories: &directories, variable, written_at_s, context };
             let edit = earlier.and_then(|(synced, earlier)| synced.plan(earlier, &view.resources, &input));
             edit.unwrap_or_else(|| plan(&view.resources, &input))
         });
         // Every node that runs stdio servers needs their file. That alone must not delete another node's manifests.
         let is_server_list =
             |path: &PathBuf| self.loaded.iter().any(|file| file.server_list.is_some() && *path == file.name);
+        // An empty directory from which nothing was loaded may be a mistyped one, which container runtimes create.
+        let is_wrong_directory = self.loaded.is_empty()
+            && !view
+                .resources
+                .values()
+                .any(|stored| is_in_directory(&stored.entry.written.file, &directories));
+        let may_delete = self.history.has_had_files() && !is_wrong_directory;
         if self.paths.iter().all(is_server_list) {
             let is_own =
                 |file: &str| self.paths.iter().any(|path| path.file_name() == Path::new(file).file_name());
@@ -296,9 +319,9 @@ impl FileSource {
                         .get(&change.key)
                         .is_some_and(|stored| is_own(&stored.entry.written.file))
             });
-        } else if !self.history.has_had_files() && plan.changes.iter().any(|change| change.entry.is_none()) {
+        } else if !may_delete && plan.changes.iter().any(|change| change.entry.is_none()) {
             tracing::info!(
-                "this node has no configuration files, so it keeps the resources from other nodes' files"
+                "this node has no configuration files, so it keeps the resources from other files"
             );
             plan.changes.retain(|change| change.entry.is_some());
         }

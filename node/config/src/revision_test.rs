@@ -71,8 +71,13 @@ fn apply_files(resources: &mut ResourceMap, files: &[File]) -> Plan {
         .iter()
         .map(|(name, text)| FileText { name: (*name).to_owned(), text: text.clone(), server_list: None })
         .collect();
-    let files =
-        PlanInput { texts: &texts, variable: &|_| None, written_at_s: 0, context: CompileContext::empty() };
+    let files = PlanInput {
+        texts: &texts,
+        directories: &[],
+        variable: &|_| None,
+        written_at_s: 0,
+        context: CompileContext::empty(),
+    };
     let planned = plan(resources, &files);
     for Change { key, expects, entry } in planned.changes.clone() {
         let there = resources.get(&key).map(|stored| stored.revision);
@@ -348,6 +353,7 @@ fn changing_a_budget_unit_keeps_the_previous_version() {
         let texts = budget(unit);
         let files = PlanInput {
             texts: &texts,
+            directories: &[],
             variable: &|_| None,
             written_at_s: 0,
             context: CompileContext { check_budget: &known, ..CompileContext::empty() },
