@@ -36,6 +36,7 @@ pub mod usage_details;
 pub use framing::sse;
 
 mod borrowed;
+mod client_base64;
 mod cursor;
 mod dialects;
 mod failure;

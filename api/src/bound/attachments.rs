@@ -1,11 +1,9 @@
 //! Measures the images, audio and documents of a chat request by pixels, seconds and pages, as providers bill them.
 
-use base64::Engine as _;
-use base64::engine::general_purpose::STANDARD_NO_PAD;
-
 use super::counter::{Measure, TextCounter};
 use super::media::{MIN_AUDIO_BYTES_PER_SECOND, TYPICAL_AUDIO_BYTES_PER_SECOND};
 use super::{TYPICAL_BYTES_PER_TOKEN, length, pdf};
+use crate::client_base64::{DataUrl, decode_start};
 
 /// Base64 characters to decode for a file's header. A JPEG can have large metadata before its dimensions.
 const HEADER_CHARS: [usize; 2] = [1_024, 256 * 1_024];
@@ -76,7 +74,8 @@ impl TextCounter<'_> {
     pub(super) fn add_image(&mut self, data: Option<&str>, detail: Option<&str>) {
         let (rule, data) = (self.images, data.unwrap_or_default());
         let known = rule.low_detail.filter(|_| detail == Some("low")).or_else(|| {
-            let mut headers = HEADER_CHARS.into_iter().filter_map(|chars| decode(split_url(data).1, chars));
+            let mut headers =
+                HEADER_CHARS.into_iter().filter_map(|chars| decode_start(split_url(data).1, chars));
             let size = headers.find_map(|header| imagesize::blob_size(&header).ok())?;
             Some(rule.tokens(size.width as u64, size.height as u64))
         });
@@ -92,10 +91,10 @@ impl TextCounter<'_> {
             return self.add_image(Some(data), None);
         }
         let (header, bytes) =
-            (decode(base64, HEADER_CHARS[0]).unwrap_or_default(), length(base64.as_bytes()) * 3 / 4);
+            (decode_start(base64, HEADER_CHARS[0]).unwrap_or_default(), length(base64.as_bytes()) * 3 / 4);
         let (max, typical) = if header.starts_with(b"%PDF") {
             let is_counting = matches!(self.measure, Measure::Tokens(_));
-            let pages = is_counting.then(|| pdf::pages(&decode(base64, usize::MAX)?)).flatten();
+            let pages = is_counting.then(|| pdf::pages(&decode_start(base64, usize::MAX)?)).flatten();
             self.found.attachments.has_documents = true;
             let likely_pages = pages.unwrap_or(bytes.div_ceil(TYPICAL_PAGE_BYTES));
             (
@@ -127,21 +126,11 @@ impl TextCounter<'_> {
 
 /// Splits a data URL into its media type and its base64 text. Other text is returned as it is.
 fn split_url(data: &str) -> (Option<&str>, &str) {
+    if let Some(url) = DataUrl::parse(data) {
+        return (Some(url.media_type), url.data);
+    }
     let parts = data.strip_prefix("data:").and_then(|rest| rest.split_once(','));
     parts.map_or((None, data), |(head, base64)| (head.split(';').next(), base64))
-}
-
-/// Decodes the first `max_chars` characters. Accepts line breaks, and the URL-safe alphabet that Google's SDK uses.
-fn decode(base64: &str, max_chars: usize) -> Option<Vec<u8>> {
-    let chars = base64.bytes().take(max_chars).filter(|char| !char.is_ascii_whitespace() && *char != b'=');
-    let standard = chars.map(|char| match char {
-        b'-' => b'+',
-        b'_' => b'/',
-        other => other,
-    });
-    let mut standard: Vec<u8> = standard.collect();
-    standard.truncate(standard.len() / 4 * 4);
-    STANDARD_NO_PAD.decode(standard).ok()
 }
 
 /// The bytes per second of an uncompressed WAV file, from its sample rate and frame size.

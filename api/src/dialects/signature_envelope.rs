@@ -13,7 +13,7 @@
 //! `tollgate:` prefix followed by the signature.
 
 use base64::Engine;
-use base64::prelude::{BASE64_STANDARD, BASE64_URL_SAFE};
+use base64::prelude::BASE64_STANDARD;
 
 /// The prefix of a wrapped signature, before base64 encoding.
 const SIGNATURE_PREFIX: &str = "tollgate:signature:";
@@ -31,7 +31,7 @@ pub(super) enum SignatureData {
 /// Unwraps an envelope. Returns `None` if the value is the vendor's own signature.
 pub(super) fn decode(encoded: &str) -> Option<SignatureData> {
     // SDKs can re-encode the bytes in either base64 alphabet.
-    let bytes = BASE64_STANDARD.decode(encoded).or_else(|_| BASE64_URL_SAFE.decode(encoded)).ok()?;
+    let bytes = crate::client_base64::decode(encoded)?;
     let text = String::from_utf8(bytes).ok()?;
     let signature =
         text.strip_prefix(SIGNATURE_PREFIX).map(|signature| SignatureData::Signature(signature.to_owned()));

@@ -9,12 +9,15 @@ use std::ops::Range;
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD_PAD_INDIFFERENT as BASE64;
 
+use super::inline_file::{self, Encoding, InlineFile};
 use super::{Replacement, Span, Visited, Visitor, splice};
 use crate::{scan, slice};
 
 const MAX_DEPTH: usize = 128;
 /// The depth within `messages[].content[]`.
 const MAX_PART_DEPTH: usize = 5;
+/// The depth of a file in a tool result of a batch, with room to spare.
+const MAX_FILE_DEPTH: usize = 12;
 /// Members that hold signatures, IDs or keywords. A change would invalidate the request.
 #[rustfmt::skip]
 const OPAQUE: [&str; 18] = [
@@ -39,25 +42,11 @@ const FREE_FORM: [&str; 14] = [
     "args", "arguments", "json", "structuredContent", "metadata", "parameters", "parametersJsonSchema", "schema",
     "input_schema", "inputSchema", "outputSchema", "responseSchema", "responseJsonSchema", "variables",
 ];
-/// Members that hold a file in base64.
-const FILES: [&str; 9] = [
-    "data",
-    "bytes",
-    "blob",
-    "file_data",
-    "audio",
-    "b64_json",
-    "result",
-    "bytesBase64Encoded",
-    "partial_image_b64",
-];
 /// Members that name content which the provider fetches or has stored.
 const REFERENCES: [&str; 7] =
     ["file_id", "file_url", "fileUri", "file_uri", "image_url", "s3Location", "cachedContent"];
 /// The lists of a conversation.
 const CONVERSATIONS: [&str; 3] = ["messages", "contents", "input"];
-/// A shorter string that happens to be valid base64 is also read as it stands.
-const MIN_FILE_CHARS: usize = 128;
 
 /// Where a value is.
 #[derive(Clone, Copy, Default)]
@@ -70,6 +59,8 @@ struct Place<'n> {
     is_signed: bool,
     is_free_form: bool,
     is_in_item: bool,
+    /// Whether the enclosing object is a file whose content is base64.
+    is_in_file: bool,
     /// Whether the API is unknown, so that nothing is opaque.
     is_foreign: bool,
 }
@@ -112,6 +103,14 @@ pub fn without_logprobs(event: &str) -> String {
 }
 
 impl Place<'_> {
+    fn encoding(self) -> Encoding {
+        if self.is_free_form || !inline_file::MEMBERS.contains(&self.name) {
+            return Encoding::Text;
+        }
+        let is_ambiguous = !self.is_in_file && inline_file::AMBIGUOUS_MEMBERS.contains(&self.name);
+        if self.is_foreign || is_ambiguous { Encoding::Unknown } else { Encoding::Base64 }
+    }
+
     fn member(self, name: &str, first_byte: Option<u8>) -> Place<'_> {
         // These two names also mean other things.
         let is_arguments = name == "input" && self.depth > 1 && first_byte == Some(b'{');
@@ -121,6 +120,7 @@ impl Place<'_> {
             depth: self.depth,
             message: self.message,
             is_in_item: self.is_in_item,
+            is_in_file: self.is_in_file,
             is_foreign: self.is_foreign,
             is_signed: self.is_signed || !self.is_free_form && SIGNED.contains(&name),
             is_free_form: self.is_free_form || is_arguments || is_result || FREE_FORM.contains(&name),
@@ -205,7 +205,10 @@ impl<'w, 'v> Walker<'w, 'v> {
                 Ok(())
             }
             Some(b'{') => {
-                let inner = self.enter(inner);
+                let object = &self.json.as_bytes()[self.at..];
+                let is_in_file =
+                    place.depth <= MAX_FILE_DEPTH && inline_file::is_file_object(place.name, object);
+                let inner = self.enter(Place { is_in_file, ..inner });
                 self.items(b'}', |walker, _| walker.member(inner))
             }
             Some(b'[') => {
@@ -302,29 +305,28 @@ impl<'w, 'v> Walker<'w, 'v> {
 
     /// Reads a string's text, which may be a file, or JSON with escapes of its own.
     fn read(&mut self, text: &str, place: Place<'_>) -> Vec<Replacement> {
-        let in_url = text
-            .strip_prefix("data:")
-            .and_then(|rest| rest.split_once(";base64,"))
-            .map(|(_, encoded)| encoded);
-        let encoded = in_url.or((!place.is_free_form && FILES.contains(&place.name)).then_some(text));
         let mut decoded = None;
-        if let Some((encoded, bytes)) =
-            encoded.and_then(|encoded| Some((encoded, BASE64.decode(encoded).ok()?)))
+        if let Some(InlineFile { start, bytes, is_file, may_be_text }) =
+            InlineFile::find(text, place.encoding())
         {
-            let is_file = in_url.is_some() || encoded.len() >= MIN_FILE_CHARS;
             let Place { message, is_signed, .. } = place;
             let mut visit = |span: Span<'_>| {
                 (self.visit)(Span { message, is_signed, is_keyword: span.is_keyword || !is_file, ..span })
             };
             // Files can nest, but each level is smaller by a quarter.
-            let visited = super::files::visit(&bytes, &mut visit);
-            self.has_unreadable |= is_file && visited.has_unreadable;
-            let range = text.len() - encoded.len()..text.len();
+            let visited = match bytes {
+                Some(bytes) => super::files::visit(&bytes, &mut visit),
+                None => Visited { body: None, has_unreadable: true },
+            };
+            // Encrypted reasoning looks like a file, but it is the provider's own.
+            let is_reasoning = is_signed && may_be_text;
+            self.has_unreadable |= is_file && !is_reasoning && visited.has_unreadable;
+            let range = start..text.len();
             decoded = visited
                 .body
                 .filter(|_| !is_signed)
                 .map(|file| vec![Replacement { range, text: BASE64.encode(file) }]);
-            if is_file {
+            if !may_be_text {
                 return decoded.unwrap_or_default();
             }
         }

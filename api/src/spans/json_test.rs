@@ -191,3 +191,58 @@ fn thinking_is_never_edited_in_any_dialect() {
         assert_eq!(visit(&body.to_string(), &mut mask).unwrap().body, None, "{body}");
     }
 }
+
+/// The ways in which the APIs carry a file.
+fn file_parts(data: &str) -> [String; 6] {
+    let parts = [
+        json!({"inlineData": {"mimeType": "text/plain", "data": data}}),
+        json!({"source": {"type": "base64", "data": data}}),
+        json!({"source": {"bytes": data}}),
+        json!({"file_data": format!("data:text/plain;BASE64,{data}")}),
+        json!({"resource": {"blob": data}}),
+        json!({"content": [{"type": "image", "data": data}]}),
+    ];
+    parts.map(|part| part.to_string())
+}
+
+fn base64_variants(file: &str) -> [String; 4] {
+    let standard = BASE64.encode(file);
+    let url_safe = standard.replace('+', "-").replace('/', "_");
+    let wrapped = format!("{}\r\n{}\n", &standard[..8], &standard[8..]);
+    [url_safe.replace('=', ""), url_safe, wrapped, standard]
+}
+
+#[test]
+fn files_are_read_in_every_variant_of_base64() {
+    for filler in ["???>>>".to_owned(), "???>>>".repeat(30)] {
+        let masked = file_parts(&BASE64.encode(format!("{filler}[\"x\"]")));
+        for data in base64_variants(&format!("{filler}{SECRET}")) {
+            for (part, masked) in file_parts(&data).iter().zip(masked.clone()) {
+                assert_eq!(visit(part, &mut mask), Some(Visit { body: Some(masked), has_unreadable: false }));
+            }
+        }
+        for part in base64_variants(&format!("%PDF{filler}")).iter().flat_map(|data| file_parts(data)) {
+            assert!(visit(&part, &mut mask).unwrap().has_unreadable, "{part}");
+        }
+    }
+}
+
+#[test]
+fn a_file_that_cannot_be_decoded_is_unread() {
+    for part in ["QUJD*QUJD", "QQ==QQ==", "QUJDQ"].into_iter().flat_map(file_parts) {
+        assert!(visit(&part, &mut mask).unwrap().has_unreadable, "{part}");
+    }
+}
+
+#[test]
+fn text_that_happens_to_be_valid_base64_is_still_read() {
+    for text in ["4111-1111-1111-1111\n".repeat(8), "only words and spaces ".repeat(8)] {
+        let mut is_seen = false;
+        let body = json!({"source": {"type": "text", "data": text}}).to_string();
+        let visited = visit(&body, &mut |span| {
+            is_seen |= span.text == text;
+            Vec::new()
+        });
+        assert!(is_seen && !visited.unwrap().has_unreadable, "{text}");
+    }
+}

@@ -5,6 +5,7 @@
 
 pub mod deltas;
 pub mod files;
+mod inline_file;
 mod json;
 
 use std::ops::Range;

@@ -3,6 +3,7 @@
 use std::borrow::Cow;
 
 use crate::canonical::{Content, Document, Part, Role, Source, Turn};
+use crate::client_base64;
 use crate::dialects::fields::{Fields, TextOrParts};
 use crate::dialects::thinking;
 use crate::error::Untranslatable;
@@ -118,9 +119,10 @@ fn source(block: &mut Fields<'_>, block_kind: &str) -> Result<Source, Untranslat
     let mut source = block.required_object("source")?;
     let kind: Cow<'_, str> = source.required("type")?;
     let decoded = match &*kind {
-        "base64" => {
-            Source::Base64 { media_type: source.required("media_type")?, data: source.required("data")? }
-        }
+        "base64" => Source::Base64 {
+            media_type: source.required("media_type")?,
+            data: client_base64::to_standard(source.required("data")?),
+        },
         "url" => Source::Url(source.required("url")?),
         "text" if block_kind == "document" => {
             source.ignore(&["media_type"]);

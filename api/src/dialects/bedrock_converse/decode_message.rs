@@ -2,12 +2,11 @@
 
 use std::borrow::Cow;
 
-use base64::Engine;
-use base64::prelude::BASE64_STANDARD;
 use serde_json::value::RawValue;
 
 use super::files;
 use crate::canonical::{Content, Document, Json, Part, Role, Source, Turn};
+use crate::client_base64;
 use crate::dialects::fields::{Fields, Objects};
 use crate::error::Untranslatable;
 
@@ -115,7 +114,7 @@ fn file(document: &mut Fields<'_>) -> Result<Content, Untranslatable> {
     let title = document.optional("name")?;
     let data = bytes(document)?;
     if format == "txt" {
-        let text = BASE64_STANDARD.decode(&data).ok().and_then(|bytes| String::from_utf8(bytes).ok());
+        let text = client_base64::decode(&data).and_then(|bytes| String::from_utf8(bytes).ok());
         let text =
             text.ok_or_else(|| document.refuse("source", "`bytes` must be base64-encoded UTF-8 text."))?;
         return Ok(Content::Document(Document { source: Source::Text(text), title }));
@@ -131,7 +130,7 @@ fn bytes(file: &mut Fields<'_>) -> Result<String, Untranslatable> {
     let mut source = file.required_object("source")?;
     let data = source.required("bytes")?;
     source.finish()?;
-    Ok(data)
+    Ok(client_base64::to_standard(data))
 }
 
 fn thinking(reasoning: &mut Fields<'_>) -> Result<Content, Untranslatable> {

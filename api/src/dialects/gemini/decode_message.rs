@@ -6,12 +6,10 @@
 use std::borrow::Cow;
 use std::collections::{BTreeMap, VecDeque};
 
-use base64::Engine;
-use base64::prelude::{BASE64_STANDARD, BASE64_URL_SAFE};
-
 use super::field_names::{either_case, object, objects};
 use super::signature;
 use crate::canonical::{Audio, Content, Document, JsonPath, Part, Role, Source, Turn};
+use crate::client_base64;
 use crate::dialects::fields::Fields;
 use crate::dialects::openai_chat::is_http_url;
 use crate::dialects::signature_envelope::SignatureData;
@@ -221,19 +219,19 @@ fn inline_data(mut data: Fields<'_>) -> Result<Content, Untranslatable> {
     let title: Option<String> = data.optional("displayName")?;
     let content = match media_type.as_str() {
         "application/pdf" => {
-            let source = Source::Base64 { media_type, data: to_standard_base64(bytes) };
+            let source = Source::Base64 { media_type, data: client_base64::to_standard(bytes) };
             Content::Document(Document { source, title })
         }
         "text/plain" => {
-            let text = decode_base64(&bytes).and_then(|bytes| String::from_utf8(bytes).ok());
+            let text = client_base64::decode(&bytes).and_then(|bytes| String::from_utf8(bytes).ok());
             let text = text.ok_or_else(|| data.refuse("data", "it must be base64-encoded UTF-8 text."))?;
             Content::Document(Document { source: Source::Text(text), title })
         }
         _ if media_type.starts_with("image/") => {
-            Content::Image(Source::Base64 { media_type, data: to_standard_base64(bytes) })
+            Content::Image(Source::Base64 { media_type, data: client_base64::to_standard(bytes) })
         }
         _ if media_type.starts_with("audio/") => {
-            Content::Audio(Audio { media_type, data: to_standard_base64(bytes) })
+            Content::Audio(Audio { media_type, data: client_base64::to_standard(bytes) })
         }
         _ => return Err(data.refuse("mimeType", &format!("data of type `{media_type}` is not supported."))),
     };
@@ -256,13 +254,4 @@ fn file_data(mut file: Fields<'_>) -> Result<Content, Untranslatable> {
     };
     file.finish()?;
     Ok(content)
-}
-
-/// Converts URL-safe base64, which Google's SDKs send, to the standard alphabet that other providers require.
-fn to_standard_base64(data: String) -> String {
-    if data.contains(['-', '_']) { data.replace('-', "+").replace('_', "/") } else { data }
-}
-
-fn decode_base64(data: &str) -> Option<Vec<u8>> {
-    BASE64_STANDARD.decode(data).or_else(|_| BASE64_URL_SAFE.decode(data)).ok()
 }

@@ -5,6 +5,7 @@ use std::collections::BTreeMap;
 
 use super::{AUDIO_FORMATS, images, signatures};
 use crate::canonical::{Audio, Content, Document, ImageDetail, Part, Role, Source, Turn};
+use crate::client_base64::{self, DataUrl};
 use crate::dialects::fields::{Fields, Objects, TextOrParts};
 use crate::dialects::rare_features::BUCKET_SCHEME;
 use crate::dialects::thinking;
@@ -193,7 +194,7 @@ fn audio(part: &mut Fields<'_>) -> Result<Audio, Untranslatable> {
         AUDIO_FORMATS.iter().find(|(known, _)| *known == format).map(|(_, media_type)| *media_type);
     let media_type = media_type.ok_or_else(|| input_audio.refuse("format", "it must be wav or mp3."))?;
     input_audio.finish()?;
-    Ok(Audio { media_type: media_type.to_owned(), data })
+    Ok(Audio { media_type: media_type.to_owned(), data: client_base64::to_standard(data) })
 }
 
 /// Decodes `file`. A file ID refers to the client's OpenAI account, which other providers cannot read.
@@ -222,10 +223,11 @@ pub(in crate::dialects) fn pdf_source(file: &Fields<'_>, data: &str) -> Result<S
 
 /// Parses `data:<media type>;base64,<data>` (RFC 2397), ignoring media type parameters.
 pub(super) fn data_url(url: &str) -> Option<Source> {
-    let (header, data) = url.strip_prefix("data:")?.split_once(',')?;
-    let header = header.strip_suffix(";base64")?;
-    let media_type = header.split(';').next().filter(|media_type| !media_type.is_empty())?;
-    Some(Source::Base64 { media_type: media_type.to_owned(), data: data.to_owned() })
+    let DataUrl { media_type, data } = DataUrl::parse(url).filter(|url| !url.media_type.is_empty())?;
+    Some(Source::Base64 {
+        media_type: media_type.to_owned(),
+        data: client_base64::to_standard(data.to_owned()),
+    })
 }
 
 pub(in crate::dialects) fn tool_call(mut call: Fields<'_>) -> Result<Part, Untranslatable> {
