@@ -257,3 +257,26 @@ fn an_invalid_rule_is_named() {
         assert!(error.to_string().contains(expected), "{error}");
     }
 }
+
+#[test]
+fn labels_are_whole_words() {
+    #[rustfmt::skip]
+    let rows: [(&str, usize, &[&str]); 8] = [
+        // value         found  after
+        ("4155552671",   1, &["Tel.", "telephone", "phoneNumber:", "PHONENUMBER", "home_phone =", "phones", "phone2:", "cellphone",
+                              "WhatsApp", "callerId", "Telefonnummer", "TELÉFONO", "phone是", "callback number", "call me at"]),
+        ("4155552671",   0, &["Tell me", "TELL ME", "telemetry_ms:", "callback_timeout =", "cellar", "callCount",
+                              r#"{"contact_id": 17, "created":"#, "The hotel has confirmed the booking with code"]),
+        ("100000000008", 1, &["cardNumber", "Mastercard", "creditcard"]),
+        ("100000000008", 0, &["cardinality", "creditor", "payment_id"]),
+        ("536221234",    1, &["SSNs", "SSNValue", "socialSecurityNumber"]),
+        ("536221234",    0, &["socialist"]),
+        ("203.0.113.7",  1, &["versioning server", "sectional"]),
+        ("203.0.113.7",  0, &["versions", "versionName"]),
+    ];
+    for (value, found, contexts) in rows {
+        for context in contexts {
+            assert_eq!(SCANNER.scan(&format!("{context} {value}")).len(), found, "{context} {value}");
+        }
+    }
+}

@@ -1,6 +1,7 @@
 //! The built-in detectors. A pattern finds candidates, and a check accepts or rejects each.
 
 pub(crate) mod hints;
+mod labels;
 mod personal;
 mod secrets;
 
@@ -72,13 +73,8 @@ impl Candidate<'_> {
         is_valid.then_some(0..self.text.len())
     }
 
-    /// Whether a word before it starts with one of these, in any case.
-    fn follows(self, starts: &[&str]) -> bool {
-        let has_start = |word: &str| {
-            starts
-                .iter()
-                .any(|start| word.get(..start.len()).is_some_and(|own| own.eq_ignore_ascii_case(start)))
-        };
-        self.before.split(|c: char| !c.is_alphabetic()).any(has_start)
+    /// Whether one of these labels is a word before it.
+    fn follows(self, labels: &[&str]) -> bool {
+        labels::is_any_in(labels, self.before)
     }
 }

@@ -3,7 +3,7 @@
 use std::net::{Ipv4Addr, Ipv6Addr};
 use std::ops::Range;
 
-use super::{CONTEXT_BYTES, Candidate, hints};
+use super::{CONTEXT_BYTES, Candidate, hints, labels};
 
 pub(super) const EMAIL: &str =
     r"(?:[A-Za-z0-9]|[OoDd]')(?:[A-Za-z0-9._%+-]|\.[OoDd]')*@(?:[A-Za-z0-9-]+\.)+[A-Za-z]{2,24}";
@@ -14,9 +14,6 @@ pub(super) const IBAN: &str = r"\b[A-Za-z]{2}[0-9]{2}(?:(?u:[ \xa0\u202f-])?[A-Z
 pub(super) const IPV4: &str = r"\b[0-9]{1,3}(?:\.[0-9]{1,3}){3,}\b";
 pub(super) const IPV6: &str = r"\b[0-9A-Fa-f]{3,4}(?:::?[0-9A-Fa-f]{1,4}){2,}\b";
 
-const PHONE_WORDS: [&str; 9] =
-    ["phone", "tel", "call", "mobile", "cell", "fax", "contact", "whatsapp", "sms"];
-const CARD_WORDS: [&str; 7] = ["card", "credit", "debit", "visa", "master", "amex", "payment"];
 /// Names such as `icon@2x.png` look like addresses.
 const FILE_EXTENSIONS: [&str; 10] =
     ["png", "jpg", "jpeg", "gif", "svg", "webp", "js", "css", "json", "service"];
@@ -105,7 +102,7 @@ fn leading_card(candidate: Candidate<'_>) -> Option<Range<usize>> {
     let ends = text.match_indices(' ').map(|(at, _)| at).take(6).chain([text.len()]);
     let is_card = |end: &usize| {
         let text = &text[..*end];
-        let (groups, is_named) = (groups(text), candidate.follows(&CARD_WORDS));
+        let (groups, is_named) = (groups(text), candidate.follows(labels::CARD));
         let digits = groups.concat();
         let is_grouped =
             matches!(shape(&groups)[..], [_] | [4, 4, 4, 1..=4] | [4, 4, 4, 4, 1..=3] | [4, 6, 4 | 5]);
@@ -144,7 +141,7 @@ pub(super) fn ssn(candidate: Candidate<'_>) -> Option<Range<usize>> {
 fn whole_ssn(candidate: Candidate<'_>) -> Option<Range<usize>> {
     let start = usize::from(candidate.text.starts_with('('));
     let text = &candidate.text[start..];
-    let (groups, is_named) = (groups(text), candidate.follows(&["ssn", "social"]));
+    let (groups, is_named) = (groups(text), candidate.follows(labels::SSN));
     let has_shape = match shape(&groups)[..] {
         [3, 2, 4] => is_named || text.matches(['-', '\u{2011}']).count() == 2,
         [9] => is_named,
@@ -192,7 +189,7 @@ fn whole_phone(candidate: Candidate<'_>) -> Option<Range<usize>> {
             && !is_other
             && (is_american
                 || has_trunk_prefix
-                || (7..=15).contains(&count) && candidate.follows(&PHONE_WORDS))
+                || (7..=15).contains(&count) && candidate.follows(labels::PHONE))
     };
     (is_valid && !candidate.is_attached() && !candidate.continues_run())
         .then_some(start..candidate.text.len())
@@ -210,7 +207,7 @@ pub(super) fn iban(Candidate { text, .. }: Candidate<'_>) -> Option<Range<usize>
 /// These addresses, and netmasks, identify nobody. A version can look like an address.
 pub(super) fn ipv4(candidate: Candidate<'_>) -> Option<Range<usize>> {
     let address: Ipv4Addr = candidate.text.parse().ok()?;
-    let is_version = candidate.follows(&["version", "section"]) || candidate.before.ends_with('.');
+    let is_version = candidate.follows(labels::VERSION) || candidate.before.ends_with('.');
     candidate.whole_if(!matches!(address.octets()[0], 0 | 127 | 255) && !is_version)
 }
 
