@@ -1,6 +1,7 @@
 //! Tells what a row charges for. FOCUS has no column for the token type, so it is read from the clouds' descriptions, such
 //! as Azure's `gpt-4o-0806-Inp-glbl`, AWS's `USE1-NovaPro-output-tokens` and Google's `Gemini 2.5 Flash Input Text Caching`.
 
+use super::values::Decimals;
 use super::{Column, Record};
 use crate::reconcile::invoice::{Day, Invoice, InvoiceLine, Item, ProviderKey, whole};
 use crate::reconcile::models::words;
@@ -37,6 +38,10 @@ const CACHES: [&str; 5] = ["cache", "cached", "caching", "cchd", "cd"];
 const OUTPUTS: [&str; 7] = ["output", "outp", "outpt", "opt", "out", "response", "completion"];
 const INPUTS: [&str; 6] = ["input", "inp", "inpt", "prompt", "embedding", "embeddings"];
 const OTHER_UNITS: [&str; 6] = ["second", "seconds", "minute", "minutes", "characters", "images"];
+/// No single token costs this many dollars, and a million tokens at AWS Marketplace cost more.
+const MIN_USD_PER_MILLION: f64 = 0.01;
+/// A discount or a markup changes a cost by less than this factor.
+const MAX_PRICE_FACTOR: f64 = 5.0;
 
 /// The provider, the category, the model's ID, the service, the description, the meter, the unit and the key.
 pub(super) type Values<'a> = [&'a str; 8];
@@ -95,6 +100,36 @@ fn item([_, category, model_id, _, description, meter, ..]: Values<'_>) -> Item 
         (!model_id.is_empty() || has(&OTHER_UNITS) || has(&["tokens"]), Item::OtherUsage),
     ];
     rules.into_iter().find(|(applies, _)| *applies).map_or(Item::Fee, |(_, item)| item)
+}
+
+/// Converts a row's `PricingQuantity` to the unit that the row names, if it counts blocks of that unit.
+///
+/// Azure writes the unit `Units`, and the quantity "after accounting for pricing block size" (microsoft/finops-toolkit,
+/// `docs-mslearn/focus/mapping.md`).
+pub(super) fn in_pricing_units(record: &Record<'_>, quantity: f64, mut decimals: Decimals) -> f64 {
+    let mut positive = |column| decimals.parse(record.get(column)).filter(|number| *number > 0.0);
+    let cost = positive(Column::BilledCost).unwrap_or(0.0);
+    // Older exports of AWS Marketplace state no size at all, so only the price shows it.
+    let is_in_millions = record.get(Column::ServiceName).contains("Bedrock Edition")
+        && record.get(Column::PricingUnit).eq_ignore_ascii_case("units")
+        && cost >= quantity * MIN_USD_PER_MILLION;
+    let block = match positive(Column::BlockSize) {
+        Some(size) => size,
+        None if is_in_millions => 1e6,
+        None => unit_size(&words(record.get(Column::UnitDescription)), &[]),
+    };
+    if block <= 1.0 {
+        return quantity;
+    }
+    // Some of Azure's exports divide the quantity by the block size twice. The cost and the price of a block reveal that.
+    let price = positive(Column::ContractedUnitPrice).or_else(|| positive(Column::ListUnitPrice));
+    let excess = price.map_or(1.0, |price| cost / price / quantity);
+    let is_divided_twice =
+        excess > MAX_PRICE_FACTOR && (block / MAX_PRICE_FACTOR..block * MAX_PRICE_FACTOR).contains(&excess);
+    let blocks = if is_divided_twice { quantity * block } else { quantity };
+    let text = words(&format!("{} {}", record.get(Column::ChargeDescription), record.get(Column::SkuMeter)));
+    let unit_has_size = unit_size(&words(record.get(Column::PricingUnit)), &text) > 1.0;
+    if unit_has_size { blocks } else { blocks * block }
 }
 
 /// Adds the sum of the rows that have the same values.

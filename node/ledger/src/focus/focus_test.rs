@@ -225,3 +225,26 @@ fn corrections_are_fees_and_tokens_must_have_a_day() {
     assert_eq!(read("2026-12-01", "", "provisioned"), Ok(Item::Fee));
     assert!(read("2026-12-01", "", "input").unwrap_err().ends_with("by day or by hour"));
 }
+
+#[test]
+fn quantities_in_blocks_become_tokens() {
+    let header = "ChargePeriodStart,ProviderName,BillingCurrency,ChargeDescription,BilledCost,ServiceName,\
+                  PricingQuantity,PricingUnit,x_PricingBlockSize,x_PricingUnitDescription,ListUnitPrice";
+    #[rustfmt::skip]
+    let rows = [
+        ("Azure OpenAI,500,Units,1000,1K,",                "blocks of a thousand"),
+        ("Azure OpenAI,0.5,Units,1000000.0,1M,2",          "blocks of a million"),
+        ("Azure OpenAI,500,Units,,1K,",                    "only the unit's description has the size"),
+        ("Azure OpenAI,500,1K Tokens,1000,1K,0.002",       "a size that is stated twice counts once"),
+        ("Azure OpenAI,500000,Units,1,1,0",                "single tokens"),
+        ("Azure OpenAI,500,Units,1000,1K,0.004",           "a discount changes no count"),
+        ("Azure OpenAI,0.5,Units,1000,1K,0.0025",          "the quantity was divided twice"),
+        ("Claude (Amazon Bedrock Edition),0.5,Units,,,",    "no token costs two dollars"),
+        ("Claude (Amazon Bedrock Edition),500000,Units,,,", "the price is that of single tokens"),
+    ];
+    for (row, why) in rows {
+        let text = format!("{header}\n2026-11-03,Cloud,USD,Input Tokens,1,{row}\n");
+        let exports = read_parts(&[text.into_bytes()]).unwrap();
+        assert_eq!(exports[0].invoice.lines[0].tokens, 500_000, "{why}");
+    }
+}

@@ -49,6 +49,10 @@ enum Column {
     ChargeDescription,
     PricingQuantity,
     PricingUnit,
+    BlockSize,
+    UnitDescription,
+    ContractedUnitPrice,
+    ListUnitPrice,
     SkuMeter,
     SkuPriceDetails,
     Principal,
@@ -72,6 +76,10 @@ const NAMES: [&[&str]; Column::SubAccountId as usize + 1] = [
     &["ChargeDescription"],
     &["PricingQuantity"],
     &["PricingUnit"],
+    &["x_PricingBlockSize"],
+    &["x_PricingUnitDescription"],
+    &["ContractedUnitPrice"],
+    &["ListUnitPrice"],
     &["SkuMeter", "x_SkuMeterName", "x_UsageType"],
     &["SkuPriceDetails"],
     &["x_IamPrincipal"],
@@ -243,6 +251,7 @@ impl Sums {
             .filter(|text| !text.is_empty())
             .map_or(Some(0.0), |text| decimals.parse(text));
         let quantity = quantity.ok_or_else(|| invalid(PricingQuantity, "a number"))?;
+        let quantity = charge::in_pricing_units(record, quantity, *decimals);
         let end = charge_ends.day(record.get(Column::ChargePeriodEnd), record.get(BillingPeriodStart));
         if end.is_ok_and(|end| end > day + 1) && charge::is_tokens(record) {
             return Err("the charge spans several days; export the costs by day or by hour".to_owned());

@@ -12,7 +12,7 @@ const A_DATE: &str = "a date such as 2026-11-23 or 2026-11-23T14:00:00Z";
 const AMBIGUOUS: &str = "a date whose day and month can be told apart, or the column BillingPeriodStart";
 
 /// Reads the numbers of one file. `1.234` and `1,234` can each be a thousand or about one, which other numbers tell.
-#[derive(Default)]
+#[derive(Clone, Copy, Default)]
 pub(super) struct Decimals {
     /// The file's decimal separator, once it is known.
     known: Option<char>,
