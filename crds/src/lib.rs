@@ -22,6 +22,7 @@ pub mod providers;
 mod resources;
 mod schema;
 mod snapshot;
+mod variable_names;
 
 pub use compile::{
     Compilation, CompileSettings, GatewayPorts, Replacement, aws_keys, certified_key, compile, compile_with,
@@ -62,3 +63,4 @@ pub use snapshot::{
     RouteTable, Rule, Sensitive, ServiceAccount, SessionAffinity, SignIn, Snapshot, Tags, TenantTable,
     Threshold, TokenExchange, UpstreamTls, Verdict, certificate_names, is_pool, key_identity,
 };
+pub use variable_names::is_unexpanded_variable;

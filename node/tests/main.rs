@@ -103,5 +103,6 @@ mod traffic;
 mod traffic_table;
 mod upgrade;
 mod upstreams;
+mod variable_names;
 mod verdicts;
 mod websockets;

@@ -19,6 +19,7 @@ mod secret_variables;
 mod shorthand;
 mod source;
 mod split;
+mod unexpanded;
 mod yaml;
 
 use std::borrow::Cow;

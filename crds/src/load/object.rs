@@ -11,6 +11,7 @@ use super::lines::Lines;
 use super::placeholder;
 use super::shorthand;
 use super::source::ListItem;
+use super::unexpanded;
 use super::{Details, Loaded, ResourceName, ResourceSource};
 use crate::problem::{Problem, Severity, SourceLocation, excerpt};
 use crate::resources::{
@@ -115,6 +116,7 @@ fn load_one(
     loaded: &mut Vec<Loaded>,
     problems: &mut Vec<Problem>,
 ) {
+    let suspects = unexpanded::in_spec(&json["spec"]);
     let models = if origin.source.variables.is_some() { shorthand::models(&json) } else { Vec::new() };
     if origin.source.variables.is_some() {
         shorthand::expand(&mut json, &lines);
@@ -147,7 +149,11 @@ fn load_one(
     };
     let name = ResourceName { namespace, name: metadata.name.clone() };
     let (kind, source) = (known.definition.kind, origin.source.clone());
-    loaded.push(Loaded::new(resource, kind, name, Details { json, metadata, models, inline, lines }, source));
+    let object = Loaded::new(resource, kind, name, Details { json, metadata, models, inline, lines }, source);
+    if !object.is_rejected() {
+        problems.extend(unexpanded::warnings(&object, suspects));
+    }
+    loaded.push(object);
 }
 
 /// An object with a supported kind and valid metadata.

@@ -217,7 +217,7 @@ fn authorized(token: Option<&str>, headers: &HeaderMap) -> bool {
     let sent = headers.get(header::AUTHORIZATION).and_then(|value| value.to_str().ok());
     let sent = sent.and_then(|value| value.strip_prefix("Bearer ")).unwrap_or_default();
     let difference = sent.bytes().zip(token.bytes()).fold(0, |difference, (a, b)| difference | (a ^ b));
-    sent.len() == token.len() && difference == 0
+    sent.len() == token.len() && difference == 0 && !tollgate_crds::is_unexpanded_variable(sent)
 }
 
 #[cfg(test)]

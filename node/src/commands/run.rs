@@ -38,6 +38,11 @@ fn load_admin_token(settings: &mut Run) -> Result<(), String> {
         let token = tollgate_kubernetes::load_admin_token(secret, &settings.data()?);
         settings.admin_token = Some(token.map_err(|error| error.to_string())?);
     }
+    if settings.admin_token.as_deref().is_some_and(tollgate_crds::is_unexpanded_variable) {
+        tracing::warn!(
+            "the admin token is the name of a variable that was not expanded, so the admin API refuses it"
+        );
+    }
     Ok(())
 }
 

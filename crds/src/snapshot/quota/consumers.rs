@@ -91,6 +91,9 @@ pub(crate) struct DuplicateCredential {
 impl ConsumerTable {
     /// Looks up an API key and checks its expiry against the Unix time `now_s`.
     pub fn find(&self, presented: &[u8], now_s: u64) -> Result<&KeyRecord, KeyRejection> {
+        if str::from_utf8(presented).is_ok_and(crate::is_unexpanded_variable) {
+            return Err(KeyRejection::Unknown);
+        }
         let record = self.enabled(&Digest::of(presented)).ok_or(KeyRejection::Unknown)?;
         match record.not_after_s {
             Some(not_after_s) if not_after_s <= now_s => Err(KeyRejection::Expired(record.clone())),
