@@ -178,3 +178,100 @@ async fn a_grpc_service_gets_a_binary_body_unchanged() {
         assert!(contains(&service.take_requests()[0], &field(number, body)), "field {number}");
     }
 }
+
+/// An Envoy Gateway policy for `target`, which is a kind and a name.
+fn policy(kind: &str, target: &str, settings: &str) -> String {
+    let (target_kind, name) = target.split_once(' ').unwrap();
+    let reference = format!("{{group: gateway.networking.k8s.io, kind: {target_kind}, name: {name}}}");
+    format!(
+        "---\nkind: {kind}\nmetadata: {{name: {name}}}\nspec: {{targetRefs: [{reference}], {settings}}}\n"
+    )
+}
+
+#[tokio::test]
+async fn a_route_policy_keeps_the_gateways_check_only_with_merge_type() {
+    let simulator = Simulator::start(&[]).await;
+    let service = Mock::start(http_service).await;
+    let base = manifest(&simulator, &service, "http: {AUTH}");
+    let mcp_policy = base.lines().find_map(|line| line.split_once("securityPolicy: ")).unwrap().1;
+    for merge_type in ["mergeType: StrategicMerge,", "mergeType: JSONMerge,", ""] {
+        let own = format!(
+            "{merge_type} apiKeyAuth: {{credentialRefs: [{{name: app}}], extractFrom: [{{headers: [x-key]}}]}}"
+        );
+        let text = base.replace(mcp_policy, &format!("{{{own}}}}}"))
+            + "---\n{kind: Secret, metadata: {name: app}, stringData: {app: sk-app}}\n"
+            + &policy("SecurityPolicy", "HTTPRoute all", &own)
+            + &policy("SecurityPolicy", "HTTPRoute files", &own);
+        let gateway = Gateway::start(&text).await;
+        for path in PATHS {
+            let response = gateway.send(&request(path, "bad").header("x-key", "sk-app")).await;
+            assert_eq!(
+                response.text() == "who?",
+                !merge_type.is_empty(),
+                "{merge_type} {path}: {response:?}"
+            );
+            gateway.send(&request(path, "good")).await.expect(401);
+        }
+        gateway.send(&request(PATHS[0], "good").header("x-key", "sk-app")).await.expect(200);
+    }
+}
+
+#[tokio::test]
+async fn a_policy_that_cannot_protect_an_mcp_route_closes_only_that_route() {
+    let simulator = Simulator::start(&[]).await;
+    let service = Mock::start(http_service).await;
+    let deny = policy("SecurityPolicy", "MCPRoute tools", "authorization: {defaultAction: Deny}");
+    let gateway = Gateway::start(&(manifest(&simulator, &service, "http: {AUTH}") + &deny)).await;
+    gateway.send(&request("/mcp", "good")).await.expect(404);
+    gateway.send(&request(PATHS[0], "good")).await.expect(200);
+}
+
+#[tokio::test]
+async fn csrf_refuses_only_requests_from_other_sites() {
+    let simulator = Simulator::start(&[]).await;
+    let service = Mock::start(http_service).await;
+    let base = manifest(&simulator, &service, "http: {AUTH}");
+    let from = |path, origin| request(path, "good").header("host", "own.test:81").header("origin", origin);
+    let gateway =
+        Gateway::start(&format!("{base}  csrf: {{additionalOrigins: ['https://*.app.test']}}\n")).await;
+    for path in PATHS {
+        gateway.send(&from(path, "https://other.test")).await.expect(403);
+    }
+    for (origin, status) in
+        [("http://own.test:81", 200), ("http://a.app.test", 200), ("http://own.test", 403), ("null", 403)]
+    {
+        gateway.send(&from(PATHS[0], origin)).await.expect(status);
+    }
+    gateway.send(&request(PATHS[0], "good")).await.expect(200);
+
+    let dry_run = Gateway::start(&format!("{base}  csrf: {{shadowFraction: {{numerator: 100}}}}\n")).await;
+    dry_run.send(&from(PATHS[0], "https://other.test")).await.expect(200);
+}
+
+#[tokio::test]
+async fn early_header_changes_keep_a_forged_header_from_the_service() {
+    let simulator = Simulator::start(&[]).await;
+    let service = Mock::start(http_service).await;
+    let base = manifest(&simulator, &service, "http: {AUTH}, headersToExtAuth: [x-user]");
+    #[rustfmt::skip]
+    let rows = [
+        ("remove: [X-User]",                              None),
+        ("removeOnMatch: [{type: Prefix, value: x-us}]",  None),
+        ("set: [{name: x-user, value: guest}]",           Some("guest")),
+        ("set: [{name: x-user, value: '%REQ(x-name)%'}]", None),
+        ("remove: [x-use]",                               Some("forged")),
+    ];
+    for (changes, expected) in rows {
+        let settings = format!("headers: {{earlyRequestHeaders: {{{changes}}}}}");
+        let gateway =
+            Gateway::start(&(base.clone() + &policy("ClientTrafficPolicy", "Gateway tollgate", &settings)))
+                .await;
+        gateway.send(&request(PATHS[0], "good")).await.expect(200);
+        let checks = service.take_requests();
+        assert_eq!(
+            checks[0].headers().get("x-user").map(|value| value.to_str().unwrap()),
+            expected,
+            "{changes}"
+        );
+    }
+}

@@ -125,7 +125,7 @@ fn attach<'a, Spec: Attachable>(
     (loaded, spec): (&Loaded, &Spec),
     problems: &mut Vec<Problem>,
 ) -> Vec<AttachedParent<'a>> {
-    if index.has_unenforceable_policy(&["HTTPRoute", "AIGatewayRoute"], &loaded.name) {
+    if index.has_unenforceable_policy(&["HTTPRoute", "AIGatewayRoute", loaded.kind], &loaded.name) {
         let expected = "a valid SecurityPolicy (the route is not served until its policy is fixed)";
         problems.push(loaded.problem("", "", expected));
         return Vec::new();

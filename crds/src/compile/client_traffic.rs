@@ -14,7 +14,7 @@ use crate::resources::{
     CLIENT_CONNECTION_FIELD, CLIENT_FIELDS, ClientConnection, ClientIpDetection, ClientTrafficPolicySpec,
     CustomHeader, ForwardedFor, GATEWAY_GROUP, PolicyTarget, RejectedPolicy,
 };
-use crate::snapshot::{AddressDetection, ClientValidation, Listener, Protocol};
+use crate::snapshot::{AddressDetection, ClientValidation, EarlyHeaders, Listener, Protocol};
 
 /// The compiled policies, by Gateway and optional listener name.
 #[derive(Debug, Default)]
@@ -27,6 +27,7 @@ struct ClientSettings {
     max_body_bytes: Option<u64>,
     address_detection: Option<AddressDetection>,
     health_path: Option<String>,
+    early_headers: Option<Arc<EarlyHeaders>>,
     validation: Option<Arc<ClientValidation>>,
 }
 
@@ -72,7 +73,8 @@ impl ClientPolicies {
         let find = |section| self.by_target.get(&Target::Gateway(listener.gateway.clone(), section));
         let (own, of_gateway) = (find(Some(listener.name.clone())), find(None));
         let Some(settings) = own.or(of_gateway) else { return };
-        let ClientSettings { max_body_bytes, address_detection, health_path, validation } = settings.clone();
+        let ClientSettings { max_body_bytes, address_detection, health_path, early_headers, validation } =
+            settings.clone();
         // A listener's policy that sets something else must not turn client certificates off.
         let validation = validation.or_else(|| of_gateway?.validation.clone());
         if listener.protocol == Protocol::Https && validation.is_some() {
@@ -81,6 +83,7 @@ impl ClientPolicies {
         listener.max_body_bytes = max_body_bytes;
         listener.address_detection = address_detection;
         listener.health_path = health_path;
+        listener.early_headers = early_headers;
     }
 }
 
@@ -134,6 +137,7 @@ fn read(
             .and_then(|connection| max_body_bytes(loaded, connection, problems)),
         address_detection,
         health_path: health_check.as_ref().map(|check| check.path.clone()),
+        early_headers: super::early_headers::compile(loaded, problems).map(Arc::new),
         validation,
     })
 }
@@ -190,10 +194,11 @@ fn max_body_bytes(
 /// Reports every field that is set but not supported.
 fn report_unsupported(loaded: &Loaded, problems: &mut Vec<Problem>) {
     let spec = &loaded.json()["spec"];
-    let expected = "only connection.bufferLimit, clientIPDetection, tls.clientValidation and healthCheck (other settings of this policy are not supported)";
+    let expected = "only connection.bufferLimit, clientIPDetection, headers.earlyRequestHeaders, tls.clientValidation and healthCheck (other settings of this policy are not supported)";
     for (path, object, supported) in [
         ("spec", spec, &CLIENT_FIELDS[..]),
         ("spec.connection", &spec["connection"], &[CLIENT_CONNECTION_FIELD]),
+        ("spec.headers", &spec["headers"], &["earlyRequestHeaders"]),
         ("spec.tls", &spec["tls"], &["clientValidation"]),
     ] {
         let fields = object.as_object().into_iter().flatten();

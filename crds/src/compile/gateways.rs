@@ -313,6 +313,7 @@ fn compile_listener(
         address_detection: None,
         client_validation,
         health_path: None,
+        early_headers: None,
         attached_routes: 0,
     };
     let namespaces = &allowed_routes.namespaces;

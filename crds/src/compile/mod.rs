@@ -20,6 +20,7 @@ mod client_traffic;
 mod client_validation;
 mod costs;
 mod credentials;
+mod early_headers;
 mod edits;
 mod egress;
 mod endpoints;

@@ -35,8 +35,16 @@ pub struct ClientTrafficPolicySpec {
 }
 
 /// The supported fields.
-pub(crate) const SUPPORTED_FIELDS: [&str; 7] =
-    ["targetRef", "targetRefs", "targetSelectors", "connection", "clientIPDetection", "healthCheck", "tls"];
+pub(crate) const SUPPORTED_FIELDS: [&str; 8] = [
+    "targetRef",
+    "targetRefs",
+    "targetSelectors",
+    "connection",
+    "clientIPDetection",
+    "headers",
+    "healthCheck",
+    "tls",
+];
 /// The only supported field of `connection`.
 pub(crate) const SUPPORTED_CONNECTION_FIELD: &str = "bufferLimit";
 

@@ -1,6 +1,7 @@
 //! Generates the field reference page from the schemas. `UPDATE_GOLDEN=1` rewrites the page; review the diff.
 #![expect(clippy::disallowed_methods, reason = "the page is a file")]
 
+use std::collections::BTreeSet;
 use std::fmt::Write as _;
 use std::path::Path;
 
@@ -84,5 +85,46 @@ fn type_name(inner: &Value, field: &Value) -> String {
     match field.get("default").filter(|default| !default.is_array() && !default.is_object()) {
         Some(default) => format!("{kind}; default `{}`", default.to_string().trim_matches('"')),
         None => kind,
+    }
+}
+
+/// A field that the gateway does not apply must not let more clients in. The manual's table says why it does not.
+#[test]
+fn every_unsupported_field_is_classified() {
+    let mut unsupported = BTreeSet::new();
+    for definition in definitions() {
+        for version in definition.versions {
+            let mut names = BTreeSet::new();
+            find_unsupported(&definition.schema_for(version), &mut names);
+            unsupported.extend(names.iter().map(|name| format!("{} {name}", definition.kind)));
+        }
+    }
+    let path = Path::new(env!("CARGO_MANIFEST_DIR")).join("../deploy/docs/unsupported-fields.md");
+    let mut classified = BTreeSet::new();
+    for row in std::fs::read_to_string(path).unwrap().lines() {
+        let cells: Vec<&str> = row.split('|').map(str::trim).collect();
+        let ["", kinds, fields, "Ignored" | "Fails closed", _reason, ""] = cells[..] else { continue };
+        for kind in kinds.split(", ") {
+            classified.extend(fields.split(", ").map(|field| format!("{kind} {}", field.trim_matches('`'))));
+        }
+    }
+    let missing: Vec<_> = unsupported.difference(&classified).collect();
+    assert!(missing.is_empty(), "unsupported-fields.md must classify {missing:#?}");
+}
+
+/// Collects the fields that are described as unsupported, and `others` if an object accepts unknown fields.
+fn find_unsupported(schema: &Value, names: &mut BTreeSet<String>) {
+    const MARKS: [&str; 5] =
+        ["Not supported.", "Not supported:", "Not supported as", "Has no effect", "Ignored"];
+    if schema["type"] == "object" && schema["x-kubernetes-preserve-unknown-fields"] == true {
+        names.insert("others".to_owned());
+    }
+    for (name, field) in schema["properties"].as_object().into_iter().flatten() {
+        let description = field["description"].as_str().unwrap_or_default().replace('\n', " ");
+        if MARKS.iter().any(|mark| description.contains(mark)) {
+            names.insert(name.clone());
+        } else {
+            find_unsupported(field.get("items").unwrap_or(field), names);
+        }
     }
 }

@@ -196,7 +196,7 @@ pub(crate) struct McpSecurityPolicy {
     pub(crate) ext_auth: Option<super::ExtAuthSpec>,
     /// Authorization rules for tool calls.
     pub(crate) authorization: Option<McpAuthorization>,
-    /// How this policy is merged with the Gateway's. Not supported: the route's policy takes precedence.
+    /// If set, each check of the Gateway's SecurityPolicy also applies, unless this policy sets the same one.
     pub(crate) merge_type: Option<MergeType>,
 }
 

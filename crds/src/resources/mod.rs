@@ -174,8 +174,8 @@ pub(crate) use reference::{
 };
 pub(crate) use rejected_policy::Protection;
 pub(crate) use security_policy::{
-    ApiKeyAuth, ClaimToHeader, CorsSpec, ExtractFrom, IGNORABLE_FIELDS, Jwt, JwtExtractor, JwtHeader,
-    JwtProvider, LocalJwks, RemoteJwks, SUPPORTED_FIELDS as SECURITY_FIELDS, ValueReference,
+    ApiKeyAuth, ClaimToHeader, CorsSpec, ExtractFrom, Jwt, JwtExtractor, JwtHeader, JwtProvider, LocalJwks,
+    RemoteJwks, SUPPORTED_FIELDS as SECURITY_FIELDS, ValueReference,
 };
 pub(crate) use service::ServicePort;
 pub(crate) use sign_in::{ClaimNames, RoleRuleSpec};

@@ -59,11 +59,20 @@ pub(crate) struct CorsSpec {
     pub(crate) allow_credentials: bool,
 }
 
-/// The supported fields.
-pub(crate) const SUPPORTED_FIELDS: [&str; 8] =
-    ["targetRef", "targetRefs", "targetSelectors", "jwt", "apiKeyAuth", "extAuth", "cors", "authorization"];
-/// Unsupported fields that are safe to ignore, because ignoring them admits no additional clients.
-pub(crate) const IGNORABLE_FIELDS: [&str; 2] = ["csrf", "mergeType"];
+/// The supported fields. Any other disables the policy's targets. `csrf` and `mergeType` are not in the schema, because
+/// released versions accept any value for them.
+pub(crate) const SUPPORTED_FIELDS: [&str; 10] = [
+    "targetRef",
+    "targetRefs",
+    "targetSelectors",
+    "jwt",
+    "apiKeyAuth",
+    "extAuth",
+    "cors",
+    "authorization",
+    "csrf",
+    "mergeType",
+];
 
 /// JWT authentication settings.
 #[derive(Clone, Debug, Deserialize, JsonSchema)]

@@ -47,6 +47,7 @@ fn write_listener(f: &mut fmt::Formatter<'_>, listener: &Listener) -> fmt::Resul
         address_detection,
         client_validation,
         health_path,
+        early_headers,
         attached_routes: _,
     } = listener;
     write!(f, "{gateway} {name}, {protocol} on {port}")?;
@@ -66,6 +67,9 @@ fn write_listener(f: &mut fmt::Formatter<'_>, listener: &Listener) -> fmt::Resul
     }
     if let Some(validation) = client_validation {
         write!(f, ", {} client certificate", if validation.is_mandatory { "required" } else { "optional" })?;
+    }
+    if early_headers.is_some() {
+        f.write_str(", early header changes")?;
     }
     write_optional(f, ", health at ", health_path.as_ref())?;
     writeln!(f)

@@ -8,7 +8,9 @@ mod billing_account;
 mod client_validation;
 mod clouds;
 mod cost;
+mod csrf;
 mod describe;
+mod early_headers;
 mod egress;
 mod host;
 mod http_table;
@@ -51,6 +53,8 @@ pub use clouds::{
     GoogleFederation, OidcClient, OpenAiFederation, ServiceAccount,
 };
 pub use cost::{Cost, CostInputs, EvalError};
+pub use csrf::Csrf;
+pub use early_headers::EarlyHeaders;
 pub use egress::{Egress, Proxy, ProxyCredentials};
 pub use host::HostPattern;
 pub use http_table::{
@@ -162,6 +166,8 @@ pub struct Listener {
     pub client_validation: Option<Arc<ClientValidation>>,
     /// A further path at which the listener reports the node's readiness.
     pub health_path: Option<String>,
+    /// The changes to a request's headers before it is routed.
+    pub early_headers: Option<Arc<EarlyHeaders>>,
     /// The number of routes that are attached to it.
     pub attached_routes: usize,
 }

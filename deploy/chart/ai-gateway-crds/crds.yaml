@@ -5154,7 +5154,7 @@ spec:
                         type: string
                     type: object
                   mergeType:
-                    description: "How this policy is merged with the Gateway's. Not supported: the route's policy takes precedence."
+                    description: "If set, each check of the Gateway's SecurityPolicy also applies, unless this policy sets the same one."
                     enum:
                     - StrategicMerge
                     - JSONMerge
@@ -7248,7 +7248,7 @@ spec:
                         type: string
                     type: object
                   mergeType:
-                    description: "How this policy is merged with the Gateway's. Not supported: the route's policy takes precedence."
+                    description: "If set, each check of the Gateway's SecurityPolicy also applies, unless this policy sets the same one."
                     enum:
                     - StrategicMerge
                     - JSONMerge

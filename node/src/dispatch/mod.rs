@@ -10,6 +10,7 @@ use std::sync::Arc;
 use http::{HeaderValue, Method, Request, Version};
 use http::{Response, header};
 use hyper::body::{Body as _, Incoming as IncomingBody};
+use tollgate_config::ActiveConfig;
 use tollgate_mcp::McpGateway;
 use tollgate_pipeline::call::kind::Kind;
 use tollgate_pipeline::call::{Call, Incoming, Ingress};
@@ -28,7 +29,8 @@ pub(crate) async fn handle(node: &Arc<McpGateway>, mut incoming: Incoming) -> Re
     path::normalize(incoming.request.uri_mut());
     path::strip_prefix(incoming.request.uri_mut(), incoming.remote.path_prefix);
     let config = gateway.config.latest(); // One snapshot for the whole request.
-    let Classified { listener, target, dialect, cors, mcp_errors } = classify::classify(&config, &incoming);
+    let Classified { listener, target, dialect, cors, mcp_errors } =
+        edit_and_classify(&config, &mut incoming);
     let settings = listener.map(|listener| &config.snapshot.listeners[listener]);
     if health::is_configured(settings, &incoming.request)
         || (matches!(target, Err(Refusal::UnknownPath { .. }))
@@ -90,6 +92,17 @@ pub(crate) async fn handle(node: &Arc<McpGateway>, mut incoming: Incoming) -> Re
     }
     tollgate_pipeline::disable_proxy_buffering(&mut response, &context);
     context.finish(response)
+}
+
+/// Applies the listener's early header changes. They can change the route, so the request is then classified again.
+fn edit_and_classify(config: &ActiveConfig, incoming: &mut Incoming) -> Classified {
+    let classified = classify::classify(config, incoming);
+    let listener = classified.listener.map(|listener| &config.snapshot.listeners[listener]);
+    let Some(changes) = listener.and_then(|listener| listener.early_headers.as_ref()) else {
+        return classified;
+    };
+    changes.apply(incoming.request.headers_mut());
+    classify::classify(config, incoming)
 }
 
 /// A mistyped path is logged with its client. A key is not looked at if the client's address is unknown.

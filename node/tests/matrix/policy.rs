@@ -69,6 +69,7 @@ impl Policy {
             external: None,
             cors: None,
             authorization: None,
+            csrf: None,
         };
         let unconditional = [
             Self::RouteLimit,
@@ -116,6 +117,7 @@ impl Policy {
             external: _has_a_column,
             cors: _enforced_by_browsers,
             authorization: _checked_where_an_address_limit_is,
+            csrf: _checked_with_authorization,
         } = access;
         [Self::Revocation, Self::ExtAuth]
     }

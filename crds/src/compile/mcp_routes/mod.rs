@@ -35,7 +35,7 @@ struct RouteSettings<'a> {
     selector: Option<Arc<Permissions>>,
     authorization: Option<Arc<Permissions>>,
     oauth: Option<&'a McpOauth>,
-    /// The route's own authentication, which overrides the Gateway's.
+    /// The route's own authentication.
     access: Option<Access>,
 }
 
@@ -51,17 +51,25 @@ pub(super) fn compile(
         for (inherited, attachments) in
             context.access_policies.group_by_policy((&route.loaded.name, None), parent)
         {
-            // The route's own authentication replaces the inherited one, but not its CORS settings and address rules.
-            let cors = inherited.as_ref().and_then(|access| access.cors.clone());
-            let authorization = inherited.as_ref().and_then(|access| access.authorization.clone());
-            let access = settings
-                .access
-                .clone()
-                .map(|own| Arc::new(Access { cors, authorization, ..own }))
-                .or(inherited);
+            let access = effective_access(route.spec, settings.access.clone(), inherited);
             add_entries(context, (route, parent), (&settings, access, &attachments), (table, http), problems);
         }
     }
+}
+
+/// Combines the route's own authentication with the Gateway's policy.
+fn effective_access(
+    spec: &McpRouteSpec,
+    own: Option<Access>,
+    inherited: Option<Arc<Access>>,
+) -> Option<Arc<Access>> {
+    let Some(own) = own else { return inherited };
+    let Some(mut parent) = inherited.map(Arc::unwrap_or_clone) else { return Some(Arc::new(own)) };
+    if spec.security_policy.as_ref().is_none_or(|policy| policy.merge_type.is_none()) {
+        // The route replaces the inherited authentication, but not the rules for origins and addresses.
+        parent = Access { jwt: None, api_keys: None, external: None, ..parent };
+    }
+    Some(Arc::new(own.merged_with(parent)))
 }
 
 fn read<'a>(

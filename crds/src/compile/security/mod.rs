@@ -7,8 +7,8 @@ pub(super) mod ext_auth;
 pub(super) mod oauth;
 mod tokens;
 
-use std::cell::LazyCell;
-use std::collections::BTreeMap;
+use std::cell::{LazyCell, RefCell};
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use http::HeaderValue;
@@ -20,10 +20,10 @@ use super::targets::{Target, TargetError, Targets};
 use crate::load::Loaded;
 use crate::problem::{Problem, excerpt};
 use crate::resources::{
-    CorsSpec, ExtensionPolicySpec, IGNORABLE_FIELDS, PolicyTarget, Protection, RejectedPolicy,
-    SECURITY_FIELDS, SecurityPolicySpec,
+    CorsSpec, ExtensionPolicySpec, PolicyTarget, Protection, RejectedPolicy, SECURITY_FIELDS,
+    SecurityPolicySpec,
 };
-use crate::snapshot::{Access, Attachment, Cors, ExtAuth, Issuer, JwtAccess, ResourceName};
+use crate::snapshot::{Access, Attachment, Cors, Csrf, ExtAuth, Issuer, JwtAccess, ResourceName};
 
 /// The name prefix of the EnvoyExtensionPolicies that Envoy AI Gateway generates per Gateway (see its
 /// `internal/controller`).
@@ -36,6 +36,10 @@ pub(super) type AccessGroup = (Option<Arc<Access>>, Arc<[Attachment]>);
 #[derive(Debug, Default)]
 pub(super) struct AccessPolicies {
     by_target: BTreeMap<Target, Arc<Access>>,
+    /// The names of the policies that have a `mergeType`.
+    merging: BTreeSet<String>,
+    /// The merged policies, by the names of both. Rules must share them, because policies are compared by address.
+    merged: RefCell<BTreeMap<[String; 2], Arc<Access>>>,
     pub(super) issuers: Vec<Arc<Issuer>>,
 }
 
@@ -73,14 +77,15 @@ pub(super) fn compile(index: &mut Index<'_>, problems: &mut Vec<Problem>) -> Acc
 
 impl AccessPolicies {
     /// Groups a rule's attachments to a Gateway by the policy that applies. The order of precedence is rule, route,
-    /// listener, Gateway.
+    /// listener, Gateway. With a `mergeType`, a rule's or route's policy is merged with the listener's or Gateway's.
     pub(super) fn group_by_policy(
         &self,
         (route, rule): (&ResourceName, Option<&str>),
         AttachedParent { gateway, attachments }: &AttachedParent<'_>,
     ) -> Vec<AccessGroup> {
         let [rule, route, whole_gateway] = Target::covering(route, rule, &gateway.name);
-        if let Some(access) = self.by_target.get(&rule).or_else(|| self.by_target.get(&route)) {
+        let own = self.by_target.get(&rule).or_else(|| self.by_target.get(&route));
+        if let Some(access) = own.filter(|own| !self.merging.contains(&own.policy)) {
             return vec![(Some(Arc::clone(access)), attachments.as_slice().into())];
         }
         let gateway_access = self.by_target.get(&whole_gateway);
@@ -96,7 +101,16 @@ impl AccessPolicies {
                 None => groups.push((access, vec![attachment.clone()])),
             }
         }
-        groups.into_iter().map(|(access, group)| (access.cloned(), group.into())).collect()
+        groups.into_iter().map(|(access, group)| (self.merge(own, access), group.into())).collect()
+    }
+
+    fn merge(&self, own: Option<&Arc<Access>>, parent: Option<&Arc<Access>>) -> Option<Arc<Access>> {
+        let Some((own, parent)) = own.zip(parent) else { return own.or(parent).cloned() };
+        let mut merged = self.merged.borrow_mut();
+        let access = merged
+            .entry([own.policy.clone(), parent.policy.clone()])
+            .or_insert_with(|| Arc::new(Access::clone(own).merged_with(Access::clone(parent))));
+        Some(Arc::clone(access))
     }
 
     /// Applies a policy to its targets. Returns false if a target cannot be resolved.
@@ -108,6 +122,10 @@ impl AccessPolicies {
         problems: &mut Vec<Problem>,
     ) -> bool {
         let Entry { loaded, spec } = policy;
+        let merge_type = &loaded.json()["spec"]["mergeType"];
+        if !merge_type.is_null() && merge_type != "Replace" {
+            self.merging.insert(access.policy.clone());
+        }
         let mut all_resolved = true;
         for (field, target) in targets(spec).all(index, loaded) {
             match resolve_target(index, loaded, &target) {
@@ -203,7 +221,10 @@ fn access(
         problems.push(loaded.problem("spec.targetRefs", "none", expected));
         enforceable = false;
     }
+    let csrf = &loaded.json()["spec"]["csrf"];
+    let csrf = (!csrf.is_null()).then(|| Arc::new(Csrf::read(csrf)));
     let has_settings = jwt.is_some()
+        || csrf.is_some()
         || api_key_auth.is_some()
         || ext_auth.is_some()
         || cors.is_some()
@@ -221,25 +242,27 @@ fn access(
         (jwt.map_or(Some(None), |jwt| jwt.map(Some))?, api_keys.map_or(Some(None), |keys| keys.map(Some))?);
     let cors = cors.as_ref().map(|cors| Arc::new(read_cors(cors)));
     (enforceable && has_settings).then(|| {
-        Arc::new(Access { policy: loaded.name.to_string(), jwt, api_keys, external, cors, authorization })
+        Arc::new(Access {
+            policy: loaded.name.to_string(),
+            jwt,
+            api_keys,
+            external,
+            cors,
+            authorization,
+            csrf,
+        })
     })
 }
 
-/// Reports every unsupported field. Returns false if one of them is an access check.
+/// Reports every unsupported field. Returns false if there is one, because it may be an access check.
 fn report_unsupported(loaded: &Loaded, problems: &mut Vec<Problem>) -> bool {
     let present = loaded.json()["spec"].as_object();
     let present = present.into_iter().flat_map(|fields| fields.iter().filter(|(_, value)| !value.is_null()));
     let mut enforceable = true;
     for (field, _) in present.filter(|(field, _)| !SECURITY_FIELDS.contains(&field.as_str())) {
-        let path = format!("spec.{field}");
-        if IGNORABLE_FIELDS.contains(&field.as_str()) {
-            problems
-                .push(loaded.not_honoured(&path, "only jwt, apiKeyAuth, authorization, extAuth and cors"));
-        } else {
-            let expected = "only jwt, apiKeyAuth, authorization, extAuth and cors (other checks are not supported, so the targets are disabled)";
-            problems.push(loaded.problem(&path, "", expected));
-            enforceable = false;
-        }
+        let expected = "only jwt, apiKeyAuth, authorization, extAuth, cors and csrf (other checks are not supported, so the targets are disabled)";
+        problems.push(loaded.problem(&format!("spec.{field}"), "", expected));
+        enforceable = false;
     }
     enforceable
 }

@@ -22,11 +22,7 @@ pub(in crate::compile) fn access(
     policy: &McpSecurityPolicy,
     problems: &mut Vec<Problem>,
 ) -> Result<Option<Access>, Unenforceable> {
-    let McpSecurityPolicy { oauth, api_key_auth, ext_auth, authorization: _, merge_type } = policy;
-    if merge_type.is_some() {
-        let expected = "no mergeType (the route's policy always overrides the Gateway's)";
-        problems.push(loaded.not_honoured("spec.securityPolicy.mergeType", expected));
-    }
+    let McpSecurityPolicy { oauth, api_key_auth, ext_auth, authorization: _, merge_type: _ } = policy;
     let external = ext_auth.as_ref().map(|spec| {
         let at = (loaded, "spec.securityPolicy.extAuth");
         super::ext_auth::compile((index, upstreams), at, spec, problems).ok_or(Unenforceable)
@@ -40,7 +36,15 @@ pub(in crate::compile) fn access(
     let api_keys = keys.transpose()?;
     let policy = loaded.name.to_string();
     let has_auth = jwt.is_some() || api_keys.is_some() || external.is_some();
-    Ok(has_auth.then_some(Access { policy, jwt, api_keys, external, cors: None, authorization: None }))
+    Ok(has_auth.then_some(Access {
+        policy,
+        jwt,
+        api_keys,
+        external,
+        cors: None,
+        authorization: None,
+        csrf: None,
+    }))
 }
 
 fn issuer(

@@ -10,7 +10,7 @@ use http::HeaderName;
 use super::consumers::ConsumerTable;
 use super::cors::Cors;
 use super::ext_auth::ExtAuth;
-use crate::snapshot::AccessRules;
+use crate::snapshot::{AccessRules, Csrf};
 
 /// The authentication requirements of a rule. Every configured check must pass.
 #[derive(Clone, Debug)]
@@ -27,6 +27,24 @@ pub struct Access {
     pub cors: Option<Arc<Cors>>,
     /// The rules that allow or deny a request, after its token is verified.
     pub authorization: Option<Arc<AccessRules>>,
+    /// The protection against cross-site request forgery.
+    pub csrf: Option<Arc<Csrf>>,
+}
+
+impl Access {
+    /// Adds each feature of `parent` that this policy does not set, as `mergeType` asks (Envoy Gateway 1.9,
+    /// "SecurityPolicy", "Policy Merging").
+    pub(crate) fn merged_with(self, parent: Self) -> Self {
+        Self {
+            policy: self.policy,
+            jwt: self.jwt.or(parent.jwt),
+            api_keys: self.api_keys.or(parent.api_keys),
+            external: self.external.or(parent.external),
+            cors: self.cors.or(parent.cors),
+            authorization: self.authorization.or(parent.authorization),
+            csrf: self.csrf.or(parent.csrf),
+        }
+    }
 }
 
 /// JWT authentication settings.

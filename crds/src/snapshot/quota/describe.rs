@@ -93,10 +93,13 @@ fn write_issuer(f: &mut fmt::Formatter<'_>, provider: &Issuer) -> fmt::Result {
 
 impl Display for Access {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let Self { policy, jwt, api_keys, external, cors, authorization } = self;
+        let Self { policy, jwt, api_keys, external, cors, authorization, csrf } = self;
         write!(f, "by {policy}:")?;
         if let Some(rules) = authorization {
             write!(f, " {} authorization rule(s), else {:?}", rules.rules.len(), rules.default_verdict)?;
+        }
+        if csrf.is_some() {
+            f.write_str(" CSRF protection")?;
         }
         if let Some(cors) = cors {
             write!(f, " CORS origins {}", cors.origins.join(" "))?;

@@ -120,7 +120,7 @@ pub(crate) async fn verify(
     let certificate = network::check_certificate(ingress, call)?;
     let finder = CredentialFinder { headers, query: uri.query().unwrap_or_default() };
     if let Some(access) = access {
-        let Access { policy: _, jwt, api_keys, external: _, cors: _, authorization: _ } = &**access;
+        let Access { policy: _, jwt, api_keys, external: _, cors: _, authorization: _, csrf: _ } = &**access;
         if let Some(keys) = api_keys {
             authenticate_policy_key(Realm { config, scope }, keys, &finder, &mut auth)?;
         }

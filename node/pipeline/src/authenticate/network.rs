@@ -65,8 +65,12 @@ impl VerifiedCertificate<'_> {
     }
 }
 
-/// Applies a SecurityPolicy's `authorization`. `auth` has what the policy itself has verified.
+/// Applies a SecurityPolicy's `csrf` and `authorization`. `auth` has what the policy itself has verified.
 pub(crate) fn check_rules(access: &Access, call: &Call, auth: &Authentication) -> Result<(), Refusal> {
+    if access.csrf.as_ref().is_some_and(|csrf| !csrf.allows(&call.method, &call.uri, &call.headers)) {
+        let reason = "a SecurityPolicy denies requests from this origin".to_owned();
+        return Err(Refusal::Denied { reason, client: None });
+    }
     let request = AccessRequest {
         address: call.remote.address,
         method: &call.method,

@@ -1,0 +1,41 @@
+//! A SecurityPolicy's protection against cross-site request forgery (Envoy Gateway 1.9, `tasks/security/csrf.md`).
+
+use http::uri::Authority;
+use http::{HeaderMap, Method, Uri, header};
+use serde_json::Value;
+use tollgate_ratelimit::selector::matches;
+
+/// The origins from which a browser may send requests that change something, besides the request's own host.
+#[derive(Debug)]
+pub struct Csrf {
+    /// Patterns for the host and port. The scheme is not compared.
+    hosts: Vec<String>,
+}
+
+impl Csrf {
+    /// Reads the field `csrf`. An entry that cannot be read allows no origin.
+    pub(crate) fn read(spec: &Value) -> Self {
+        let shadow = &spec["shadowFraction"];
+        let is_dry_run =
+            shadow["numerator"].as_u64().unwrap_or(0) >= shadow["denominator"].as_u64().unwrap_or(100);
+        if is_dry_run {
+            return Self { hosts: vec!["*".to_owned()] };
+        }
+        let origins = spec["additionalOrigins"].as_array().into_iter().flatten().filter_map(Value::as_str);
+        Self { hosts: origins.map(|origin| without_scheme(origin).to_ascii_lowercase()).collect() }
+    }
+
+    /// Whether the request is allowed. Unlike in Envoy, it may lack an `Origin`: browsers always send one with these
+    /// methods, and any other client could choose its own.
+    pub fn allows(&self, method: &Method, uri: &Uri, headers: &HeaderMap) -> bool {
+        let Some(origin) = headers.get(header::ORIGIN).filter(|_| !method.is_safe()) else { return true };
+        let source = without_scheme(origin.to_str().unwrap_or_default());
+        let target =
+            uri.authority().map(Authority::as_str).or_else(|| headers.get(header::HOST)?.to_str().ok());
+        target == Some(source) || self.hosts.iter().any(|pattern| matches(pattern, source))
+    }
+}
+
+fn without_scheme(origin: &str) -> &str {
+    origin.split_once("://").map_or(origin, |(_, host)| host)
+}
