@@ -12,7 +12,7 @@ use openraft::raft::linearizable_read::{Linearizer, ReadLogId};
 use openraft::{Raft, ReadPolicy};
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
-use tokio::time::{Instant, sleep, timeout};
+use tokio::time::{Instant, sleep};
 
 use super::state_machine::StateMachine;
 use super::types::{Member, Types};
@@ -22,7 +22,7 @@ use crate::state::{Applied, Proposal};
 use crate::sync::lock;
 use crate::transport::envelope::{pack, unpack};
 use crate::transport::refusal::Leader;
-use crate::transport::{CallError, Handlers, Lane, Method, Peers, Refusal, Target};
+use crate::transport::{CallError, Handlers, Lane, Method, Peers, Refusal, Target, progress};
 
 /// Delay between two attempts to find the leader. Shorter than an election.
 const RETRY_DELAY: Duration = Duration::from_millis(20);
@@ -113,7 +113,7 @@ impl Forward {
         term: u64,
         within: Duration,
     ) -> Result<Written, CallError> {
-        with_timeout(within, write_in_term(&self.raft, with_leader_time(proposal), term)).await
+        self.with_timeout(within, write_in_term(&self.raft, with_leader_time(proposal), term)).await
     }
 
     async fn write_with_retry(
@@ -138,11 +138,20 @@ impl Forward {
         // The linearizer waits for the greater of the leader's blank entry and its commit, and `position` is that
         // already. The last `None` (nothing applied) is only the initial value.
         let linearizer = Linearizer::new(self.peers.local_id(), *position.log_id(), None, None);
-        let ready = linearizer.try_await_ready(&self.raft, Some(search.remaining())).await;
-        match ready.map_err(Refusal::failed)? {
-            Ok(_state) => Ok(()),
-            Err(_behind) => Err(search.with_total_wait(CallError::TimedOut { within })),
-        }
+        let ready = async { linearizer.await_ready(&self.raft).await.map_err(Refusal::failed) };
+        // The call to the leader may have used up the time, behind a large message.
+        let ready = self.with_timeout(search.remaining().max(RETRY_DELAY), ready).await;
+        ready.map(drop).map_err(|error| search.with_total_wait(error))
+    }
+
+    /// Adds a timeout to a call to the local Raft, which would otherwise wait for a quorum indefinitely.
+    async fn with_timeout<T>(
+        &self,
+        within: Duration,
+        response: impl Future<Output = Result<T, Refusal>>,
+    ) -> Result<T, CallError> {
+        let response = progress::timeout(&[self.peers.replication()], within, response).await;
+        response.map_err(|_elapsed| CallError::TimedOut { within })?.map_err(CallError::from)
     }
 
     /// Sends `message` to the leader, or runs `local` if that is this node. Retries as long as `search` allows.
@@ -156,7 +165,7 @@ impl Forward {
         loop {
             let within = search.next_timeout();
             let response = match &search.leader {
-                LeaderLocation::Local => with_timeout(within, local()).await,
+                LeaderLocation::Local => self.with_timeout(within, local()).await,
                 LeaderLocation::Remote(leader) => {
                     let response = self.peers.call(leader, method, message.clone(), within).await;
                     response.and_then(|response| unpack(&response).map_err(CallError::broken))
@@ -285,15 +294,6 @@ fn is_retryable(error: &CallError) -> bool {
         }
         CallError::TooLarge { .. } | CallError::TimedOut { .. } | CallError::Broken { .. } => false,
     }
-}
-
-/// Adds a timeout to a call to the local Raft, which would otherwise wait for a quorum indefinitely.
-async fn with_timeout<T>(
-    within: Duration,
-    response: impl Future<Output = Result<T, Refusal>>,
-) -> Result<T, CallError> {
-    let response = timeout(within, response).await;
-    response.map_err(|_elapsed| CallError::TimedOut { within })?.map_err(CallError::from)
 }
 
 async fn write(raft: &Raft<Types, StateMachine>, proposal: Proposal) -> Result<Written, Refusal> {

@@ -7,7 +7,6 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use futures_util::{Stream, StreamExt, stream};
-use tokio::time::timeout;
 use tonic::client::Grpc;
 use tonic::codegen::http::uri::PathAndQuery;
 use tonic::transport::{Channel, Endpoint};
@@ -21,8 +20,10 @@ use super::detour::Detours;
 use super::envelope::{CallHeader, GROUP_HEADER};
 use super::lane::{Lane, Target};
 use super::method::MAX_RESPONSE_BYTES;
+use super::monitor::{HYPER_PING_TIMEOUT, PING_INTERVAL};
+use super::progress::{self, Progress};
 use super::rtt::RoundTripTimes;
-use super::server::{CONNECTION_WINDOW, PING_INTERVAL, PING_TIMEOUT, STREAM_WINDOW};
+use super::server::{CONNECTION_WINDOW, STREAM_WINDOW};
 use super::tls::Keys;
 use crate::sync::lock;
 
@@ -40,6 +41,7 @@ pub struct Peers {
     detours: Option<Arc<Detours>>,
     round_trips: Arc<RoundTripTimes>,
     missing: MissingNodes,
+    replication: Progress,
     /// The regional group that calls are addressed to, or `None` for the global group.
     group: Option<u32>,
 }
@@ -47,10 +49,17 @@ pub struct Peers {
 #[derive(Default)]
 struct Channels {
     /// By node and lane: the channel, and the address that it connects to.
-    open: BTreeMap<(u64, Lane), (String, Channel)>,
+    open: BTreeMap<(u64, Lane), (String, Link)>,
     addresses: BTreeMap<u64, String>,
     /// See `Peers::set_nearby`.
     nearby: Vec<u64>,
+}
+
+/// A channel, and the progress of its successive connections.
+#[derive(Clone)]
+struct Link {
+    channel: Channel,
+    progress: Progress,
 }
 
 impl Peers {
@@ -62,6 +71,7 @@ impl Peers {
             detours: None,
             round_trips: Arc::default(),
             missing: MissingNodes::default(),
+            replication: Progress::default(),
             group: None,
         };
         Self { channels: Arc::default(), detours: Some(Arc::new(Detours::new(members.clone()))), ..members }
@@ -133,7 +143,17 @@ impl Peers {
         lock(&self.channels).addresses.clone()
     }
 
-    /// Makes a unary call.
+    /// Returns the progress of the connection to `target`.
+    pub(crate) fn progress(&self, target: &Target) -> Progress {
+        self.link(target).progress
+    }
+
+    /// Returns the progress of the log entries that this node sends and receives.
+    pub(crate) const fn replication(&self) -> &Progress {
+        &self.replication
+    }
+
+    /// Makes a unary call, which times out after `within` without progress.
     pub(crate) async fn call(
         &self,
         target: &Target,
@@ -144,27 +164,25 @@ impl Peers {
         if message.len() > method.max_request_bytes() {
             return Err(CallError::TooLarge { bytes: message.len(), max: method.max_request_bytes() });
         }
-        let mut request = self.build_request(target, message);
-        request.set_timeout(within);
+        // A gRPC deadline would limit the total time. The server stops its handler when this call is dropped.
+        let request = self.build_request(target, message);
         let mut grpc = self.grpc(target, method);
         let response = async {
             grpc.ready().await.map_err(|error| Status::from_error(error.into()))?;
             grpc.unary(request, PathAndQuery::from_static(method.path()), RawCodec).await
         };
-        let started = tokio::time::Instant::now();
-        match timeout(within, response).await {
+        let connection = self.progress(target);
+        let sources: &[&Progress] =
+            if method.awaits_replication() { &[&connection, &self.replication] } else { &[&connection] };
+        match progress::timeout(sources, within, response).await {
             Ok(Ok(response)) => Ok(response.into_inner()),
-            // gRPC's own timer has the same duration and may fire first.
-            Ok(Err(status)) if status.code() == tonic::Code::Cancelled && started.elapsed() >= within => {
-                Err(CallError::TimedOut { within })
-            }
             Ok(Err(status)) => Err(CallError::from_status(&status)),
             Err(_elapsed) => Err(CallError::TimedOut { within }),
         }
     }
 
-    /// Opens a bidirectional stream. `within` applies only to opening it; the caller must apply its own timeout to the
-    /// responses.
+    /// Opens a bidirectional stream. `within` applies only to opening it; the caller must apply [`progress::timeout`]
+    /// to the responses.
     pub(crate) async fn stream(
         &self,
         target: &Target,
@@ -178,7 +196,7 @@ impl Peers {
             grpc.ready().await.map_err(|error| Status::from_error(error.into()))?;
             grpc.streaming(request, PathAndQuery::from_static(method.path()), RawCodec).await
         };
-        match timeout(within, responses).await {
+        match progress::timeout(&[&self.progress(target)], within, responses).await {
             Ok(Ok(responses)) => Ok(response_stream(responses.into_inner())),
             Ok(Err(status)) => Err(CallError::from_status(&status)),
             Err(_elapsed) => Err(CallError::TimedOut { within }),
@@ -197,26 +215,30 @@ impl Peers {
     }
 
     fn grpc(&self, target: &Target, method: Method) -> Grpc<Channel> {
-        Grpc::new(self.channel(target))
+        Grpc::new(self.link(target).channel)
             .max_decoding_message_size(MAX_RESPONSE_BYTES)
             .max_encoding_message_size(method.max_request_bytes())
     }
 
-    fn channel(&self, target: &Target) -> Channel {
+    fn link(&self, target: &Target) -> Link {
         let mut channels = lock(&self.channels);
         let address = channels.addresses.get(&target.node).unwrap_or(&target.address).clone();
         match channels.open.get(&(target.node, target.lane)) {
-            Some((known, channel)) if *known == address => channel.clone(),
+            Some((known, link)) if *known == address => link.clone(),
             _ => {
-                let channel = self.open(target, address.clone());
-                channels.open.insert((target.node, target.lane), (address, channel.clone()));
-                channel
+                let progress = Progress::default();
+                if target.lane == Lane::Log {
+                    progress.include_in(&self.replication);
+                }
+                let link = Link { channel: self.open(target, address.clone(), progress.clone()), progress };
+                channels.open.insert((target.node, target.lane), (address, link.clone()));
+                link
             }
         }
     }
 
     /// Creates a channel that connects on the first call.
-    fn open(&self, target: &Target, address: String) -> Channel {
+    fn open(&self, target: &Target, address: String, progress: Progress) -> Channel {
         let connector = Connector {
             keys: self.keys.clone(),
             node: target.node,
@@ -227,13 +249,14 @@ impl Peers {
             missing: Arc::clone(&self.missing),
             round_trips: Arc::clone(&self.round_trips),
             attempts: Arc::default(),
+            progress,
         };
         // The URI is a placeholder: `Connector` has the address and performs TLS, so tonic must see "http".
         Endpoint::from_static("http://node")
             .connect_timeout(CONNECT_TIMEOUT)
             .buffer_size(MAX_QUEUED_CALLS)
             .http2_keep_alive_interval(PING_INTERVAL)
-            .keep_alive_timeout(PING_TIMEOUT)
+            .keep_alive_timeout(HYPER_PING_TIMEOUT)
             .keep_alive_while_idle(true)
             .initial_stream_window_size(STREAM_WINDOW)
             .initial_connection_window_size(CONNECTION_WINDOW)

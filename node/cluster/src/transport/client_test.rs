@@ -5,9 +5,11 @@ use std::sync::Arc;
 use tokio::io::{AsyncReadExt, AsyncWriteExt, copy_bidirectional};
 use tokio::net::{TcpListener, TcpStream};
 use tokio::sync::watch;
+use tokio::time::timeout;
 
 use super::super::Refusal;
 use super::super::handlers::{Caller, Handlers, Messages};
+use super::super::monitor::PING_TIMEOUT;
 use super::super::testing::{Cluster, LogRecorder, serve, target};
 use super::super::tls::Credentials;
 use super::*;
@@ -261,7 +263,7 @@ async fn oversized_requests_are_rejected() {
     let error = peers.call(&one, Method::ReadIndex, message.clone(), TIMEOUT).await.unwrap_err();
     assert_eq!(error, CallError::TooLarge { bytes: 5000, max: limit });
     // The server also enforces the limit, for senders that ignore it.
-    let mut grpc = Grpc::new(peers.channel(&one));
+    let mut grpc = Grpc::new(peers.link(&one).channel);
     grpc.ready().await.unwrap();
     let path = PathAndQuery::from_static(Method::ReadIndex.path());
     let refused = grpc.unary(peers.build_request(&one, message), path, RawCodec).await.unwrap_err();

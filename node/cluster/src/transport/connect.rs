@@ -21,6 +21,8 @@ use tonic::codegen::{Service, http::Uri};
 
 use super::detour::Detours;
 use super::lane::Lane;
+use super::monitor::Monitored;
+use super::progress::Progress;
 use super::rtt::RoundTripTimes;
 use super::tls::Keys;
 use super::verify::describe_handshake_error;
@@ -72,6 +74,7 @@ pub(super) struct Connector {
     pub(super) round_trips: Arc<RoundTripTimes>,
     pub(super) missing: MissingNodes,
     pub(super) attempts: Arc<Mutex<Attempts>>,
+    pub(super) progress: Progress,
 }
 
 /// A failed connection attempt.
@@ -84,7 +87,7 @@ pub(super) struct DialError {
 }
 
 impl Service<Uri> for Connector {
-    type Response = TokioIo<TlsStream<PeerStream>>;
+    type Response = TokioIo<Monitored<TlsStream<PeerStream>>>;
     type Error = DialError;
     type Future = Pin<Box<dyn Future<Output = Result<Self::Response, DialError>> + Send>>;
 
@@ -106,7 +109,7 @@ impl Service<Uri> for Connector {
                 *attempts() = Attempts::default();
             }
             connector.log_change(connected.as_ref().err());
-            connected.map(TokioIo::new)
+            connected.map(|stream| TokioIo::new(Monitored::client(stream, connector.progress.clone())))
         })
     }
 }

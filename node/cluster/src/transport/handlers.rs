@@ -8,6 +8,7 @@ use bytes::Bytes;
 use futures_util::Stream;
 
 use super::Method;
+use super::progress::Progress;
 use super::refusal::Refusal;
 
 /// The calling node, authenticated by its certificate.
@@ -38,7 +39,12 @@ pub(crate) enum Handler {
 
 /// The handlers by method. A call to a method without a handler is refused.
 #[derive(Clone, Default)]
-pub struct Handlers(BTreeMap<Method, Handler>, GroupHandlers);
+pub struct Handlers {
+    by_method: BTreeMap<Method, Handler>,
+    groups: GroupHandlers,
+    /// Where the server records the progress of incoming log entries. See `Peers::replication`.
+    pub(crate) replication: Progress,
+}
 
 /// The handlers of regional groups, which are added and removed while the server runs. Clones share the table.
 pub(crate) type GroupHandlers = Arc<Mutex<BTreeMap<u32, Handlers>>>;
@@ -51,7 +57,7 @@ impl Handlers {
         L: Future<Output = Result<Bytes, Refusal>> + Send + 'static,
     {
         let boxed = move |caller, message| Box::pin(handler(caller, message)) as HandlerFuture<Bytes>;
-        self.0.insert(method, Handler::Unary(Arc::new(boxed)));
+        self.by_method.insert(method, Handler::Unary(Arc::new(boxed)));
     }
 
     /// Registers a bidirectional streaming handler.
@@ -61,7 +67,7 @@ impl Handlers {
         L: Future<Output = Result<Messages, Refusal>> + Send + 'static,
     {
         let boxed = move |caller, messages| Box::pin(handler(caller, messages)) as HandlerFuture<Messages>;
-        self.0.insert(method, Handler::Streaming(Arc::new(boxed)));
+        self.by_method.insert(method, Handler::Streaming(Arc::new(boxed)));
     }
 
     /// Like `unary`, and passes a clone of `state` to each call.
@@ -85,10 +91,10 @@ impl Handlers {
     }
 
     pub(crate) const fn groups(&self) -> &GroupHandlers {
-        &self.1
+        &self.groups
     }
 
     pub(crate) fn get(&self, method: Method) -> Option<&Handler> {
-        self.0.get(&method)
+        self.by_method.get(&method)
     }
 }

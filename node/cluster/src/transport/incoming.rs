@@ -17,6 +17,8 @@ use tokio_rustls::LazyConfigAcceptor;
 use tokio_rustls::server::TlsStream;
 use tonic::transport::server::Connected;
 
+use super::monitor::Monitored;
+use super::progress::Progress;
 use super::tls::{JOIN_ALPN, Keys};
 use super::verify::describe_handshake_error;
 use crate::identity::{NodeName, requested_cluster};
@@ -31,7 +33,7 @@ const ACCEPT_RETRY_DELAY: Duration = Duration::from_millis(100);
 
 /// An established connection.
 pub(super) struct Connection {
-    stream: TlsStream<TcpStream>,
+    stream: Monitored<TlsStream<TcpStream>>,
     peer: PeerInfo,
     /// Completes when the server stops, which aborts the connection.
     stopped: Pin<Box<dyn Future<Output = ()> + Send>>,
@@ -39,11 +41,12 @@ pub(super) struct Connection {
 }
 
 /// The remote end of a connection.
-#[derive(Clone, Copy, Debug)]
+#[derive(Clone, Debug)]
 pub(super) struct PeerInfo {
     pub(super) address: SocketAddr,
     /// The name in the peer's certificate. A joining node has none.
     pub(super) name: Option<NodeName>,
+    pub(super) progress: Progress,
 }
 
 /// The queues that pass established connections to the two services.
@@ -144,7 +147,9 @@ impl ConnectionAcceptor {
         let certificate = stream.get_ref().1.peer_certificates().and_then(<[_]>::first);
         let name = certificate.map(NodeName::from_certificate).transpose().map_err(io::Error::other)?;
         let stopped = Box::pin(wait_for_stop(self.stop.clone()));
-        let connection = Connection { stream, peer: PeerInfo { address, name }, stopped, _permit: permit };
+        let peer = PeerInfo { address, name, progress: Progress::default() };
+        let stream = Monitored::server(stream, peer.progress.clone());
+        let connection = Connection { stream, peer, stopped, _permit: permit };
         queue.send(connection).await.map_err(|_| io::Error::other("the server is stopping"))
     }
 }
@@ -153,7 +158,7 @@ impl Connected for Connection {
     type ConnectInfo = PeerInfo;
 
     fn connect_info(&self) -> PeerInfo {
-        self.peer
+        self.peer.clone()
     }
 }
 

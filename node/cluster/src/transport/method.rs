@@ -95,7 +95,12 @@ impl Method {
         Duration::from_secs(deadline_s)
     }
 
-    /// Maximum time between two messages of a stream. `None` for streams that may be idle; HTTP/2 pings detect a
+    /// Whether the response waits until log entries are replicated.
+    pub(super) fn awaits_replication(self) -> bool {
+        self == Self::Write
+    }
+
+    /// Maximum time without progress on a stream. `None` for streams that may be idle; HTTP/2 pings detect a
     /// partition there.
     pub(crate) fn idle_timeout(self) -> Option<Duration> {
         matches!(self, Self::Snapshot | Self::Fetch).then_some(Duration::from_secs(30))

@@ -10,8 +10,9 @@
 //! 1. Only a caller with a certificate of this cluster reaches a handler.
 //! 2. Every call names the cluster, the sender and the recipient. It is refused if any of them is wrong, because an
 //!    address can be reassigned to another node.
-//! 3. Connections, streams per connection, message sizes, handshakes and response times all have limits. HTTP/2 pings
-//!    close connections that a silent partition leaves open.
+//! 3. Connections, streams per connection, message sizes, handshakes and response times all have limits. A call times
+//!    out on lack of [`progress`], not on total time. The [`monitor`] closes connections that a silent partition leaves
+//!    open.
 //! 4. A node that is not directly reachable is reached through another member ([`detour`]), with end-to-end TLS.
 //! 5. An error tells whether the call may have taken effect. After a connection error, or any refusal other than
 //!    `OutcomeUnknown`, it has not.
@@ -24,13 +25,16 @@ mod codec;
 mod connect;
 pub(crate) mod detour;
 pub(crate) mod envelope;
+mod frames;
 pub mod handlers;
 mod incoming;
 pub mod join;
 mod join_service;
 mod lane;
 mod method;
+mod monitor;
 mod peer_service;
+pub(crate) mod progress;
 pub mod refusal;
 pub mod rtt;
 mod server;

@@ -8,7 +8,6 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use futures_util::{StreamExt, stream};
-use tokio::time::timeout;
 use tonic::body::Body;
 use tonic::codegen::{Service, http};
 use tonic::metadata::MetadataMap;
@@ -20,6 +19,7 @@ use super::envelope::{CallHeader, GROUP_HEADER};
 use super::handlers::{Caller, Handler, Handlers, MembershipCheck, Messages, StreamingHandler, UnaryHandler};
 use super::incoming::PeerInfo;
 use super::method::{MAX_RESPONSE_BYTES, Method};
+use super::progress::{self, Progress};
 use super::refusal::Refusal;
 use super::tls::Keys;
 use crate::sync::lock;
@@ -62,14 +62,20 @@ impl PeerService {
         let mut grpc = Grpc::new(RawCodec)
             .max_decoding_message_size(method.max_request_bytes())
             .max_encoding_message_size(MAX_RESPONSE_BYTES);
+        let peer = request.extensions().get::<PeerInfo>();
+        let connection = peer.map(|peer| peer.progress.clone()).unwrap_or_default();
+        if method == Method::Append {
+            connection.include_in(&self.handlers.replication);
+        }
         let handler = self.handler(&request, method);
         match handler {
             Ok(Some(Handler::Unary(handler))) => {
-                grpc.unary(Unary { handler, caller, deadline: method.deadline() }, request).await
+                let replication = method.awaits_replication().then(|| self.handlers.replication.clone());
+                grpc.unary(Unary { handler, caller, deadline: method.deadline(), replication }, request).await
             }
             Ok(Some(Handler::Streaming(handler))) => {
                 let idle_timeout = method.idle_timeout();
-                grpc.streaming(Bidirectional { handler, caller, idle_timeout }, request).await
+                grpc.streaming(Bidirectional { handler, caller, idle_timeout, connection }, request).await
             }
             Ok(None) => no_such_call(request.uri().path()).status().into_http(),
             Err(refusal) => refusal.status().into_http(),
@@ -119,6 +125,8 @@ struct Unary {
     handler: UnaryHandler,
     caller: Caller,
     deadline: Duration,
+    /// The progress that extends the deadline, if the handler waits for replication.
+    replication: Option<Progress>,
 }
 
 impl UnaryService<Bytes> for Unary {
@@ -127,8 +135,9 @@ impl UnaryService<Bytes> for Unary {
 
     fn call(&mut self, request: Request<Bytes>) -> Self::Future {
         let (response, deadline) = ((self.handler)(self.caller, request.into_inner()), self.deadline);
+        let replication = self.replication.clone();
         Box::pin(async move {
-            match timeout(deadline, response).await {
+            match progress::timeout(replication.as_ref().as_slice(), deadline, response).await {
                 Ok(Ok(response)) => Ok(Response::new(response)),
                 Ok(Err(refusal)) => Err(refusal.status()),
                 Err(_) => Err(Refusal::outcome_unknown(format!("no response within {deadline:?}")).status()),
@@ -141,6 +150,7 @@ struct Bidirectional {
     handler: StreamingHandler,
     caller: Caller,
     idle_timeout: Option<Duration>,
+    connection: Progress,
 }
 
 impl StreamingService<Bytes> for Bidirectional {
@@ -149,7 +159,8 @@ impl StreamingService<Bytes> for Bidirectional {
     type Future = Pin<Box<dyn Future<Output = Result<Response<Self::ResponseStream>, Status>> + Send>>;
 
     fn call(&mut self, request: Request<Streaming<Bytes>>) -> Self::Future {
-        let response = (self.handler)(self.caller, request_stream(request.into_inner(), self.idle_timeout));
+        let messages = request_stream(request.into_inner(), self.idle_timeout, self.connection.clone());
+        let response = (self.handler)(self.caller, messages);
         Box::pin(async move {
             let responses = response.await.map_err(|refusal| refusal.status())?;
             let responses = responses.map(|response| response.map_err(|refusal| refusal.status()));
@@ -159,11 +170,15 @@ impl StreamingService<Bytes> for Bidirectional {
 }
 
 /// Wraps the caller's messages in an optional idle timeout. An error or a timeout ends the stream with a refusal.
-fn request_stream(messages: Streaming<Bytes>, idle_timeout: Option<Duration>) -> Messages {
-    Box::pin(stream::unfold(Some(messages), move |messages| async move {
-        let mut messages = messages?;
+fn request_stream(
+    messages: Streaming<Bytes>,
+    idle_timeout: Option<Duration>,
+    connection: Progress,
+) -> Messages {
+    Box::pin(stream::unfold(Some((messages, connection)), move |open| async move {
+        let (mut messages, connection) = open?;
         let next = match idle_timeout {
-            Some(limit) => match timeout(limit, messages.message()).await {
+            Some(limit) => match progress::timeout(&[&connection], limit, messages.message()).await {
                 Ok(next) => next,
                 Err(_elapsed) => {
                     let reason = format!("the stream was idle for {limit:?}");
@@ -173,7 +188,7 @@ fn request_stream(messages: Streaming<Bytes>, idle_timeout: Option<Duration>) ->
             None => messages.message().await,
         };
         match next.transpose()? {
-            Ok(message) => Some((Ok(message), Some(messages))),
+            Ok(message) => Some((Ok(message), Some((messages, connection)))),
             Err(status) => Some((Err(Refusal::outcome_unknown(status)), None)),
         }
     }))

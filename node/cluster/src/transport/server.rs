@@ -14,6 +14,7 @@ use tonic::transport::server::Server as Grpc;
 use super::handlers::{Handlers, MembershipCheck};
 use super::incoming::{Connection, ServiceQueues, accept};
 use super::join_service::{JoinHooks, JoinService};
+use super::monitor::{HYPER_PING_TIMEOUT, PING_INTERVAL};
 use super::peer_service::PeerService;
 use super::tls::Keys;
 
@@ -21,9 +22,6 @@ use super::tls::Keys;
 const MAX_STREAMS: u32 = 1024;
 const MAX_JOIN_STREAMS: u32 = 2;
 const MAX_HEADER_BYTES: u32 = 8 << 10;
-/// A connection is closed if the peer is silent for `PING_INTERVAL` plus `PING_TIMEOUT`.
-pub(super) const PING_INTERVAL: Duration = Duration::from_secs(2);
-pub(super) const PING_TIMEOUT: Duration = Duration::from_secs(3);
 /// Maximum lifetime of a joining node's connection.
 const MAX_JOIN_CONNECTION_AGE: Duration = Duration::from_secs(40);
 /// The HTTP/2 flow-control window of one stream. Allows 20 MB/s at a round-trip time of 400 ms.
@@ -98,7 +96,7 @@ fn server_builder(streams: u32) -> Grpc {
         .max_concurrent_streams(streams)
         .http2_max_header_list_size(MAX_HEADER_BYTES)
         .http2_keepalive_interval(Some(PING_INTERVAL))
-        .http2_keepalive_timeout(Some(PING_TIMEOUT))
+        .http2_keepalive_timeout(Some(HYPER_PING_TIMEOUT))
         .initial_stream_window_size(STREAM_WINDOW)
         .initial_connection_window_size(CONNECTION_WINDOW)
 }

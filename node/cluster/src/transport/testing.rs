@@ -1,13 +1,16 @@
-//! Test fixtures: a CA, node certificates, servers on the loopback interface, and a log recorder.
+//! Test fixtures: a CA, node certificates, servers on the loopback interface, a slow link, and a log recorder.
 
 use std::fmt::Write as _;
 use std::net::SocketAddr;
 use std::sync::{Arc, Mutex};
-use std::time::SystemTime;
+use std::time::{Duration, SystemTime};
 
 use rcgen::KeyPair;
 use rustls::pki_types::{PrivateKeyDer, PrivatePkcs8KeyDer};
-use tokio::net::TcpListener;
+use tokio::io::{AsyncReadExt, AsyncWriteExt};
+use tokio::net::tcp::{OwnedReadHalf, OwnedWriteHalf};
+use tokio::net::{TcpListener, TcpStream};
+use tokio::time::sleep;
 use tracing::field::{Field, Visit};
 use tracing::span;
 use tracing::{Event, Metadata, Subscriber};
@@ -65,6 +68,33 @@ pub(crate) async fn serve(keys: Keys, handlers: Handlers, join_hooks: Option<Joi
 
 pub(crate) fn target(node: u64, address: SocketAddr) -> Target {
     Target { node, address: address.to_string(), lane: Lane::Control }
+}
+
+/// The slow link carries one packet per interval, so a large message takes at least 8 s.
+const PACKET_BYTES: usize = 5_000;
+const PACKET_INTERVAL: Duration = Duration::from_millis(40);
+pub(crate) const LARGE_BYTES: usize = 1_000_000;
+
+/// A slow link for one connection, which goes silent after `max_bytes` in one direction.
+pub(crate) async fn slow_link(to: SocketAddr, max_bytes: u64) -> SocketAddr {
+    let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
+    let address = listener.local_addr().unwrap();
+    tokio::spawn(async move {
+        let (from_client, to_client) = listener.accept().await.unwrap().0.into_split();
+        let (from_server, to_server) = TcpStream::connect(to).await.unwrap().into_split();
+        tokio::join!(carry(from_client, to_server, max_bytes), carry(from_server, to_client, max_bytes));
+    });
+    address
+}
+
+async fn carry(from: OwnedReadHalf, mut to: OwnedWriteHalf, max_bytes: u64) {
+    let mut from = from.take(max_bytes);
+    let mut packet = vec![0; PACKET_BYTES];
+    while let Ok(count @ 1..) = from.read(&mut packet).await {
+        let _may_be_closed = to.write_all(&packet[..count]).await;
+        sleep(PACKET_INTERVAL).await;
+    }
+    std::future::pending::<()>().await;
 }
 
 /// Records the log output of this thread.

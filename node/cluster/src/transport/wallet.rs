@@ -17,6 +17,7 @@ use tollgate_ratelimit::wire::{
 
 use super::handlers::{Caller, Handlers, Messages};
 use super::lane::Target;
+use super::progress::Progress;
 use super::refusal::Refusal;
 use super::{CallError, Method, Peers};
 
@@ -58,6 +59,9 @@ const BATCH_TAG: u8 = b'B';
 const RESPONSE_TAG: u8 = b'A';
 const NOTIFICATION_TAG: u8 = b'N';
 
+/// A connection counts as busy with a large message for this long after its last progress.
+const BUSY_TIME: Duration = Duration::from_secs(1);
+
 /// Opens the stream to the leader. `within` applies only to opening it. The stream lasts until either side closes it,
 /// the connection breaks, or a batch cannot be encoded.
 pub async fn open(
@@ -66,6 +70,7 @@ pub async fn open(
     requests: impl Stream<Item = WalletMessage> + Send + 'static,
     within: Duration,
 ) -> Result<LeaderStream, CallError> {
+    let requests = without_early_copies(requests, peers.progress(leader));
     let messages = requests.map(|request| encode_wallet_message(&request)).take_while(|message| {
         if let Err(refusal) = message {
             tracing::error!("cannot encode a batch: {refusal}");
@@ -91,6 +96,21 @@ where
             Ok(Box::pin(replies.map(|reply| encode_leader_message(&reply?))) as Messages)
         }
     });
+}
+
+/// A wallet repeats its batch until it has the response. While either may still be in transit, a copy would only delay
+/// the next batch.
+fn without_early_copies(
+    requests: impl Stream<Item = WalletMessage>,
+    connection: Progress,
+) -> impl Stream<Item = WalletMessage> {
+    let mut previous = None;
+    requests.filter(move |request| {
+        let id = (request.batch.session, request.batch.sequence);
+        let is_copy = previous.replace(id) == Some(id);
+        let is_busy = connection.last_at().is_some_and(|at| at.elapsed() < BUSY_TIME);
+        future::ready(!(is_copy && is_busy))
+    })
 }
 
 fn encode_wallet_message(request: &WalletMessage) -> Result<Bytes, Refusal> {

@@ -99,3 +99,13 @@ fn malformed_batches_are_rejected() {
     }
     assert!(decode_leader_message(&batch).is_err(), "a batch is not a response");
 }
+
+#[tokio::test]
+async fn a_batch_is_not_repeated_while_a_large_message_is_in_transit() {
+    let busy = Progress::default();
+    busy.record(tokio::time::Instant::now() + Duration::from_hours(1));
+    for (connection, expected) in [(busy, vec![1, 2]), (Progress::default(), vec![1, 1, 2])] {
+        let sent = without_early_copies(stream::iter([1, 1, 2].map(wallet_message)), connection);
+        assert_eq!(sent.map(|message| message.batch.sequence).collect::<Vec<_>>().await, expected);
+    }
+}

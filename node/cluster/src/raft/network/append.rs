@@ -9,14 +9,13 @@ use futures_util::{FutureExt, Stream, StreamExt, stream};
 use openraft::base::BoxStream;
 use openraft::raft::{AppendEntriesRequest, AppendResult, StreamAppendResult};
 use openraft::{OptionalSend, RPCTypes};
-use tokio::time::timeout;
 
 use super::{RaftClient, RpcResult};
 use crate::raft::types::Types;
 use crate::transport::envelope::{pack, unpack};
-use crate::transport::{CallError, Method};
+use crate::transport::{CallError, Method, progress};
 
-/// The response timeout, in heartbeat intervals. openraft's own timeout is one interval, which is enough for a
+/// The max time without progress, in heartbeat intervals. openraft's own timeout is one interval, enough for a
 /// heartbeat. Entries must also wait for the follower's disk, and resending them does not make the disk faster. A
 /// longer timeout delays only this follower.
 const TIMEOUT_HEARTBEATS: u32 = 3;
@@ -37,9 +36,9 @@ where
         let Some(first) = input.next().await else { return stream::empty().boxed() };
         let sent = Arc::new(AtomicU64::new(0));
         let requests = requests(stream::iter([first]).chain(input), Arc::clone(&sent));
-        let progress = Progress { sent, received: 0, timeout: response_timeout };
+        let outstanding = Outstanding { sent, received: 0, timeout: response_timeout };
         match client.peers.stream(&client.target, Method::Append, requests, response_timeout).await {
-            Ok(responses) => with_response_timeout(client, responses, progress),
+            Ok(responses) => with_response_timeout(client, responses, outstanding),
             Err(error) => stream::iter([Err(client.to_rpc_error(RPCTypes::AppendEntries, error))]).boxed(),
         }
     };
@@ -58,7 +57,7 @@ where
 }
 
 /// Counts requests and responses to tell whether a response is outstanding.
-struct Progress {
+struct Outstanding {
     sent: Arc<AtomicU64>,
     received: u64,
     timeout: Duration,
@@ -68,25 +67,26 @@ struct Progress {
 fn with_response_timeout<'s>(
     client: &'s RaftClient,
     responses: stream::BoxStream<'static, Result<Bytes, CallError>>,
-    progress: Progress,
+    outstanding: Outstanding,
 ) -> BoxStream<'s, RpcResult<AppendResult<Types>>> {
-    Box::pin(stream::unfold(Some((responses, progress)), move |open| async move {
-        let (mut responses, mut progress) = open?;
+    Box::pin(stream::unfold(Some((responses, outstanding)), move |open| async move {
+        let (mut responses, mut outstanding) = open?;
+        let connection = client.peers.progress(&client.target);
         let error = loop {
-            let is_outstanding = progress.sent.load(Ordering::Relaxed) > progress.received;
-            match timeout(progress.timeout, responses.next()).await {
+            let is_outstanding = outstanding.sent.load(Ordering::Relaxed) > outstanding.received;
+            match progress::timeout(&[&connection], outstanding.timeout, responses.next()).await {
                 Ok(None) => return None,
                 Ok(Some(Ok(response))) => {
-                    progress.received += 1;
+                    outstanding.received += 1;
                     match unpack::<StreamAppendResult<Types>>(&response) {
                         Ok(result) => {
-                            return Some((Ok(result.map_err(Into::into)), Some((responses, progress))));
+                            return Some((Ok(result.map_err(Into::into)), Some((responses, outstanding))));
                         }
                         Err(error) => break CallError::broken(error),
                     }
                 }
                 Ok(Some(Err(error))) => break error,
-                Err(_elapsed) if is_outstanding => break CallError::TimedOut { within: progress.timeout },
+                Err(_elapsed) if is_outstanding => break CallError::TimedOut { within: outstanding.timeout },
                 Err(_elapsed) => {}
             }
         };

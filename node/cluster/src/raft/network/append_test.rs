@@ -1,14 +1,17 @@
-//! Tests of log replication to a node that does not respond.
+//! Tests of log replication to a node that is slow or does not respond.
 
 use std::time::Instant;
 
 use openraft::Vote;
+use openraft::entry::RaftEntry;
 use openraft::error::RPCError;
 use tokio::time::error::Elapsed;
+use tokio::time::timeout;
 
 use super::*;
+use crate::raft::types::Member;
 use crate::transport::handlers::Messages;
-use crate::transport::testing::{Cluster, target};
+use crate::transport::testing::{Cluster, LARGE_BYTES, slow_link, target};
 use crate::transport::{Handlers, Lane, Target};
 
 /// The timeout that openraft passes. It is too short for a disk write, so the stream multiplies it.
@@ -79,4 +82,27 @@ async fn stream_connects_only_after_the_first_request() {
     let failed = responses.next().await.expect("the failure is reported");
     assert!(matches!(failed, Err(RPCError::Unreachable(_))), "{failed:?}");
     assert!(responses.next().await.is_none());
+}
+
+#[tokio::test]
+async fn a_large_entry_crosses_a_slow_link() {
+    let cluster = Cluster::new();
+    let handlers = respond_once();
+    let received = handlers.replication.clone();
+    let server = cluster.serve(1, handlers).await;
+    let target = Target { lane: Lane::Log, ..target(1, slow_link(server.address(), u64::MAX).await) };
+    let client = RaftClient { peers: cluster.peers(2), target };
+
+    let member = Member { name: "x".repeat(LARGE_BYTES), ..Member::default() };
+    let members =
+        openraft::Membership::new(vec![[1].into()], std::collections::BTreeMap::from([(1, member)]));
+    let entry = RaftEntry::new_membership(openraft::testing::log_id::<Types>(1, 2, 1), members.unwrap());
+    let input = stream::iter([AppendEntriesRequest { entries: vec![entry], ..request() }]);
+    let mut responses = super::stream(&client, input, Duration::from_secs(1));
+
+    // The leader's writes and the follower's reads wait for the entry too.
+    let within = Duration::from_secs(4);
+    let write = async { progress::timeout(&[client.peers.replication()], within, responses.next()).await };
+    let read = progress::timeout(&[&received], within, write).await;
+    assert!(matches!(read, Ok(Ok(Some(Ok(Ok(None)))))), "{read:?}");
 }

@@ -6,7 +6,7 @@ use std::time::Duration;
 use futures_util::{StreamExt, stream};
 use openraft::async_runtime::WatchReceiver;
 use serde::{Deserialize, Serialize};
-use tokio::time::{Instant, sleep, timeout};
+use tokio::time::{Instant, sleep};
 
 use super::chunks::{self, ChunkVerifier, Message, TransferHeader};
 use super::offer::Offer;
@@ -17,9 +17,9 @@ use crate::raft::types::SnapshotMetadata;
 use crate::snapshots::{SnapshotFile, SnapshotStore, SnapshotWriter};
 use crate::transport::envelope::{pack, unpack};
 use crate::transport::handlers::Messages;
-use crate::transport::{CallError, Handlers, Method, Peers, Refusal, Target};
+use crate::transport::{CallError, Handlers, Method, Peers, Refusal, Target, progress};
 
-/// Maximum wait for the next chunk.
+/// Maximum wait for more of the next chunk.
 const CHUNK_TIMEOUT: Duration = Duration::from_secs(30);
 /// Delay between two attempts.
 const RETRY_DELAY: Duration = Duration::from_millis(500);
@@ -80,7 +80,9 @@ impl Download {
     ) -> Result<SnapshotFile, CallError> {
         let request = stream::once(ready(pack(&self.request)));
         let mut messages = peers.stream(source, Method::Fetch, request, CHUNK_TIMEOUT).await?;
-        while let Ok(Some(message)) = timeout(CHUNK_TIMEOUT, messages.next()).await {
+        let connection = peers.progress(source);
+        while let Ok(Some(message)) = progress::timeout(&[&connection], CHUNK_TIMEOUT, messages.next()).await
+        {
             self.partial = Some(match (chunks::decode(&message?)?, self.partial.take()) {
                 (Message::Header(_), Some(partial)) if self.request.parts > 0 => partial,
                 (Message::Header(header), _) => {

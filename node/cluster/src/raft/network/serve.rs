@@ -34,6 +34,7 @@ pub struct HandlerContext {
 
 /// Registers the handlers for all Raft RPCs.
 pub fn serve(handlers: &mut Handlers, context: &HandlerContext) {
+    handlers.replication = context.peers.replication().clone();
     serve_entries(handlers, &context.raft);
     serve_votes(handlers, context);
     offer::serve(handlers, context);

@@ -11,7 +11,6 @@ use openraft::network::RPCOption;
 use openraft::raft::SnapshotResponse;
 use openraft::{ErrorSubject, ErrorVerb, RPCTypes, StorageError};
 use tokio::task::spawn_blocking;
-use tokio::time::timeout;
 
 use super::RaftClient;
 use super::chunks::{self, CHUNK_BYTES, ChunkVerifier, Message, TransferHeader};
@@ -20,7 +19,7 @@ use crate::snapshots::{SnapshotFile, SnapshotStore, SnapshotWriter};
 use crate::sync::lock;
 use crate::transport::envelope::unpack;
 use crate::transport::handlers::Messages;
-use crate::transport::{CallError, Method, Refusal};
+use crate::transport::{CallError, Method, Refusal, progress};
 
 pub(super) type SharedError = Arc<Mutex<Option<io::Error>>>;
 
@@ -38,11 +37,12 @@ pub(super) async fn send(
     let messages =
         stream::once(std::future::ready(header)).chain(chunk_stream(file, Arc::clone(&read_error)));
     let within = option.soft_ttl();
-    let response = timeout(within, async {
+    let response = async {
         let mut responses = client.peers.stream(&client.target, Method::Snapshot, messages, within).await?;
         responses.next().await.unwrap_or_else(|| Err(CallError::broken("no response to the snapshot")))
-    });
-    let response = response.await.unwrap_or(Err(CallError::TimedOut { within }));
+    };
+    let response = progress::timeout(&[&client.peers.progress(&client.target)], within, response).await;
+    let response = response.unwrap_or(Err(CallError::TimedOut { within }));
     if let Some(error) = lock(&read_error).take() {
         let subject = ErrorSubject::Snapshot(Some(signature));
         return Err(StorageError::from_io_error(subject, ErrorVerb::Read, error).into());

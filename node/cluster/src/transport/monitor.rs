@@ -1,0 +1,218 @@
+//! Tells a slow connection from a dead one. Both ends of a connection have a monitor between HTTP/2 and TLS.
+//!
+//! ```text
+//!  sender ── DATA, DATA, DATA … ──▶ receiver
+//!         ◀── receipt … receipt ──
+//! ```
+//!
+//! A sender cannot see its own progress: sockets, proxies and detours buffer megabytes, and an HTTP/2 ping waits behind
+//! them. So the receiver sends receipts while data arrives. A receipt is an extension frame, which HTTP/2 itself and
+//! nodes of older releases ignore (RFC 9113, section 5.5).
+
+use std::io::{self, IoSlice};
+use std::pin::Pin;
+use std::task::{Context, Poll, ready};
+use std::time::Duration;
+
+use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
+use tokio::time::{Instant, Sleep, sleep};
+
+use super::frames::{CLIENT_PREFACE_BYTES, DATA, Frame, FrameCursor, HEADER_BYTES};
+use super::progress::Progress;
+
+/// A connection is closed if the peer is silent for `PING_INTERVAL` plus `PING_TIMEOUT`.
+pub(super) const PING_INTERVAL: Duration = Duration::from_secs(2);
+pub(super) const PING_TIMEOUT: Duration = Duration::from_secs(3);
+/// hyper sends the pings, but must not time them out: it would do so even while other bytes arrive.
+pub(super) const HYPER_PING_TIMEOUT: Duration = Duration::from_hours(24);
+
+/// The time between two reports of a message's progress. A message that arrives faster needs none.
+const PROGRESS_INTERVAL: Duration = Duration::from_millis(100);
+/// A node that receives data is never silent for longer than this.
+const ALIVE_INTERVAL: Duration = Duration::from_secs(1);
+/// A large message is split into frames of this size, the default of `SETTINGS_MAX_FRAME_SIZE`.
+const FULL_FRAME_BYTES: usize = 16 << 10;
+
+/// The frame type of a receipt, which HTTP/2 does not define.
+const RECEIPT: u8 = 0xf7;
+/// The flag of a receipt for a part of a large message.
+const PROGRESS_FLAG: u8 = 0x1;
+const ALIVE_RECEIPT: [u8; HEADER_BYTES] = [0, 0, 0, RECEIPT, 0, 0, 0, 0, 0];
+const PROGRESS_RECEIPT: [u8; HEADER_BYTES] = [0, 0, 0, RECEIPT, PROGRESS_FLAG, 0, 0, 0, 0];
+
+/// A stream that records its progress, and fails when the peer goes silent.
+pub(super) struct Monitored<S> {
+    stream: S,
+    progress: Progress,
+    incoming: FrameCursor,
+    outgoing: FrameCursor,
+    transfer: Transfer,
+    written_at: Instant,
+    /// The unwritten part of a receipt that has not been flushed.
+    receipt: Option<&'static [u8]>,
+    silence: Pin<Box<Sleep>>,
+    /// Whether the silence has lasted for `PING_INTERVAL`.
+    is_ping_due: bool,
+}
+
+/// The large message that is arriving, if any.
+enum Transfer {
+    Idle,
+    Receiving { stream: u32, reported_at: Instant },
+}
+
+impl<S: AsyncWrite + Unpin> Monitored<S> {
+    pub(super) fn client(stream: S, progress: Progress) -> Self {
+        Self { outgoing: FrameCursor::after_preface(CLIENT_PREFACE_BYTES), ..Self::new(stream, progress) }
+    }
+
+    pub(super) fn server(stream: S, progress: Progress) -> Self {
+        Self { incoming: FrameCursor::after_preface(CLIENT_PREFACE_BYTES), ..Self::new(stream, progress) }
+    }
+
+    fn new(stream: S, progress: Progress) -> Self {
+        Self {
+            stream,
+            progress,
+            incoming: FrameCursor::default(),
+            outgoing: FrameCursor::default(),
+            transfer: Transfer::Idle,
+            written_at: Instant::now(),
+            receipt: None,
+            silence: Box::pin(sleep(PING_INTERVAL)),
+            is_ping_due: false,
+        }
+    }
+
+    fn record_read(&mut self, bytes: &[u8]) {
+        let now = Instant::now();
+        self.silence.as_mut().reset(now + PING_INTERVAL);
+        self.is_ping_due = false;
+
+        let mut due: Option<&'static [u8]> = None;
+        self.incoming.advance(bytes, |frame| match frame.kind {
+            RECEIPT if frame.flags & PROGRESS_FLAG != 0 => self.progress.record(now),
+            DATA => {
+                if self.transfer.advance(frame, now) {
+                    self.progress.record(now);
+                    due = Some(&PROGRESS_RECEIPT);
+                } else if now - self.written_at >= ALIVE_INTERVAL {
+                    due.get_or_insert(&ALIVE_RECEIPT);
+                }
+            }
+            _ => {}
+        });
+        // In the middle of a frame, this node is sending too, and its own data takes the place of the receipt.
+        if self.receipt.is_none() && self.outgoing.allows_insertion() {
+            self.receipt = due;
+        }
+    }
+
+    fn poll_send_receipt(&mut self, cx: &mut Context<'_>) -> Poll<io::Result<()>> {
+        while let Some(rest) = self.receipt {
+            if rest.is_empty() {
+                ready!(Pin::new(&mut self.stream).poll_flush(cx))?;
+                self.receipt = None;
+                self.written_at = Instant::now();
+            } else {
+                let count = ready!(Pin::new(&mut self.stream).poll_write(cx, rest))?;
+                if count == 0 {
+                    return Poll::Ready(Err(io::ErrorKind::WriteZero.into()));
+                }
+                self.receipt = Some(&rest[count..]);
+            }
+        }
+        Poll::Ready(Ok(()))
+    }
+
+    fn poll_send(&mut self, cx: &mut Context<'_>, slices: &[IoSlice<'_>]) -> Poll<io::Result<usize>> {
+        ready!(self.poll_send_receipt(cx))?;
+        let written = ready!(Pin::new(&mut self.stream).poll_write_vectored(cx, slices))?;
+        self.written_at = Instant::now();
+        let mut remaining = written;
+        for slice in slices {
+            let count = remaining.min(slice.len());
+            self.outgoing.advance(&slice[..count], |_| {});
+            remaining -= count;
+        }
+        Poll::Ready(Ok(written))
+    }
+
+    /// Fails a pending operation if the peer has been silent for too long. The timer has two stages, so that the peer
+    /// still has time to answer a ping after this process was suspended.
+    fn fail_if_silent<T>(&mut self, cx: &mut Context<'_>, poll: Poll<io::Result<T>>) -> Poll<io::Result<T>> {
+        while poll.is_pending() && self.silence.as_mut().poll(cx).is_ready() {
+            if self.is_ping_due {
+                let reason = format!("the peer was silent for {:?}", PING_INTERVAL + PING_TIMEOUT);
+                return Poll::Ready(Err(io::Error::new(io::ErrorKind::TimedOut, reason)));
+            }
+            self.is_ping_due = true;
+            self.silence.as_mut().reset(Instant::now() + PING_TIMEOUT);
+        }
+        poll
+    }
+}
+
+impl Transfer {
+    /// Records a part of a DATA frame. Returns whether it is time to report progress.
+    fn advance(&mut self, frame: Frame, now: Instant) -> bool {
+        let is_full = frame.payload_bytes >= FULL_FRAME_BYTES;
+        let restarted = Self::Receiving { stream: frame.stream, reported_at: now };
+        match *self {
+            Self::Receiving { reported_at, .. } if is_full && now - reported_at >= PROGRESS_INTERVAL => {
+                *self = restarted;
+                return true;
+            }
+            Self::Receiving { stream, .. } if !is_full && stream == frame.stream => *self = Self::Idle,
+            Self::Idle if is_full => *self = restarted,
+            Self::Idle | Self::Receiving { .. } => {}
+        }
+        false
+    }
+}
+
+impl<S: AsyncRead + AsyncWrite + Unpin> AsyncRead for Monitored<S> {
+    fn poll_read(
+        mut self: Pin<&mut Self>,
+        cx: &mut Context<'_>,
+        into: &mut ReadBuf<'_>,
+    ) -> Poll<io::Result<()>> {
+        let start = into.filled().len();
+        let poll = Pin::new(&mut self.stream).poll_read(cx, into);
+        if into.filled().len() > start {
+            self.record_read(&into.filled()[start..]);
+        }
+        // A read never waits for a receipt. If the receipt fails, the next write reports the error.
+        let _may_be_unfinished = self.poll_send_receipt(cx);
+        self.fail_if_silent(cx, poll)
+    }
+}
+
+impl<S: AsyncWrite + Unpin> AsyncWrite for Monitored<S> {
+    fn poll_write(self: Pin<&mut Self>, cx: &mut Context<'_>, bytes: &[u8]) -> Poll<io::Result<usize>> {
+        self.poll_write_vectored(cx, &[IoSlice::new(bytes)])
+    }
+
+    fn poll_write_vectored(
+        mut self: Pin<&mut Self>,
+        cx: &mut Context<'_>,
+        slices: &[IoSlice<'_>],
+    ) -> Poll<io::Result<usize>> {
+        let poll = self.poll_send(cx, slices);
+        self.fail_if_silent(cx, poll)
+    }
+
+    fn is_write_vectored(&self) -> bool {
+        self.stream.is_write_vectored()
+    }
+
+    fn poll_flush(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<io::Result<()>> {
+        let poll = Pin::new(&mut self.stream).poll_flush(cx);
+        self.fail_if_silent(cx, poll)
+    }
+
+    fn poll_shutdown(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<io::Result<()>> {
+        let poll = Pin::new(&mut self.stream).poll_shutdown(cx);
+        self.fail_if_silent(cx, poll)
+    }
+}
