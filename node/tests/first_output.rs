@@ -135,9 +135,9 @@ async fn clients_get_keep_alives_and_failover_goes_on_behind_them() {
             assert_eq!(client.payload(&response), served, "{response:?}");
             assert!(response.events().iter().filter(|event| event.name == "message_start").count() <= 1);
         } else {
-            assert!(response.events().last().unwrap().data.contains("not now"), "{response:?}");
+            assert!(response.events().last().unwrap().data.contains("Overloaded"), "{response:?}");
             assert_eq!(response.events()[0].name == "response.created", client == Format::Responses);
-            assert_eq!(setup.gateway.logged(&response).await["attempts"], 2);
+            assert_eq!(setup.gateway.logged(&response).await["attempts"], 3, "the primary is retried");
         }
     }
 }

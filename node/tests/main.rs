@@ -33,6 +33,7 @@ mod errors;
 mod every_route;
 mod everyday;
 mod ext_auth;
+mod failed_fallbacks;
 mod failed_generations;
 mod failover;
 mod fast_providers;

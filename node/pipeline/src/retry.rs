@@ -1,5 +1,8 @@
 //! Decides what follows a failed attempt: another address, API, field, key or backend, or the end. It is pure: the
 //! driver's attempt loop supplies the facts and acts on the result.
+//!
+//! A rule's primaries are its backends of the first priority, and the others are fallbacks. A fallback never takes away
+//! what a primary would get without it: the primary's retry is only deferred until the other backends have failed.
 
 /// The max number of API keys that are tried at one backend when keys are rejected or rate limited.
 const MAX_KEYS: u32 = 8;
@@ -28,6 +31,10 @@ pub(crate) enum Cause {
     Throttled,
     /// The backend has no capacity now, and the rule prefers another to waiting. Nothing was sent.
     Spilled,
+    /// The request cannot be translated for this backend, or paid for there. Nothing was sent.
+    Unfit,
+    /// The attempt was given up before its full timeout, because another backend was left to try.
+    Slow,
     /// The same backend may succeed later.
     Transient,
 }
@@ -45,12 +52,27 @@ pub(crate) enum Remedy {
     FewerFields,
 }
 
+/// A candidate's place in its rule.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Role {
+    Primary,
+    Fallback,
+}
+
 /// What the call could still turn to.
-#[derive(Clone, Copy, Debug, Default)]
+#[derive(Clone, Copy, Debug)]
 pub(crate) struct Alternatives {
-    /// The max number of attempts after the first. `None` if the client is gone, or for a part of an attempt.
+    /// The candidate that has failed.
+    pub(crate) current: usize,
+    pub(crate) role: Role,
+    /// A primary that was avoided for its health, unless a primary has been tried since.
+    pub(crate) avoided_primary: Option<usize>,
+    /// False if the node's retry budget is exhausted.
+    pub(crate) may_add_load: bool,
+    /// The max number of attempts after the first. `None` if the client is gone or the deadline has passed, and for a
+    /// part of an attempt.
     pub(crate) max_retries: Option<u32>,
-    /// A policy asks for retries, so the last backend gets all that are left.
+    /// A policy asks for retries, so all are used, and no more.
     pub(crate) has_policy: bool,
     /// False if only one account has the call's stored objects.
     pub(crate) may_change_key: bool,
@@ -74,6 +96,10 @@ pub(crate) enum Next {
     AgainLater,
     Backend(usize),
     LargerContext(usize),
+    /// A deferred `Again` at this candidate.
+    Back(usize),
+    /// A deferred `AgainLater` at this candidate.
+    BackLater(usize),
     End,
 }
 
@@ -86,6 +112,10 @@ pub(crate) struct Retries {
     keys: u32,
     /// The retries with fewer fields with this key.
     fields: u32,
+    /// The retry that an earlier candidate gave up so that others could be tried first.
+    deferred: Option<Next>,
+    /// Whether a primary has been granted the retry after a transient failure.
+    has_retried_primary: bool,
     /// The prompt exceeded a context window, so only context window fallbacks are eligible.
     pub(crate) needs_larger_context: bool,
 }
@@ -106,17 +136,53 @@ impl Cause {
             | Self::Key
             | Self::KeyInResponse
             | Self::StaleConnection
-            | Self::Spilled => self,
+            | Self::Spilled
+            | Self::Unfit
+            | Self::Slow => self,
         }
+    }
+
+    /// Whether the backend was skipped, which does not count as an attempt.
+    const fn is_skip(self) -> bool {
+        matches!(self, Self::Spilled | Self::Unfit)
     }
 }
 
 impl Next {
+    /// Whether this repeats an attempt at a failing backend, after a backoff.
+    pub(crate) const fn adds_load(self) -> bool {
+        matches!(self, Self::AgainLater | Self::BackLater(_))
+    }
+
+    /// The candidate to change to, if any.
+    pub(crate) const fn candidate(self) -> Option<usize> {
+        match self {
+            Self::Backend(index)
+            | Self::LargerContext(index)
+            | Self::Back(index)
+            | Self::BackLater(index) => Some(index),
+            Self::Address
+            | Self::ChatApi
+            | Self::Cap(_)
+            | Self::FewerFields
+            | Self::Key
+            | Self::Again
+            | Self::AgainLater
+            | Self::End => None,
+        }
+    }
+
     /// Whether the attempt is over, so that it is charged and logged.
     pub(crate) const fn ends_attempt(self) -> bool {
         match self {
             Self::Address | Self::ChatApi | Self::Cap(_) | Self::FewerFields | Self::Key => false,
-            Self::Again | Self::AgainLater | Self::Backend(_) | Self::LargerContext(_) | Self::End => true,
+            Self::Again
+            | Self::AgainLater
+            | Self::Backend(_)
+            | Self::LargerContext(_)
+            | Self::Back(_)
+            | Self::BackLater(_)
+            | Self::End => true,
         }
     }
 }
@@ -130,15 +196,20 @@ impl Retries {
     /// Decides, and counts the decision.
     pub(crate) fn next(&mut self, cause: Cause, remedy: Option<Remedy>, alternatives: Alternatives) -> Next {
         let next = self.decide(cause, remedy, alternatives);
+        if next.ends_attempt() {
+            self.defer_retry(cause, next, alternatives);
+        }
         *self = match next {
             Next::Address | Next::ChatApi | Next::Cap(_) | Next::End => *self,
-            Next::Backend(_) if cause == Cause::Spilled => *self,
+            Next::Backend(_) | Next::Back(_) | Next::BackLater(_) if cause.is_skip() => *self,
             Next::FewerFields => Self { fields: self.fields + 1, ..*self },
             Next::Key => Self { keys: self.keys + 1, fields: 0, ..*self },
-            Next::Again | Next::AgainLater | Next::Backend(_) => {
+            Next::Again | Next::AgainLater | Next::Backend(_) | Next::Back(_) | Next::BackLater(_) => {
                 Self { attempts: self.attempts + 1, keys: 0, fields: 0, ..*self }
             }
-            Next::LargerContext(_) => Self { needs_larger_context: true, ..Self::default() },
+            Next::LargerContext(_) => {
+                Self { needs_larger_context: true, attempts: 0, keys: 0, fields: 0, ..*self }
+            }
         };
         next
     }
@@ -151,20 +222,70 @@ impl Retries {
             Some(Remedy::FewerFields) if self.fields < MAX_FIELD_RETRIES => return Next::FewerFields,
             Some(Remedy::Address | Remedy::SmallerCap(_) | Remedy::FewerFields) | None => {}
         }
-        let Alternatives { max_retries, has_policy, may_change_key, backend, larger_context } = alternatives;
-        match (cause, backend) {
-            (Cause::Key, _) if may_change_key && self.keys + 1 < MAX_KEYS => Next::Key,
-            (Cause::Request, _) => Next::End,
-            (Cause::ContextOverflow, _) if !self.needs_larger_context => {
-                larger_context.filter(|_| max_retries.is_some()).map_or(Next::End, Next::LargerContext)
-            }
-            (Cause::Spilled, Some(index)) if max_retries.is_some() => Next::Backend(index),
-            _ if !self.has_more(max_retries) => Next::End,
-            (Cause::KeyInResponse, _) if self.attempts == 0 => Next::Again,
-            (Cause::StaleConnection, _) | (Cause::Throttled, None) => Next::Again,
-            (_, Some(index)) => Next::Backend(index),
-            (Cause::Transient, None) if has_policy || self.attempts == 0 => Next::AgainLater,
-            (_, None) => Next::End,
+        if cause == Cause::Key && alternatives.may_change_key && self.keys + 1 < MAX_KEYS {
+            return Next::Key;
+        }
+        if alternatives.max_retries.is_none() {
+            return Next::End;
+        }
+        self.next_attempt(cause, alternatives).unwrap_or(Next::End)
+    }
+
+    fn next_attempt(&self, cause: Cause, alternatives: Alternatives) -> Option<Next> {
+        let Alternatives { max_retries, has_policy, role, .. } = alternatives;
+        let is_first_overflow = cause == Cause::ContextOverflow && !self.needs_larger_context;
+        if is_first_overflow && let Some(index) = alternatives.larger_context {
+            return Some(Next::LargerContext(index));
+        }
+        // Only a primary can tell that the request is at fault. A fallback may have other rules.
+        let is_rejected = cause == Cause::Request || is_first_overflow;
+        if is_rejected && role == Role::Primary {
+            return None;
+        }
+        let has_more = self.has_more(max_retries) || cause.is_skip();
+        if has_more
+            && (cause == Cause::StaleConnection || (cause == Cause::KeyInResponse && self.attempts == 0))
+        {
+            return Some(Next::Again);
+        }
+
+        let untried = alternatives.backend.map(Next::Backend);
+        let avoided = alternatives.avoided_primary.map(Next::Backend);
+        let deferred = self.deferred.filter(|next| alternatives.may_add_load || !next.adds_load());
+        let retry = self.retry(cause, alternatives);
+        if has_policy {
+            // A policy says which errors fail over, and its maximum is never exceeded.
+            untried.filter(|_| !is_rejected).or(avoided).or(deferred).or(retry).filter(|_| has_more)
+        } else {
+            untried.filter(|_| has_more).or(deferred).or(retry).or(avoided)
+        }
+    }
+
+    /// The retry that the current candidate gets if it has no alternative.
+    fn retry(&self, cause: Cause, alternatives: Alternatives) -> Option<Next> {
+        if !self.has_more(alternatives.max_retries) {
+            return None;
+        }
+        if matches!(cause, Cause::Throttled | Cause::Spilled | Cause::Slow) {
+            return Some(Next::Again);
+        }
+        let is_first = match alternatives.role {
+            Role::Primary => !self.has_retried_primary,
+            Role::Fallback => self.attempts == 0,
+        };
+        let is_allowed = alternatives.has_policy || (is_first && alternatives.may_add_load);
+        (cause == Cause::Transient && is_allowed).then_some(Next::AgainLater)
+    }
+
+    /// Keeps the current candidate's retry if `next` leaves that candidate. A primary's retry has precedence.
+    fn defer_retry(&mut self, cause: Cause, next: Next, alternatives: Alternatives) {
+        let Alternatives { current, role, .. } = alternatives;
+        self.deferred.take_if(|deferred| *deferred == next);
+        let Some(retry) = self.retry(cause, alternatives) else { return };
+        self.has_retried_primary |= role == Role::Primary && retry.adds_load();
+        if next.candidate().is_some() && (role == Role::Primary || self.deferred.is_none()) {
+            self.deferred =
+                Some(if retry.adds_load() { Next::BackLater(current) } else { Next::Back(current) });
         }
     }
 }
@@ -172,12 +293,17 @@ impl Retries {
 #[cfg(test)]
 mod tests {
     use Cause::{
-        Backend, ContextOverflow, Key, KeyInResponse, Request, Spilled, StaleConnection, Throttled, Transient,
+        Backend, ContextOverflow, Key, KeyInResponse, Request, Slow, Spilled, StaleConnection, Throttled,
+        Transient, Unfit,
     };
 
     use super::*;
 
     const ALONE: Alternatives = Alternatives {
+        current: 0,
+        role: Role::Primary,
+        avoided_primary: None,
+        may_add_load: true,
         max_retries: Some(3),
         has_policy: false,
         may_change_key: true,
@@ -225,6 +351,51 @@ mod tests {
         ];
         for (cause, remedy, alternatives, next, why) in rows {
             assert_eq!(Retries::default().next(cause, remedy, alternatives), next, "{why}");
+        }
+    }
+
+    #[test]
+    fn a_failed_fallback_takes_nothing_from_the_primary() {
+        type Row = (Cause, &'static [Cause], Alternatives, &'static [usize], &'static str);
+        let no_budget = Alternatives { may_add_load: false, ..ALONE };
+        let one_retry = Alternatives { max_retries: Some(1), ..POLICY };
+        #[rustfmt::skip]
+        let rows: [Row; 13] = [
+            // primary  fallbacks           settings   candidates tried
+            (Transient, &[Transient],       ALONE,     &[0, 1, 0],       "the primary keeps its retry"),
+            (Transient, &[Unfit],           ALONE,     &[0, 1, 0],       "also if the fallback cannot take the request"),
+            (Transient, &[ContextOverflow], ALONE,     &[0, 1, 0],       "or has a smaller context window"),
+            (Transient, &[Request; 2],      ALONE,     &[0, 1, 2, 0],    "a fallback's rejection is not final"),
+            (Transient, &[Transient; 4],    ALONE,     &[0, 1, 2, 3, 0], "fallbacks cannot use up the retry"),
+            (Transient, &[Transient],       no_budget, &[0, 1],          "the retry budget still applies"),
+            (Transient, &[Transient],       POLICY,    &[0, 1, 0, 1],    "both share a policy's retries"),
+            (Transient, &[Transient],       one_retry, &[0, 1],          "a policy's maximum holds"),
+            (Transient, &[Unfit],           one_retry, &[0, 1, 0],       "but counts only what was sent"),
+            (Backend,   &[Transient],       ALONE,     &[0, 1],          "a rate limit is not retried"),
+            (Throttled, &[Unfit],           ALONE,     &[0, 1, 0, 0, 0], "unless the request can queue"),
+            (Spilled,   &[Backend],         ALONE,     &[0, 1, 0],       "the request waits after all"),
+            (Slow,      &[Transient],       ALONE,     &[0, 1, 0],       "the primary gets its full timeout"),
+        ];
+        for (primary, fallbacks, settings, expected, why) in rows {
+            let mut retries = Retries::default();
+            let mut tried = vec![0];
+            while tried.len() < 10 {
+                let current = tried[tried.len() - 1];
+                let role = if current == 0 { Role::Primary } else { Role::Fallback };
+                let backend = (1..=fallbacks.len()).find(|index| !tried.contains(index));
+                let cause = match role {
+                    // These two causes need a backend that has not been tried.
+                    Role::Primary if matches!(primary, Spilled | Slow) && backend.is_none() => Backend,
+                    Role::Primary => primary,
+                    Role::Fallback => fallbacks[current - 1],
+                };
+                let next = retries.next(cause, None, Alternatives { current, role, backend, ..settings });
+                if next == Next::End {
+                    break;
+                }
+                tried.push(next.candidate().unwrap_or(current));
+            }
+            assert_eq!(tried, expected, "{why}");
         }
     }
 

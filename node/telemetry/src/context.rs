@@ -230,13 +230,18 @@ impl RequestContext {
 
     /// Records the start of an attempt at `candidate`.
     pub fn begin_attempt(&mut self, rule: &Rule, candidate: usize, requested: &str) {
-        self.candidate = candidate;
         self.attempts += 1;
+        self.set_candidate(rule, candidate, requested);
+    }
+
+    /// Records the candidate whose response or error the client gets.
+    pub fn set_candidate(&mut self, rule: &Rule, candidate: usize, requested: &str) {
+        self.candidate = candidate;
         let model = rule.candidates[candidate].model(requested);
         self.request_model = (model != requested).then(|| model.into_owned());
     }
 
-    /// The backend that was called last.
+    /// The backend whose response or error the client gets.
     pub fn backend(&self) -> Option<&Backend> {
         self.backend_of(self.candidate).filter(|_| self.attempts > 0)
     }

@@ -109,6 +109,23 @@ async fn a_rule_waits_or_spills_over() {
 }
 
 #[tokio::test]
+async fn a_request_that_spills_to_a_dead_backend_waits_after_all() {
+    let main = Simulator::start(&[]).await;
+    let spare = Simulator::start(&["--fail", "500"]).await;
+    let rule = tollgate_harness::manifest::rule("spills", "{name: main}, {name: spare, priority: 1}", "");
+    let route = tollgate_harness::manifest::route("both", "", &rule);
+    let spills = capacity(&format!("{ONE_SLOT}, onFull: Spill"));
+    let gateway =
+        Gateway::start(&(manifest(&main) + &openai("spare", &spare.address()) + &route + &spills)).await;
+
+    let slot = hold(&gateway).await;
+    let waiting = super::spawn(&gateway, chat("batch").with("model", "spills"));
+    until("the spillover", async || (spare.request_count("spills").await > 0).then_some(())).await;
+    drop(slot);
+    waiting.await.unwrap().expect(200);
+}
+
+#[tokio::test]
 async fn a_removed_or_raised_limit_frees_the_waiting_requests() {
     for later in [capacity("limits: {concurrency: 2}"), String::new()] {
         let (gateway, simulator) = start(&format!("{ONE_SLOT}, maxWait: 5m")).await;

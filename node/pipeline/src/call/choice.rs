@@ -24,6 +24,37 @@ pub(crate) fn choose(gateway: &Gateway, plan: &Plan, call: &Call, tried: &[bool]
         return (only.weight > 0 && plan.caller.may_use(only)).then_some(0); // The only candidate is used even if it is unhealthy.
     }
     let now_ms = gateway.elapsed_ms();
+    choose_by(plan, tried, |candidate| readiness(plan, candidate, call, now_ms))
+}
+
+/// Like [`choose`], but regardless of health.
+pub(crate) fn choose_any(plan: &Plan, tried: &[bool]) -> Option<usize> {
+    choose_by(plan, tried, |_| Readiness::Ready)
+}
+
+/// Flags all candidates but the primaries, which have the first priority among those that the call may use.
+pub(crate) fn fallbacks(plan: &Plan, skipped: &[bool]) -> Tried {
+    let priorities = plan.rule.candidates.iter().zip(skipped).map(|(candidate, is_skipped)| {
+        (!is_skipped && candidate.weight > 0 && plan.caller.may_use(candidate)).then_some(candidate.priority)
+    });
+    let first = priorities.clone().flatten().min();
+    priorities.map(|priority| priority.is_none() || priority != first).collect()
+}
+
+/// Whether the rule has fallbacks, and all its primaries are paused or unhealthy.
+pub(crate) fn avoids_primaries(gateway: &Gateway, plan: &Plan, call: &Call) -> bool {
+    let candidates = &plan.rule.candidates;
+    let skipped: Tried = candidates.iter().map(|candidate| candidate.is_context_fallback).collect();
+    let fallbacks = fallbacks(plan, &skipped);
+    let is_avoided = |candidate| readiness(plan, candidate, call, gateway.elapsed_ms()) > Readiness::Suspect;
+    fallbacks.contains(&true)
+        && candidates
+            .iter()
+            .zip(fallbacks)
+            .all(|(candidate, is_fallback)| is_fallback || is_avoided(candidate))
+}
+
+fn choose_by(plan: &Plan, tried: &[bool], readiness: impl Fn(&Candidate) -> Readiness) -> Option<usize> {
     let states = plan.rule.candidates.iter().zip(tried).enumerate().map(|(index, (candidate, tried))| {
         let state = plan.affinity.apply(
             index,
@@ -32,7 +63,7 @@ pub(crate) fn choose(gateway: &Gateway, plan: &Plan, call: &Call, tried: &[bool]
                 priority: candidate.priority,
                 distance: plan.config.upstream(candidate).map(Upstream::distance).unwrap_or_default(),
                 weight: candidate.weight,
-                readiness: readiness(plan, candidate, call, now_ms),
+                readiness: readiness(candidate),
                 tried: *tried,
                 session_draw: None,
             },

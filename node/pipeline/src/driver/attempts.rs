@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use crate::retry::Next;
+use crate::retry::{Cause, Next, Role};
 use crate::send::error::AttemptError;
 use crate::send::failover::Failover;
 
@@ -21,29 +21,77 @@ pub(super) trait Exchange {
 
     /// Charges and logs the failed attempt at `candidate`.
     fn end_attempt(&mut self, candidate: usize, error: &AttemptError);
+
+    /// Logs `candidate` as the call's backend, because the client gets its error instead of the last one.
+    fn report_earlier(&mut self, candidate: usize, error: &AttemptError);
 }
 
-/// Sends until a backend responds or nothing is left to try. Returns the last error.
+/// A failed attempt whose error the client may get.
+struct Failure {
+    candidate: usize,
+    relevance: Relevance,
+    error: AttemptError,
+}
+
+/// How useful an error is to the client, in ascending order. A fallback's final error must not hide an error that the
+/// client would retry.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+enum Relevance {
+    Unfit,
+    Final,
+    RetryableAtFallback,
+    RetryableAtPrimary,
+}
+
+/// Sends until a backend responds or nothing is left to try. Returns the last of the most relevant errors.
 pub(super) async fn run<E: Exchange>(
     exchange: &mut E,
     mut failover: Failover<'_>,
 ) -> Result<E::Output, AttemptError> {
+    let mut earlier: Option<Box<Failure>> = None;
     loop {
         let error = match exchange.send(&failover).await {
             Ok(output) => return Ok(output),
             Err(error) => error,
         };
-        let (candidate, next) = (failover.index, failover.advance(&error));
+        let candidate = failover.index;
+        let role = failover.role();
+        let next = failover.advance(&error);
         if !next.ends_attempt() {
             exchange.amend(next, error);
             continue;
         }
         exchange.end_attempt(candidate, &error);
-        let may_repeat = || failover.has_policy() || failover.routed.gateway.retries.spend();
-        if next == Next::End || (next == Next::AgainLater && !may_repeat()) {
-            return Err(error);
-        } else if next == Next::AgainLater {
+
+        let relevance = Relevance::of(&error, role);
+        let is_invalid =
+            role == Role::Primary && matches!(error.cause, Cause::Request | Cause::ContextOverflow);
+        let is_conclusive = is_invalid || error.is_past_deadline();
+        let failure = earlier
+            .filter(|earlier| {
+                !is_conclusive && earlier.candidate != candidate && earlier.relevance > relevance
+            })
+            .unwrap_or_else(|| Box::new(Failure { candidate, relevance, error }));
+        if next == Next::End {
+            if failure.candidate != candidate {
+                exchange.report_earlier(failure.candidate, &failure.error);
+            }
+            return Err(failure.error);
+        }
+        earlier = Some(failure);
+        if next.adds_load() {
             Box::pin(tokio::time::sleep(MAX_BACKOFF.mul_f64(0.5 + rand::random::<f64>() / 2.0))).await;
+        }
+    }
+}
+
+impl Relevance {
+    fn of(error: &AttemptError, role: Role) -> Self {
+        match role {
+            _ if error.is_unfit() => Self::Unfit,
+            _ if !error.refusal.is_retryable() => Self::Final,
+            Role::Fallback => Self::RetryableAtFallback,
+            Role::Primary => Self::RetryableAtPrimary,
         }
     }
 }

@@ -39,7 +39,7 @@ use crate::billing::{Admission, AttemptState};
 use crate::call::caller::Caller;
 use crate::call::kind::Kind;
 use crate::call::plan::{Matched, Plan, Routed};
-use crate::call::{Call, CallContent, Ingress};
+use crate::call::{Call, CallContent, Ingress, choice};
 use crate::capacity::PickerHeaders;
 use crate::content::Recorder;
 use crate::gateway::Gateway;
@@ -139,7 +139,7 @@ impl Authorized {
         if self.0.needs_guard() {
             Box::pin(self.0.guard_body(context)).await?;
         }
-        let admission = admit::reserve(self.0.routed(), token_count::count_input, context).await?;
+        let admission = self.0.reserve(context).await?;
         Ok(Admitted { state: self.0, admission })
     }
 
@@ -257,6 +257,22 @@ async fn take_turn(
 impl State {
     fn routed(&self) -> Routed<'_> {
         Routed { gateway: &self.gateway, plan: &self.plan, call: &self.call }
+    }
+
+    /// Reserves for the best candidate. If no fallback is admitted in place of an unhealthy primary, the call goes to
+    /// that primary, as it does in a rule without fallbacks.
+    async fn reserve(&mut self, context: &mut RequestContext) -> Result<Admission, Refusal> {
+        let avoids_primaries =
+            self.plan.pinned.is_none() && choice::avoids_primaries(&self.gateway, &self.plan, &self.call);
+        match admit::reserve(self.routed(), token_count::count_input, context).await {
+            Err(Refusal::Budget(_) | Refusal::NoBackend { .. }) if avoids_primaries => {}
+            reserved => return reserved,
+        }
+        context.failed_attempts.clear();
+        self.plan.affinity.ignores_health = true;
+        let reserved = Box::pin(admit::reserve(self.routed(), token_count::count_input, context)).await;
+        self.plan.affinity.ignores_health = false;
+        reserved
     }
 
     /// Masks the call's own body, and records the result.

@@ -8,7 +8,7 @@ use tollgate_api::endpoint::Endpoint;
 use tollgate_api::exchange::{self, ClientStream, Mode};
 use tollgate_ratelimit::Certainty;
 use tollgate_ratelimit::price::ExtraUsage;
-use tollgate_telemetry::context::RequestContext;
+use tollgate_telemetry::context::{RequestContext, upstream_request_id};
 use tollgate_telemetry::dropped_fields;
 
 use super::attempts::{self, Exchange};
@@ -270,6 +270,15 @@ impl Exchange for ModelCall<'_> {
         }
         error.refusal.record_failover(candidate, self.context);
         self.admission.fail_attempt(error.progress.into());
+    }
+
+    fn report_earlier(&mut self, candidate: usize, error: &AttemptError) {
+        self.context.set_candidate(&self.routed.plan.rule, candidate, &self.routed.call.peek.model);
+        self.context.upstream_request_id = if let Refusal::Upstream { headers, .. } = &error.refusal {
+            upstream_request_id(headers)
+        } else {
+            None
+        };
     }
 }
 

@@ -134,4 +134,7 @@ impl Exchange for Part<'_> {
 
     /// The attempt that the part belongs to is charged as a whole.
     fn end_attempt(&mut self, _: usize, _: &AttemptError) {}
+
+    /// A part has only one candidate.
+    fn report_earlier(&mut self, _: usize, _: &AttemptError) {}
 }

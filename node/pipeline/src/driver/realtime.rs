@@ -115,7 +115,13 @@ impl Authorized {
         let failover = Failover::new(state.routed(), &client, admission.candidate, admission.skipped.clone());
         let mut handshake = Handshake { state: &state, protocol, admission: &mut admission, context };
         let socket = attempts::run(&mut handshake, failover).await.map_err(|error| {
-            context.failed_attempts.pop(); // The last failure is the outcome.
+            // The failure that the client gets is the outcome, not a failover.
+            let message = error.refusal.to_string();
+            if let Some(outcome) =
+                context.failed_attempts.iter().rposition(|failed| failed.message == message)
+            {
+                context.failed_attempts.remove(outcome);
+            }
             error.refusal
         })?;
         let candidate = &state.plan.rule.candidates[admission.candidate];
@@ -177,6 +183,10 @@ AttemptError::new(refusal, if is_about_key && has_other_key { Cause::Key } else 
 
     fn end_attempt(&mut self, candidate: usize, error: &AttemptError) {
         error.refusal.record_failover(candidate, self.context);
+    }
+
+    fn report_earlier(&mut self, candidate: usize, _: &AttemptError) {
+        self.context.set_candidate(&self.state.plan.rule, candidate, &self.state.call.peek.model);
     }
 }
 

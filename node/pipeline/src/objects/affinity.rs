@@ -2,7 +2,7 @@
 
 use smallvec::SmallVec;
 use tollgate_crds::Candidate;
-use tollgate_upstream::choice::{self, CandidateState};
+use tollgate_upstream::choice::{self, CandidateState, Readiness};
 use tollgate_upstream::keys::KeyAffinity;
 
 use super::scope::{Need, Pin};
@@ -13,11 +13,13 @@ pub(crate) struct Affinity {
     pub(crate) session: Option<u32>,
     /// The pin, and the indexes of the candidates that are its backend.
     pub(crate) pinned: Option<Box<(Pin, SmallVec<[usize; 2]>)>>,
+    /// Whether paused and unhealthy candidates rank like the others.
+    pub(crate) ignores_health: bool,
 }
 
 impl Affinity {
     pub(crate) const fn of_session(session: u32) -> Self {
-        Self { session: Some(session), pinned: None }
+        Self { session: Some(session), pinned: None, ignores_health: false }
     }
 
     /// Applies the affinity to the state of the candidate at `index`.
@@ -26,7 +28,8 @@ impl Affinity {
         let model = candidate.model("");
         let name = name.namespace.bytes().chain([b'/']).chain(name.name.bytes()).chain(model.bytes());
         let session_draw = self.session.map(|session| choice::session_draw(session, name));
-        let state = CandidateState { session_draw, ..state };
+        let readiness = if self.ignores_health { Readiness::Ready } else { state.readiness };
+        let state = CandidateState { readiness, session_draw, ..state };
         match self.pinned.as_deref() {
             Some((_, indexes)) if indexes.contains(&index) && !self.is_bound() => {
                 CandidateState { priority: 0, ..state }

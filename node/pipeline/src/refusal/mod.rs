@@ -231,6 +231,17 @@ impl Refusal {
         response
     }
 
+    /// Whether the response tells the client that the same request may succeed later.
+    pub(crate) fn is_retryable(&self) -> bool {
+        if let Self::Upstream { headers, .. } = self
+            && headers.get(SHOULD_RETRY).is_some_and(|value| value == "false")
+        {
+            return false;
+        }
+        let (status, _, retry) = self.status_kind_and_retry();
+        !matches!(retry, Retry::Never) && matches!(status.as_u16(), 408 | 429 | 500..)
+    }
+
     /// A fixed label for logs and metrics. It contains no client input.
     pub const fn name(&self) -> &'static str {
         match self {

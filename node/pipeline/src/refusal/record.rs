@@ -16,8 +16,8 @@ impl Refusal {
         context.budget = self.budget().or(context.budget.take());
         // By now, a Guardrail may have restored masked values in the provider's error.
         let is_providers = matches!(self, Self::Upstream { .. } | Self::EarlyStreamError(_));
-        let original =
-            context.failed_attempts.last().filter(|last| is_providers && last.reason == self.name());
+        let last = context.failed_attempts.iter().rfind(|attempt| attempt.candidate == context.candidate);
+        let original = last.filter(|last| is_providers && last.reason == self.name());
         (context.client_message, context.provider_error) = original.map_or_else(
             || (self.to_string(), self.provider_error().filter(|_| context.pending_check.is_none())),
             |original| (original.message.clone(), original.provider_error.clone()),

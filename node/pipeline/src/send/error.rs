@@ -82,6 +82,16 @@ impl AttemptError {
         }
     }
 
+    /// Whether the request cannot be translated for the backend, or paid for there.
+    pub(crate) const fn is_unfit(&self) -> bool {
+        matches!(self.refusal, Refusal::Untranslatable(_) | Refusal::Budget(_))
+    }
+
+    /// Whether the deadline of the whole call has passed.
+    pub(crate) fn is_past_deadline(&self) -> bool {
+        self.cause == Cause::Request && matches!(self.refusal, Refusal::UpstreamTimeout { .. })
+    }
+
     /// Whether the status is one that servers return for an unknown path. OpenAI also returns 404 for a missing object:
     /// "Item with id 'rs_…' not found".
     pub(crate) fn is_unknown_path(&self) -> bool {

@@ -7,7 +7,7 @@ use crate::call::choice::{self, Tried};
 use crate::call::plan::Routed;
 use crate::call::response::ClientLink;
 use crate::refusal::Refusal;
-use crate::retry::{Alternatives, Cause, Next, Retries};
+use crate::retry::{Alternatives, Cause, Next, Retries, Role};
 
 /// The max number of attempts after the first, unless a policy overrides it.
 const DEFAULT_RETRIES: u32 = 3;
@@ -20,6 +20,10 @@ pub(crate) struct Failover<'a> {
     pub(crate) index: usize,
     tried: Tried,
     retries: Retries,
+    /// The candidates that are not primaries of this call.
+    fallbacks: Tried,
+    /// A primary that was avoided for its health, unless a primary has been tried since.
+    avoided_primary: Option<usize>,
     /// Whether this is one of several requests within an attempt, which cannot go to another backend on its own.
     is_part: bool,
 }
@@ -27,45 +31,88 @@ pub(crate) struct Failover<'a> {
 impl<'a> Failover<'a> {
     /// Starts at the candidate `index`, and never goes to those in `skipped`.
     pub(crate) fn new(routed: Routed<'a>, client: &'a ClientLink, index: usize, mut skipped: Tried) -> Self {
+        let fallbacks = choice::fallbacks(routed.plan, &skipped);
+        let avoided_primary =
+            if fallbacks[index] { choice::choose_any(routed.plan, &fallbacks) } else { None };
         skipped[index] = true;
-        Self { routed, client, index, tried: skipped, retries: Retries::default(), is_part: false }
+        Self {
+            routed,
+            client,
+            index,
+            tried: skipped,
+            retries: Retries::default(),
+            fallbacks,
+            avoided_primary,
+            is_part: false,
+        }
     }
 
     /// The state for one of several requests within the current attempt.
     pub(crate) fn for_part(&self) -> Self {
-        Self { tried: self.tried.clone(), is_part: true, ..*self }
+        Self { tried: self.tried.clone(), fallbacks: self.fallbacks.clone(), is_part: true, ..*self }
     }
 
     /// Decides what follows a failure, and goes to that candidate.
     pub(crate) fn advance(&mut self, error: &AttemptError) -> Next {
         let larger_context =
             self.has_context_fallback().then(|| self.choose(&self.without_context_fallbacks()));
+        if self.role() == Role::Primary {
+            self.avoided_primary = None;
+        }
         let alternatives = Alternatives {
-            max_retries: self.max_retries().filter(|_| !self.is_part),
+            current: self.index,
+            role: self.role(),
+            avoided_primary: self.avoided_primary,
+            may_add_load: true,
+            max_retries: self.max_retries().filter(|_| !self.is_part && !error.is_past_deadline()),
             has_policy: self.has_policy(),
             may_change_key: !self.routed.plan.affinity.is_bound(),
             backend: self.choose(&self.tried),
             larger_context: larger_context.flatten(),
         };
-        let next = self.retries.next(self.cause_of(error), error.remedy, alternatives);
+        let cause = self.cause_of(error);
+        let before = self.retries;
+        let mut next = self.retries.next(cause, error.remedy, alternatives);
+        if next.adds_load() && !self.has_policy() && !self.routed.gateway.retries.spend() {
+            self.retries = before;
+            next =
+                self.retries.next(cause, error.remedy, Alternatives { may_add_load: false, ..alternatives });
+        }
         if let Next::LargerContext(_) = next {
             self.tried = self.without_context_fallbacks();
+        } else if let Next::Back(_) | Next::BackLater(_) = next {
+            // The candidate now runs as it would alone: it neither spills over nor times out early.
+            self.tried.fill(true);
         }
-        if let Next::Backend(index) | Next::LargerContext(index) = next {
-            (self.index, self.tried[index]) = (index, true);
+        if let Some(index) = next.candidate() {
+            self.index = index;
+            self.tried[index] = true;
         }
         next
     }
 
+    /// The role of the current candidate.
+    pub(crate) fn role(&self) -> Role {
+        if self.fallbacks[self.index] { Role::Fallback } else { Role::Primary }
+    }
+
     /// Whether a BackendTrafficPolicy says how often or what to retry.
-    pub(crate) fn has_policy(&self) -> bool {
+    fn has_policy(&self) -> bool {
         let policy = &self.routed.plan.rule.retry_policy;
         policy.retries.is_some() || policy.statuses.is_some()
     }
 
     /// A policy's statuses decide about every error response. Envoy treats a timeout like a 504.
     fn cause_of(&self, error: &AttemptError) -> Cause {
-        let Some(statuses) = &self.routed.plan.rule.retry_policy.statuses else { return error.cause };
+        let policy = &self.routed.plan.rule.retry_policy;
+        if error.cause == Cause::Backend && error.is_unfit() {
+            return Cause::Unfit;
+        }
+        if matches!(error.refusal, Refusal::UpstreamTimeout { timeout, .. } if Some(timeout) == policy.headers_timeout)
+        {
+            return Cause::Slow;
+        }
+        let Some(statuses) = &policy.statuses else { return error.cause };
         let is_listed = |status: u16| statuses.iter().any(|range| range.contains(&status));
         if let Refusal::Upstream { status, .. } = &error.refusal {
             error.cause.under_policy(is_listed(status.as_u16()))

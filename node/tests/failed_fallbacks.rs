@@ -1,0 +1,79 @@
+//! A rule whose fallback cannot serve gives the same responses as the rule without that fallback.
+
+use futures_util::future::join_all;
+use tollgate_harness::manifest::{GATEWAY, anthropic, openai, price_list, route, rule};
+use tollgate_harness::{Gateway, Simulator, TestRequest};
+
+/// Each rule's name and its fallback. The first rule is the control.
+const RULES: [(&str, &str); 8] = [
+    ("alone", ""),
+    ("dead", "{name: fails-500, priority: 1}"),
+    ("bad-key", "{name: fails-401, priority: 1}"),
+    ("stricter", "{name: fails-400, priority: 1}"),
+    ("untranslatable", "{name: claude, priority: 1}"),
+    ("no-price", "{name: healthy, priority: 1, modelNameOverride: unpriced}"),
+    ("no-budget", "{name: healthy, priority: 1, modelNameOverride: costly}"),
+    ("long-prompts", "{name: healthy, contextWindowFallback: true}"),
+];
+
+const BUDGET: &str = "---
+kind: Budget
+metadata: {name: all}
+spec: {unit: cost, limit: 100 USD, window: {lifetime: true}}
+";
+
+/// Sends one request per expected status to each rule, whose primary plays `script`.
+async fn check(script: &str, expected: &[u16]) {
+    let healthy = Simulator::start(&[]).await;
+    let mut manifest =
+        [GATEWAY, BUDGET, &openai("healthy", &healthy.address()), &anthropic("claude", &healthy.address())]
+            .concat();
+    manifest += &price_list("cheap", "{models: ['m-*'], perMillionTokens: {input: '1', output: '1'}}");
+    manifest += &price_list(
+        "costly",
+        "{models: [costly], perRequest: '1000', perMillionTokens: {input: '1', output: '1'}}",
+    );
+    let mut simulators = Vec::new();
+    for status in ["500", "401", "400"] {
+        let fallback = Simulator::start(&["--fail", status]).await;
+        manifest += &openai(&format!("fails-{status}"), &fallback.address());
+        simulators.push(fallback);
+    }
+    for (name, fallback) in RULES {
+        let primary = Simulator::start(&["--fail", script]).await;
+        manifest += &openai(name, &primary.address());
+        manifest +=
+            &route(name, "", &rule(&format!("m-{name}"), &format!("{{name: {name}}}, {fallback}"), ""));
+        simulators.push(primary);
+    }
+    let gateway = Gateway::start(&manifest).await;
+
+    let results = RULES.map(async |(name, _)| {
+        // Claude has no log probabilities.
+        let request = TestRequest::chat(&format!("m-{name}")).with("logprobs", true).with("max_tokens", 9);
+        let mut statuses = Vec::new();
+        let mut is_logged_for_primary = true;
+        for _ in expected {
+            let response = gateway.send(&request).await;
+            statuses.push(response.status);
+            is_logged_for_primary &= gateway.logged(&response).await["backend"] == format!("default/{name}");
+        }
+        (name, statuses, is_logged_for_primary)
+    });
+    assert_eq!(join_all(results).await, RULES.map(|(name, _)| (name, expected.to_vec(), true)));
+}
+
+#[tokio::test]
+async fn the_primary_keeps_its_retry() {
+    check("503*1,ok", &[200]).await;
+}
+
+#[tokio::test]
+async fn a_rate_limit_reaches_the_client_and_the_paused_primary_still_serves() {
+    check("429:retry-after=60,ok", &[429, 200]).await;
+}
+
+#[tokio::test]
+async fn a_primary_with_an_open_breaker_is_the_last_resort() {
+    check("503*7,ok", &[503, 503, 503, 200]).await;
+}
