@@ -149,6 +149,12 @@ impl Draft {
         Some(self.body.slice(scan::range(&self.body, member.value)))
     }
 
+    /// The object in `field`, or an empty one if the field is missing or has another type.
+    pub(crate) fn nested(&self, field: &str) -> Self {
+        let object = self.value(field).filter(|value| value.first() == Some(&b'{'));
+        Self::read(object.unwrap_or_else(|| Bytes::from_static(b"{}")))
+    }
+
     /// Replaces `field` in place, or appends it. `value` must be JSON.
     pub(crate) fn set(&mut self, field: &str, value: Bytes) {
         self.change(field, Some(value));

@@ -22,6 +22,12 @@ async fn start(annotations: &str) -> (Gateway, Mock) {
     let address = mock.address.to_string();
     let rules = "  - {models: ['claude*'], backendRefs: [{name: claude}]}
   - {models: ['gemini*'], backendRefs: [{name: gemini}]}
+  - {models: [assistant, gpt-5, openai/gpt-5], backendRefs: [{name: chat, modelNameOverride: gpt-5}]}
+  - models: [edited]
+    backendRefs:
+    - name: chat
+      modelNameOverride: gpt-5
+      bodyMutation: {set: [{path: temperature, value: '0.2'}, {path: max_tokens, value: '9'}]}
   - {models: ['*'], backendRefs: [{name: chat}]}
 ";
     let manifest = [
@@ -154,4 +160,22 @@ async fn guardrails_are_refused_and_dropped_history_is_reported() {
     let input = json!([{"type": "web_search_call", "id": "ws_1"}, {"role": "user", "content": "hi"}]);
     let response = gateway.send(&TestRequest::responses("claude").with("input", input)).await.expect(200);
     assert_eq!(response.header(HEADER), Some("input[].web_search_call"));
+}
+
+#[tokio::test]
+async fn a_request_is_fitted_only_to_a_model_that_the_gateway_chose() {
+    let (gateway, mock) = start("tollgate.dev/unknown-fields: refuse").await;
+    for (model, is_fitted) in
+        [("assistant", true), ("gpt-5", false), ("openai/gpt-5", false), ("edited", false)]
+    {
+        for is_streamed in [false, true] {
+            let request = TestRequest::chat(model).with("max_tokens", 9).with("temperature", 0.2);
+            let response = gateway.send(&request.with("stream", is_streamed)).await.expect(200);
+            assert_eq!(response.header(HEADER), is_fitted.then_some("temperature"), "{model}");
+            let sent: Value = serde_json::from_slice(mock.take_requests()[0].body()).unwrap();
+            let settings = json!([sent["max_completion_tokens"], sent["max_tokens"], sent["temperature"]]);
+            let expected = if is_fitted { json!([9, null, null]) } else { json!([null, 9, 0.2]) };
+            assert_eq!(settings, expected, "{model}");
+        }
+    }
 }

@@ -164,6 +164,7 @@ mod call_ids;
 mod call_sequencer;
 pub(crate) mod extensions;
 mod fields;
+pub(crate) mod fitting;
 mod image_output;
 mod json_depth;
 mod logprobs;

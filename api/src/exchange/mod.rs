@@ -53,6 +53,8 @@ mod embeddings_test;
 #[cfg(test)]
 mod envoy_fields_test;
 #[cfg(test)]
+mod fit_test;
+#[cfg(test)]
 mod gemini_test;
 #[cfg(test)]
 mod images_test;

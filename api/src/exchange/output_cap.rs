@@ -58,7 +58,7 @@ pub(super) fn cap_output(draft: &mut Draft, (wire, fields): (Wire, ChatFields), 
 /// Caps the output in Gemini's `generationConfig`. Google accepts both camel case and snake case.
 fn cap_generation(draft: &mut Draft, cap: u64) {
     let field = gemini::spelling_in_use(gemini::CONFIG, |name| draft.value(name).is_some());
-    let mut config = nested_object(draft, field);
+    let mut config = draft.nested(field);
     let cap_field = gemini::spelling_in_use(gemini::OUTPUT_CAP, |name| config.value(name).is_some());
     if exceeds_cap(&config, cap_field, cap) {
         config.set(cap_field, Bytes::from(cap.to_string()));
@@ -68,17 +68,11 @@ fn cap_generation(draft: &mut Draft, cap: u64) {
 
 /// Caps the output in the Converse API's `inferenceConfig`.
 fn cap_inference(draft: &mut Draft, cap: u64) {
-    let mut config = nested_object(draft, "inferenceConfig");
+    let mut config = draft.nested("inferenceConfig");
     if exceeds_cap(&config, "maxTokens", cap) {
         config.set("maxTokens", Bytes::from(cap.to_string()));
         draft.set("inferenceConfig", config.finish().concat());
     }
-}
-
-/// The object in `field`, or an empty one if the field is missing or has another type.
-pub(super) fn nested_object(draft: &Draft, field: &str) -> Draft {
-    let object = draft.value(field).filter(|value| value.first() == Some(&b'{'));
-    Draft::read(object.unwrap_or_else(|| Bytes::from_static(b"{}")))
 }
 
 /// Whether `field` exceeds `cap`. A missing or invalid value counts as exceeding it, so it cannot bypass the cap.

@@ -1,7 +1,7 @@
 //! Converts a client's request into the request for one upstream.
 //!
-//! Changes apply in this order: translation, the upstream's model name, the operator's edits, and finally the fields
-//! that metering and budgets need, so that no edit can undo them.
+//! Changes apply in this order: translation, the upstream's model name, the operator's edits, the settings that the
+//! model needs, and finally the fields that metering and budgets need, so that no edit can undo them.
 
 use std::borrow::Cow;
 use std::cell::LazyCell;
@@ -12,15 +12,17 @@ use http::{HeaderMap, HeaderName, HeaderValue};
 
 use super::adapt::adapt;
 use super::estimate::rough_input_tokens;
-use super::output_cap::{cap_output, default_cap_field, nested_object};
+use super::output_cap::{cap_output, default_cap_field};
 use super::wire_choice::upstream_wire;
 use super::{Additions, ResponseContext, billing_line, counting, dropped_hints, foreign};
 use crate::bound::media::MediaRequest;
 use crate::canonical::{Echo, Request};
 use crate::dialects::anthropic_messages::{NO_THREADS, default_max_tokens};
 use crate::dialects::embeddings::{self, Encoding};
+use crate::dialects::fitting::Fitting;
 use crate::dialects::{
-    ChatFields, EncodeTarget, MaxTokensField, ReasoningReplay, SignatureReplay, extensions, openai_chat,
+    ChatFields, EncodeTarget, MaxTokensField, ReasoningReplay, SignatureReplay, anthropic_messages,
+    extensions, gemini, openai_chat,
 };
 use crate::edit::{BodyEdits, Draft, Segments};
 use crate::endpoint::{Dialect, Endpoint, Schema};
@@ -172,6 +174,10 @@ pub fn prepare(
     }
     // A translated body already requests usage and has the cap, unless it was edited afterwards.
     let mut added = if is_encoded { added_by_translation(wire, peek, *fields) } else { Additions::default() };
+    if !is_encoded && !names_model(peek, target.model) {
+        added =
+            fit(Fitting { draft: &mut draft, edits: target.edits, dropped: &mut echo.dropped }, wire, target);
+    }
     if !is_encoded && wire == Wire::ChatCompletions && !target.rejected_fields.signatures {
         added.signatures = openai_chat::add_placeholders(&mut draft, body, target.model);
     }
@@ -198,6 +204,31 @@ pub fn prepare(
         added,
         output_cap: default_cap.or(target.output_cap),
     })
+}
+
+/// Whether the client named the model itself, possibly after a prefix such as `openai/`.
+fn names_model(peek: &Peek, model: &str) -> bool {
+    peek.written_model().strip_suffix(model).is_some_and(|prefix| prefix.is_empty() || prefix.ends_with('/'))
+}
+
+/// Fits an untranslated request to a model that the gateway chose. Returns the fields that this added.
+fn fit(mut body: Fitting<'_>, wire: Wire, target: &Target<'_>) -> Additions {
+    if wire == Wire::ChatCompletions {
+        openai_chat::fit::chat(&mut body, target.model);
+        let fields = target.chat_fields();
+        if let Some(field) = fields.max_tokens_field
+            && openai_chat::fit::move_cap(&mut body, target.model, field)
+        {
+            return caps_added(wire, fields);
+        }
+    } else if wire == Wire::Responses {
+        openai_chat::fit::responses(&mut body, target.model);
+    } else if wire == Wire::Messages {
+        anthropic_messages::fit::messages(&mut body, target.model);
+    } else if wire == Wire::GenerateContent {
+        gemini::fit::generate_content(&mut body, target.model);
+    }
+    Additions::NONE
 }
 
 /// Adds what the processing of a response needs to know about its request.
@@ -431,7 +462,7 @@ fn request_usage(draft: &mut Draft, wire: Wire) -> bool {
         return false;
     }
     let json_true = || Bytes::from_static(b"true");
-    let mut options = nested_object(draft, "stream_options");
+    let mut options = draft.nested("stream_options");
     let is_missing = options.value("include_usage") != Some(json_true());
     if is_missing {
         options.set("include_usage", json_true());

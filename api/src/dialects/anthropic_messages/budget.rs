@@ -94,7 +94,7 @@ pub(in crate::dialects) fn fit(reasoning: &Reasoning, limits: OutputLimits<'_>) 
 }
 
 /// Converts a thinking mode that the model rejects to the closest effort.
-fn adapt_to_model(
+pub(super) fn adapt_to_model(
     thinking: ThinkingSupport,
     reasoning: &Reasoning,
 ) -> (Option<ReasoningMode>, Option<Effort>) {

@@ -8,6 +8,7 @@ mod decode_message;
 mod decode_request;
 mod encode_message;
 mod encode_request;
+pub(crate) mod fit;
 mod models;
 mod reply;
 mod schema_rules;

@@ -37,7 +37,7 @@ const UP_TO_4_8: &[&str] = &["claude-opus-4-7", "claude-opus-4-8"];
 const VERSION_5: &[&str] = &["claude-opus-5", "claude-sonnet-5"];
 
 /// Every Anthropic model ID contains this. Any other name may be another vendor's model.
-const CLAUDE: &str = "claude-";
+pub(super) const CLAUDE: &str = "claude-";
 
 /// The sampling parameters that a model accepts while thinking is disabled.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

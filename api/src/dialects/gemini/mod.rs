@@ -8,6 +8,7 @@ mod decode_request;
 mod encode_message;
 mod encode_request;
 mod field_names;
+pub(crate) mod fit;
 mod logprobs;
 mod models;
 mod openapi;

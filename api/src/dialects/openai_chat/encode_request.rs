@@ -123,7 +123,12 @@ pub(super) fn encode(request: &Request, target: &EncodeTarget<'_>) -> Result<Vec
     rare_features::refuse_unsupported(request, Wire::ChatCompletions)?;
     image_output::refuse(request)?;
     let has_tools = !request.tools.is_empty();
-    let effort = effort(request, target.model);
+    let needs = EffortNeeds {
+        requested: request.reasoning.effort_level(),
+        has_tools,
+        has_stop: !request.stop.is_empty(),
+    };
+    let effort = effort(needs, target.model);
     let is_reasoning = models::is_reasoning(target.model, effort);
     if is_reasoning && !request.stop.is_empty() {
         return Err(Untranslatable::unsupported("stop", "stop sequences are not supported with reasoning."));
@@ -171,20 +176,24 @@ pub(super) fn encode(request: &Request, target: &EncodeTarget<'_>) -> Result<Vec
     Ok(to_sized_json(&body, target.capacity))
 }
 
+/// The parts of a request that decide its reasoning effort.
+#[derive(Clone, Copy)]
+pub(super) struct EffortNeeds {
+    pub(super) requested: Option<Effort>,
+    pub(super) has_tools: bool,
+    pub(super) has_stop: bool,
+}
+
 /// The reasoning effort to send. Reasoning is disabled if the model would otherwise reject the tools or stop sequences.
-fn effort(request: &Request, model: &str) -> Option<Effort> {
-    if !request.tools.is_empty()
-        && models::tools_exclude_reasoning(model)
-        && models::can_disable_reasoning(model)
-    {
+pub(super) fn effort(needs: EffortNeeds, model: &str) -> Option<Effort> {
+    if needs.has_tools && models::tools_exclude_reasoning(model) && models::can_disable_reasoning(model) {
         return Some(Effort::None);
     }
-    let effort = models::closest_effort(model, request.reasoning.effort_level());
+    let effort = models::closest_effort(model, needs.requested);
     if effort == Some(Effort::Max) && models::has_max_effort(model) {
         return Some(Effort::Xhigh);
     }
-    let disable_for_stop =
-        !request.stop.is_empty() && effort.is_none() && models::can_disable_reasoning(model);
+    let disable_for_stop = needs.has_stop && effort.is_none() && models::can_disable_reasoning(model);
     if disable_for_stop { Some(Effort::None) } else { effort }
 }
 

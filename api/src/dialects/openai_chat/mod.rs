@@ -18,6 +18,7 @@ mod decode_message;
 mod decode_request;
 mod encode_message;
 mod encode_request;
+pub(crate) mod fit;
 mod guided;
 mod images;
 mod models;

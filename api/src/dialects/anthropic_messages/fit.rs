@@ -1,0 +1,69 @@
+//! Fits an untranslated Messages request to its Claude model, by the rules in [`super::models`] and [`super::budget`].
+
+use super::budget::{self, Budget, OutputLimits};
+use super::{encode_request, models};
+use crate::canonical::{Reasoning, ReasoningMode, Sampling};
+use crate::dialects::fitting::Fitting;
+
+const EFFORT: &[&str] = &["output_config", "effort"];
+
+pub(crate) fn messages(body: &mut Fitting<'_>, model: &str) {
+    if !model.contains(models::CLAUDE) {
+        return;
+    }
+    // The rules would take `claude-sonnet-4.5` for a later model.
+    let model = model.replace('.', "-");
+    fit_thinking(body, &model);
+    let effort = body.effort(EFFORT).map(|effort| models::closest_effort(&model, effort));
+    body.set_effort(EFFORT, effort.and_then(|effort| models::output_effort(&model, effort)));
+    fit_sampling(body, &model);
+}
+
+/// Converts a kind of thinking that the model rejects.
+fn fit_thinking(body: &mut Fitting<'_>, model: &str) {
+    let requested = Reasoning {
+        mode: thinking_mode(body),
+        effort: body.effort(EFFORT),
+        display: body.read(&["thinking", "display"]),
+    };
+    let adapted = budget::adapt_to_model(models::thinking_support(model), &requested);
+    if adapted == (requested.mode, requested.effort) && !models::never_thinks(model) {
+        return;
+    }
+    let limits = OutputLimits { model, max_output: body.read(&["max_tokens"]), cap: None, model_max: None };
+    let fitted = budget::fit(&requested, limits);
+    match encode_request::thinking(&fitted, &requested) {
+        Some(thinking) => body.set(&["thinking"], &thinking),
+        None => body.remove(&["thinking"], "reasoning_effort"),
+    }
+    body.set_effort(EFFORT, fitted.effort);
+}
+
+fn thinking_mode(body: &Fitting<'_>) -> Option<ReasoningMode> {
+    match body.read::<String>(&["thinking", "type"])?.as_str() {
+        "disabled" => Some(ReasoningMode::Off),
+        "adaptive" => Some(ReasoningMode::Adaptive),
+        "enabled" => body.read(&["thinking", "budget_tokens"]).map(ReasoningMode::Budget),
+        _ => None,
+    }
+}
+
+fn fit_sampling(body: &mut Fitting<'_>, model: &str) {
+    let requested = Sampling {
+        temperature: body.read(&["temperature"]),
+        top_p: body.read(&["top_p"]),
+        top_k: body.read(&["top_k"]),
+        ..Sampling::default()
+    };
+    let thinking = Budget { max_tokens: 0, mode: thinking_mode(body), effort: None };
+    let fitted = encode_request::sampling(&requested, &thinking, models::sampling_support(model));
+    for (field, is_dropped) in [
+        ("temperature", requested.temperature.is_some() && fitted.temperature.is_none()),
+        ("top_p", requested.top_p.is_some() && fitted.top_p.is_none()),
+        ("top_k", requested.top_k.is_some() && fitted.top_k.is_none()),
+    ] {
+        if is_dropped {
+            body.remove(&[field], field);
+        }
+    }
+}

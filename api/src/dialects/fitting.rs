@@ -1,0 +1,84 @@
+//! Edits the settings of a request that is not translated, for a model that the gateway chose.
+//!
+//! The client cannot know what that model rejects. Each dialect's `fit` module applies the rules of its encoder to the
+//! client's own body, so that content and unknown fields stay as they are.
+
+use bytes::Bytes;
+use serde::Serialize;
+use serde::de::DeserializeOwned;
+
+use super::to_json;
+use crate::canonical::Effort;
+use crate::dropped::Dropped;
+use crate::edit::{BodyEdits, Draft};
+
+/// A request body that is being fitted. Fields are named by their path. Those that the operator sets never change.
+pub(crate) struct Fitting<'a> {
+    pub(crate) draft: &'a mut Draft,
+    pub(crate) edits: &'a BodyEdits,
+    pub(crate) dropped: &'a mut Dropped,
+}
+
+impl Fitting<'_> {
+    /// The JSON of a field, unless it is missing or `null`.
+    pub(super) fn json(&self, path: &[&str]) -> Option<Bytes> {
+        let mut value = self.draft.value(path[0])?;
+        for name in &path[1..] {
+            value = Draft::read(value).value(name)?;
+        }
+        (value != "null").then_some(value)
+    }
+
+    /// The value of a field, if it has the expected type. Other values are left for the backend to reject.
+    pub(super) fn read<T: DeserializeOwned>(&self, path: &[&str]) -> Option<T> {
+        serde_json::from_slice(&self.json(path)?).ok()
+    }
+
+    pub(super) fn effort(&self, path: &[&str]) -> Option<Effort> {
+        Effort::from_name(&self.read::<String>(path)?)
+    }
+
+    pub(super) fn is_set_by_operator(&self, field: &str) -> bool {
+        self.edits.set().iter().any(|(name, _)| name == field)
+    }
+
+    pub(super) fn set(&mut self, path: &[&str], value: &impl Serialize) {
+        if !self.is_set_by_operator(path[0]) {
+            write(self.draft, path, Some(to_json(value).into()));
+        }
+    }
+
+    /// Removes a field, and reports it as `hint`, which is its name in Chat Completions.
+    pub(super) fn remove(&mut self, path: &[&str], hint: &str) {
+        if self.json(path).is_some() && !self.is_set_by_operator(path[0]) {
+            write(self.draft, path, None);
+            self.dropped.hint(hint);
+        }
+    }
+
+    /// Changes or removes the effort at `path`, unless it is `fitted` already.
+    pub(super) fn set_effort(&mut self, path: &[&str], fitted: Option<Effort>) {
+        match fitted {
+            _ if fitted == self.effort(path) => {}
+            Some(effort) => self.set(path, &effort.name()),
+            None => self.remove(path, "reasoning_effort"),
+        }
+    }
+}
+
+fn write(draft: &mut Draft, path: &[&str], mut value: Option<Bytes>) {
+    if path.len() > 1 {
+        let mut object = draft.nested(path[0]);
+        write(&mut object, &path[1..], value);
+        value = Some(object.finish().concat()).filter(|object| !is_empty(object));
+    }
+    match value {
+        Some(value) => draft.set(path[0], value),
+        None => draft.remove(path[0]),
+    }
+}
+
+/// Whether `json` is an empty object or list.
+pub(super) fn is_empty(json: &[u8]) -> bool {
+    matches!(json, [b'{' | b'[', inner @ .., _] if inner.trim_ascii().is_empty())
+}
