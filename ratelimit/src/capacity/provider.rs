@@ -117,10 +117,13 @@ impl Provider {
         }
     }
 
-    /// The limit per minute, if one is known.
+    /// The limit per minute, if one is known. Once any limit is declared, none is learned: a 429 may be passing
+    /// contention, and does not say which unit it is about.
     pub(super) fn limit(&self, meter: Meter, settings: &Settings) -> Option<f64> {
-        let learned = self.statuses[meter as usize].filter(|_| settings.is_learned());
-        let stated = settings.per_minute[meter as usize].or(learned.map(|(status, _)| status.limit));
+        if !settings.is_learned() {
+            return settings.per_minute[meter as usize].map(real);
+        }
+        let stated = self.statuses[meter as usize].map(|(status, _)| status.limit);
         stated.map(real).into_iter().chain(self.ceiling().filter(|_| meter == Meter::Tokens)).reduce(f64::min)
     }
 

@@ -211,6 +211,30 @@ fn a_higher_priority_does_not_wait_for_the_debt_of_a_large_request() {
 }
 
 #[test]
+fn repeated_429s_teach_a_limit_unless_one_is_declared() {
+    let learned = Settings { per_minute: [None; 4], ..limited(Meter::Tokens, 1) };
+    #[rustfmt::skip]
+    let rows = [
+        // settings                         learns why
+        (limited(Meter::Tokens, 2_000_000), false, "the declared limit stays"),
+        (limited(Meter::Requests, 6_000),   false, "no limit appears in another unit"),
+        (settings(&[(0, 1, 0.0)]),          false, "nor beside a concurrency limit"),
+        (learned,                           true,  "nothing is declared"),
+    ];
+    for (settings, learns, why) in rows {
+        let mut rig = Rig::new(settings);
+        for _ in 0..2 {
+            rig.add(0, 4, 500);
+            rig.run(2_000);
+            rig.queue.record_throttle(None, rig.now);
+        }
+        rig.add(0, 100, 500);
+        assert_eq!(rig.run(10_000)[0] < 50_000, learns, "{why}");
+        assert_eq!(rig.queue.has_learned(), learns, "{why}");
+    }
+}
+
+#[test]
 fn a_429_pauses_all_nodes() {
     let [mut one, mut other] = [(); 2].map(|()| Rig::new(limited(Meter::Requests, 600)));
     one.queue.record_throttle(Some(3_000), one.now);
