@@ -30,7 +30,7 @@ groups:
     for: 1m
     labels: {severity: critical}
     annotations:
-      summary: "{{ $labels.instance }} has no known Raft leader."
+      summary: "{{ $labels.instance }} has no Raft leader with a quorum."
   - alert: TollgateNodeMissing
     expr: max by (job) (tollgate_gossip_missing) > 0
     for: 5m

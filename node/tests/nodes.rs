@@ -43,6 +43,33 @@ async fn metric_value(node: &Gateway, name: &str) -> f64 {
     lines.find_map(|number| number.parse().ok()).unwrap_or(-1.0)
 }
 
+/// Waits until the condition of the alert `TollgateNoLeader` is `expected` on every running node.
+async fn until_no_leader_alert(cluster: &Cluster, expected: bool) {
+    assert!(include_str!("../../deploy/monitoring/alerts.yaml").contains("expr: tollgate_raft_leader == 0"));
+    for node in cluster.running() {
+        until(&format!("the alert's condition to be {expected}"), async || {
+            (node.metrics().await.contains("\ntollgate_raft_leader 0\n") == expected).then_some(())
+        })
+        .await;
+    }
+}
+
+#[tokio::test]
+async fn every_survivor_reports_a_lost_quorum() {
+    for does_leader_survive in [true, false] {
+        let mut cluster = Cluster::start(3, GATEWAY).await;
+        cluster.add_learner().await;
+        until_no_leader_alert(&cluster, false).await;
+        let leader = cluster.leader().await;
+        let follower = (leader + 1) % 3;
+        cluster.kill(follower);
+        cluster.kill(if does_leader_survive { (leader + 2) % 3 } else { leader });
+        until_no_leader_alert(&cluster, true).await;
+        cluster.restart(follower).await;
+        until_no_leader_alert(&cluster, false).await;
+    }
+}
+
 #[tokio::test]
 async fn metrics_report_cluster_state() {
     let simulator = Simulator::start(&[]).await;

@@ -1,6 +1,8 @@
 //! Cluster metrics of a node. Gauges and totals are read at scrape time. Other metrics are recorded where the event
 //! happens, and are only described here.
 
+use std::time::Duration;
+
 use metrics::{counter, gauge};
 use openraft::Instant as _;
 
@@ -8,6 +10,9 @@ use crate::gossip::{run as gossiping, socket};
 use crate::run::{Node, Wallets};
 use crate::wallet::NodeWalletStats;
 use crate::wallet::metric_names::{COMMIT, DENIED, FLUSH, GRANTED, RECALLED, ROUND_TRIP, WAIT};
+
+/// After this long without a response, a leader or a quorum counts as lost. An election takes less time.
+const MAX_SILENCE: Duration = Duration::from_secs(5);
 
 const RECORDS: &str = "tollgate.journal.records";
 
@@ -54,7 +59,7 @@ pub const DESCRIPTIONS: [(&str, &str); 43] = [
     (RECORDS, "Records written to the journal."),
     (TERM, "The current Raft term."),
     (LEADS, "1 on the leader."),
-    (LEADER, "The leader's ID, or 0 if unknown."),
+    (LEADER, "The leader's ID, or 0 if this node has no leader with a quorum."),
     (VOTERS, "Number of voters."),
     (LAST, "Index of this node's last log entry."),
     (APPLIED, "Index of the last applied entry."),
@@ -98,7 +103,7 @@ pub fn observe(node: &Node, wallets: &Wallets) {
     let last = raft.last_log_index.unwrap_or(0);
     set(TERM, raft.current_term);
     set(LEADS, u64::from(raft.current_leader == Some(node.id())));
-    set(LEADER, raft.current_leader.unwrap_or(0));
+    set(LEADER, working_leader(node, wallets).unwrap_or(0));
     set(VOTERS, raft.membership_config.membership().voter_ids().count() as u64);
     set(LAST, last);
     set(APPLIED, applied);
@@ -147,4 +152,19 @@ pub fn observe(node: &Node, wallets: &Wallets) {
     counter!(FLUSHES).absolute(journal_flushes);
     set(REGIONAL, u64::from(wallets.is_regional()));
     set(FAILS, u64::from(wallets.failure().is_some()));
+}
+
+/// The leader, if it can commit this node's writes. Raft itself names the last leader until a new term begins, which
+/// never happens without a quorum.
+fn working_leader(node: &Node, wallets: &Wallets) -> Option<u64> {
+    let raft = node.metrics();
+    let leader = raft.current_leader?;
+    let is_working = if leader == node.id() {
+        let is_only_voter = raft.membership_config.voter_ids().all(|voter| voter == leader);
+        is_only_voter || raft.last_quorum_acked.is_some_and(|at| at.elapsed() < MAX_SILENCE)
+    } else {
+        // Heartbeats prove nothing, because a leader without a quorum still sends them.
+        node.quorum_problem().is_none() && wallets.leader_silence() < MAX_SILENCE
+    };
+    is_working.then_some(leader)
 }
