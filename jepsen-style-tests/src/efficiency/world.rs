@@ -202,13 +202,13 @@ impl World {
         let organisation = (ORGANISATION, String::new(), self.scenario.limit());
         [user, organisation].map(|(budget, key, limit): (BudgetId, String, u64)| {
             let name = BucketName { budget, key: Key(key.into()) };
-            // The wallet sizes its first lease as a fraction of this limit.
+            // The wallet caps its first lease at a fraction of this limit.
             let limit = if self.scenario.design() == Design::LongLeases { 10 * limit } else { limit };
             let terms = Terms {
                 unit: Unit::TotalTokens,
                 enforcement: Enforcement::Strict,
                 limit,
-                refill: Refill::Rarely,
+                refill: Refill::EveryMinute,
                 idle_ms: None,
             };
             self.nodes[request.node].wallet.allotment(&name, &terms).expect("fewer users than allotments")

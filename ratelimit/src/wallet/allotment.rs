@@ -5,6 +5,7 @@ use std::sync::{Arc, Mutex, OnceLock, Weak};
 
 use super::balance::{Balance, Paid, Taken, Usable};
 use super::denial::{DenialQuery, Denials, Denied};
+use super::lease_use::LeaseUse;
 use super::refused::RefusalReason;
 use super::shared::SharedState;
 use super::sync::{AtomicBool, AtomicU64, Ordering, Swap, lock};
@@ -22,7 +23,7 @@ pub struct Terms {
     pub unit: Unit,
     /// How strictly the limit is enforced.
     pub enforcement: Enforcement,
-    /// The limit per window. The first lease is a fraction of it.
+    /// The limit per window.
     pub limit: Amount,
     /// How quickly the limit is restored.
     pub refill: Refill,
@@ -69,6 +70,7 @@ pub struct Part<'a> {
 #[derive(Debug)]
 pub(super) struct LeaseHandle {
     pub(super) balance: Balance,
+    pub(super) usage: LeaseUse,
     /// Set when the ledger grants the lease.
     pub(super) id: OnceLock<LeaseId>,
     /// The allotment's index in the reporter.
@@ -110,6 +112,7 @@ impl Allotment {
             let shared = Arc::clone(shared);
             let handle = LeaseHandle {
                 balance,
+                usage: LeaseUse::default(),
                 id: OnceLock::new(),
                 index,
                 allotment: Weak::clone(allotment),
@@ -140,6 +143,10 @@ impl Allotment {
     /// The budget's limit per window.
     pub(super) fn limit(&self) -> Amount {
         lock(&self.terms).limit
+    }
+
+    pub(super) fn refill(&self) -> Refill {
+        lock(&self.terms).refill
     }
 
     pub(super) fn idle_ms(&self) -> Option<u64> {
@@ -216,6 +223,7 @@ impl Allotment {
     ) -> Arc<LeaseHandle> {
         Arc::new(LeaseHandle {
             balance: Balance::new(allowance),
+            usage: LeaseUse::default(),
             id: OnceLock::new(),
             index: self.index,
             allotment: Arc::downgrade(self),
@@ -301,6 +309,7 @@ impl LeaseHandle {
             Precedence::First => Usable::All,
         };
         let taken = self.balance.take(amount, usable)?;
+        self.usage.record_balance(self.balance.lease.avail());
         if self.balance.should_notify_low(taken) {
             self.shared.mark_low(self.index);
         }
@@ -309,6 +318,7 @@ impl LeaseHandle {
 
     pub(super) fn settle(&self, taken: Taken, actual: Amount) -> Paid {
         let paid = self.balance.settle(taken, actual);
+        self.usage.record_cost(actual);
         self.mark_spent();
         paid
     }

@@ -24,10 +24,6 @@ const ITEM_COST_MS: u64 = 500;
 const RATE_SCALE: u128 = 1 << 16;
 /// A shorter interval is merged into the next sample, because its rate would be noise.
 const MIN_SAMPLE_MS: u64 = 20;
-/// A node's first lease request is for 1/N of the limit, so that the next requests need no round trip.
-const FIRST_LEASE_DIVISOR: u64 = 20;
-/// With several regions, it is for at most this many times the need, because a lost region strands its leases.
-const MAX_FIRST_LEASE_NEEDS: u64 = 100;
 
 /// An allotment's moving averages.
 #[derive(Clone, Copy, Debug, Default)]
@@ -105,13 +101,6 @@ impl Demand {
         let level = u128::from(self.expected_in_ms(horizon_ms)) + spread + u128::from(sizing.backlog);
         clamp_amount(level).saturating_sub(sizing.avail)
     }
-}
-
-/// The amount to request for an allotment that has no lease.
-pub(super) fn first_want(need: Amount, limit: Amount, is_distant: bool) -> Amount {
-    let need = need.max(1);
-    let max = if is_distant { need.saturating_mul(MAX_FIRST_LEASE_NEEDS) } else { Amount::MAX };
-    (limit / FIRST_LEASE_DIVISOR).clamp(need, max)
 }
 
 /// The weight of the old average after `passed_ms`: 2^(-passed/half-life) scaled by 2^16, interpolated linearly between

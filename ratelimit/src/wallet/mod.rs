@@ -77,6 +77,7 @@ mod allotment;
 pub mod balance;
 mod demand;
 mod denial;
+mod lease_use;
 mod refused;
 mod reporter;
 mod reservation;
@@ -304,6 +305,8 @@ impl Wallet {
 
 #[cfg(test)]
 mod care_test;
+#[cfg(test)]
+mod lease_size_test;
 #[cfg(test)]
 mod leave_test;
 #[cfg(test)]

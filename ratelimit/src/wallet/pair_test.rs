@@ -313,14 +313,14 @@ fn a_refusal_ends_with_the_window_it_is_about() {
 #[test]
 fn spend_is_reported_once_per_period() {
     let mut pair = Pair::new(&budget(1_000_000, Window::Lifetime, Enforcement::Strict), 1);
-    pair.acquire(0, 10).expect("there is enough").settle(&[10], row());
+    pair.acquire(0, 50_000).expect("there is enough").settle(&[10], row());
     let mut items = 0;
     for _ in 0..200 {
         pair.now += 10;
         pair.wallets[0].tick(pair.now());
         let batch = pair.wallets[0].poll(pair.now());
         // Spent while the batch is on its way.
-        pair.reserve(0, 10).expect("a twentieth of the limit serves them all").settle(&[10], row());
+        pair.reserve(0, 10).expect("the rest of the first reservation serves them all").settle(&[10], row());
         if let Some(batch) = batch {
             items += batch.items.len();
             let response = pair.respond(batch);
@@ -451,7 +451,7 @@ fn allowance_spent_without_a_window_is_reported_later() {
 #[test]
 fn retired_lease_in_use_does_not_block_new_requests() {
     let mut pair = Pair::new(&budget(1_000, Window::Lifetime, Enforcement::Strict), 1);
-    pair.acquire(0, 10).expect("plenty").release();
+    pair.acquire(0, 50).expect("plenty").settle(&[10], row());
     let leased = pair.allotments[0].current.load();
     for _ in 0..60 {
         pair.now += 1_000;

@@ -80,7 +80,7 @@ fn timed_out_wait_reports_its_reason() {
     assert_eq!(late(&pair), RefusalReason::Unreachable, "no answer came");
     let response = pair.respond(lost);
     drop(pair.wallets[0].handle(&response, pair.now()));
-    pair.acquire(1, 1).expect("40 are left").settle(&[1], row());
+    pair.acquire(1, 5).expect("40 are left").settle(&[1], row());
     // The other node has some of the rest and does not hear that it should give it back.
     ask(&pair, 99);
     let batch = pair.wallets[0].poll(pair.now()).expect("somebody waits");

@@ -203,6 +203,11 @@ fn terms(enforcement: Enforcement, limit: Amount) -> Terms {
     }
 }
 
+/// Terms whose first lease is a twentieth of a small limit.
+fn per_minute(limit: Amount) -> Terms {
+    Terms { refill: crate::window::Refill::EveryMinute, ..terms(Enforcement::Strict, limit) }
+}
+
 fn row() -> (RowKey, Row) {
     let text = |text: &str| text.to_owned();
     let key = RowKey { consumer: text("alice"), model: text("gpt"), backend: text("d/o"), hour: 1 };
@@ -226,7 +231,7 @@ fn check(wallet: &Wallet, holds: &[WalletReservation]) {
 #[test]
 fn a_lease_is_asked_for_once_and_then_spent_without_asking() {
     let mut sim = Harness::new(1_000, 0);
-    let allotment = sim.wallet.allotment(&name("a"), &terms(Enforcement::Strict, 1_000)).unwrap();
+    let allotment = sim.wallet.allotment(&name("a"), &per_minute(1_000)).unwrap();
     let first = sim.acquire(&allotment, 10).expect("there is plenty");
     assert_eq!(allotment.avail(sim.now()), 40, "a first lease is a twentieth of the limit");
     let second = sim.wallet.reserve(&[Part { allotment: &allotment, amount: 40 }], sim.now());
@@ -269,8 +274,8 @@ fn settlement_splits_cost_between_lease_and_overrun() {
 #[test]
 fn all_parts_or_none() {
     let mut sim = Harness::new(1_000, 0);
-    let rich = sim.wallet.allotment(&name("rich"), &terms(Enforcement::Strict, 1_000)).unwrap();
-    let poor = sim.wallet.allotment(&name("poor"), &terms(Enforcement::Strict, 1_000)).unwrap();
+    let rich = sim.wallet.allotment(&name("rich"), &per_minute(1_000)).unwrap();
+    let poor = sim.wallet.allotment(&name("poor"), &per_minute(1_000)).unwrap();
     sim.acquire(&rich, 10).expect("there is plenty").release();
     let parts = [Part { allotment: &rich, amount: 5 }, Part { allotment: &poor, amount: 5 }];
     let refused = sim.wallet.reserve(&parts, sim.now()).unwrap_err();
@@ -381,7 +386,7 @@ fn leases_are_not_spent_when_the_ledger_is_silent_for_too_long() {
 #[test]
 fn lost_response_causes_an_identical_resend() {
     let mut sim = Harness::new(1_000, 0);
-    let allotment = sim.wallet.allotment(&name("a"), &terms(Enforcement::Strict, 1_000)).unwrap();
+    let allotment = sim.wallet.allotment(&name("a"), &per_minute(1_000)).unwrap();
     let asked = sim.wallet.enqueue(&[Part { allotment: &allotment, amount: 5 }], NodeTime(9_000), sim.now());
     assert!(matches!(asked, Enqueued::Pending(Ticket(1))));
     let first = sim.wallet.poll(sim.now()).expect("somebody waits");
@@ -475,7 +480,7 @@ fn ended_window_is_usable_only_if_the_ledger_confirms_it() {
 #[test]
 fn idle_leases_go_back_and_recalled_ones_at_once() {
     let mut sim = Harness::new(1_000, 0);
-    let allotment = sim.wallet.allotment(&name("a"), &terms(Enforcement::Strict, 1_000)).unwrap();
+    let allotment = sim.wallet.allotment(&name("a"), &per_minute(1_000)).unwrap();
     sim.acquire(&allotment, 5).expect("there is plenty").settle(&[5], row());
     let lease = LeaseId { slot: 0, generation: 1 };
     let notification = LeaseNotification {
@@ -503,7 +508,7 @@ fn idle_leases_go_back_and_recalled_ones_at_once() {
 #[test]
 fn a_node_that_leaves_gives_everything_back() {
     let mut sim = Harness::new(1_000, 0);
-    let allotment = sim.wallet.allotment(&name("a"), &terms(Enforcement::Strict, 1_000)).unwrap();
+    let allotment = sim.wallet.allotment(&name("a"), &per_minute(1_000)).unwrap();
     let open = sim.acquire(&allotment, 5).expect("there is plenty");
     let _ =
         sim.wallet.enqueue(&[Part { allotment: &allotment, amount: 900 }], NodeTime(9_000_000), sim.now());

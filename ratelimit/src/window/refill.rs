@@ -7,13 +7,17 @@ use crate::unit::{Amount, Unit};
 
 /// A bucket is fast if it refills completely within this time.
 const MAX_FAST_FILL_MS: u64 = 10_000;
+/// A bucket is slow if it needs longer than this to refill completely.
+const MAX_MEDIUM_FILL_MS: u64 = 60_000;
 
 /// The way in which a budget's buckets refill.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub enum Refill {
-    /// Every minute or less often, or never.
+    /// Every hour or less often, or never.
     #[default]
     Rarely,
+    /// At the start of every minute.
+    EveryMinute,
     /// At the start of every second.
     EverySecond,
     /// Continuously.
@@ -33,6 +37,7 @@ impl Refill {
     pub fn of(budget: &Budget) -> Self {
         match &budget.window {
             Window::Fixed(fixed) if fixed.every == Period::Second => Self::EverySecond,
+            Window::Fixed(fixed) if fixed.every == Period::Minute => Self::EveryMinute,
             Window::Fixed(_) | Window::Lifetime => Self::Rarely,
             Window::Rolling(_) if budget.is_capacity() && budget.unit != Unit::Requests => Self::Paced,
             Window::Rolling(rolling) => {
@@ -49,7 +54,16 @@ impl Refill {
         match self {
             Self::EverySecond => Some(1_000),
             Self::Rolling { fill_ms, .. } if fill_ms <= MAX_FAST_FILL_MS => Some(fill_ms),
-            Self::Rolling { .. } | Self::Rarely | Self::Paced => None,
+            Self::Rolling { .. } | Self::Rarely | Self::EveryMinute | Self::Paced => None,
+        }
+    }
+
+    /// Whether an amount that is lost with a node can be missing for more than a minute.
+    pub const fn is_slow(self) -> bool {
+        match self {
+            Self::Rarely => true,
+            Self::Rolling { fill_ms, .. } => fill_ms > MAX_MEDIUM_FILL_MS,
+            Self::EveryMinute | Self::EverySecond | Self::Paced => false,
         }
     }
 

@@ -1,19 +1,18 @@
-//! The reporter's state for one allotment: its leases, waiters and spend rate. It decides what to request but sends
-//! nothing itself.
+//! The reporter's state for one allotment: its leases, waiters and spend rate. It sends nothing itself.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
+use super::lease_size::Shrinking;
 use super::sharing::Sharing;
 use super::tracked::{Role, TrackedLease};
 use super::used_allowance::UsedAllowance;
 use crate::ledger::command::LeaseId;
 use crate::time::{NodeTime, Span};
-use crate::unit::{Amount, MAX_AMOUNT};
+use crate::unit::Amount;
 use crate::wallet::allotment::Allotment;
-use crate::wallet::demand::{Demand, Sizing, first_want};
+use crate::wallet::demand::{Demand, Sizing};
 use crate::wallet::shared::SharedState;
-use crate::window::Refill;
 
 /// After a recall, a node keeps what it expects to spend in this time, while its reply is in transit.
 const KEPT_AFTER_RECALL_MS: u64 = 50;
@@ -22,8 +21,8 @@ const KEPT_AFTER_RECALL_MS: u64 = 50;
 const RECALL_COOLDOWN_MS: u64 = 500;
 /// Interval between checks for such released amounts.
 const SURPLUS_CHECK_MS: u64 = 50;
-/// Spend below the limit divided by this is negligible.
-const MINOR_DIVISOR: u64 = 10_000;
+/// An amount below the limit divided by this is negligible.
+pub(super) const MINOR_DIVISOR: u64 = 10_000;
 /// The next window's lease is requested in the last tenth of a window.
 const PREFETCH_DIVISOR: u64 = 10;
 /// A failed prefetch is retried after a quarter of the window's remaining time: rarely in a long window, and soon
@@ -73,8 +72,15 @@ pub(super) struct AllotmentState {
     /// The sum of the amounts in `waiting`.
     pub(super) backlog: Amount,
     pub(super) sharing: Sharing,
-    demand: Demand,
-    last_grant: Amount,
+    /// The rate at which requests take from the lease, including what they only reserve.
+    pub(super) demand: Demand,
+    /// The rate at which settled requests spend.
+    pub(super) spend: Demand,
+    pub(super) shrinking: Shrinking,
+    /// What the last grant provided for later requests. The lease is restocked when its balance is below half of this.
+    pub(super) last_grant: Amount,
+    /// The part of the last request that the ledger did not grant.
+    pub(super) last_shortfall: Amount,
     /// No restocking is requested before this time, because the last attempt got nothing.
     pub(super) quiet_until: NodeTime,
     /// A need is not requested again before this time, because the ledger is recalling from other nodes.
@@ -111,7 +117,10 @@ impl AllotmentState {
             backlog: 0,
             sharing: Sharing::paused_until(NodeTime(0)),
             demand: Demand::default(),
+            spend: Demand::default(),
+            shrinking: Shrinking::default(),
             last_grant: 0,
+            last_shortfall: 0,
             quiet_until: NodeTime(0),
             retry_at: NodeTime(0),
             owed_at: None,
@@ -149,6 +158,7 @@ impl AllotmentState {
         self.finalize_share(&mut tracked);
         self.allotment.current.store(Arc::clone(&tracked.handle));
         self.demand.restart(tracked.taken());
+        self.spend.restart(tracked.spent());
         self.taken_before = tracked.taken();
         tracked.handle.balance.set_low_watermark(self.last_grant / 2);
         self.leases.push(tracked);
@@ -267,21 +277,36 @@ impl AllotmentState {
             self.used_at = now;
         }
         self.demand.sample(taken, now);
+        self.spend.sample(self.current().spent(), now);
     }
 
-    /// Records a grant of `more`.
-    pub(super) fn granted(&mut self, more: Amount) {
+    /// Records a grant of `more`, in response to a request for `want`.
+    pub(super) fn granted(&mut self, more: Amount, want: Amount) {
         self.keep_for_first(more);
+        if want > 0 {
+            self.last_shortfall = want.saturating_sub(more);
+        }
         // After an empty grant, the next report asks again. A low-balance notification for every request would not
         // help.
-        if more > 0 {
-            self.last_grant = more;
-            self.current().handle.balance.set_low_watermark(more / 2);
-            self.recalled_until = NodeTime(0); // This grant came after the recall, for a waiter.
+        if more == 0 {
+            return;
+        }
+        self.recalled_until = NodeTime(0); // This grant came after the recall, for a waiter.
+        if more >= want && self.allotment.refill().is_slow() {
+            // The balance has reached its target, however much or little was missing.
+            let avail = self.current().handle.balance.lease.avail();
+            self.set_last_grant(avail.saturating_sub(self.backlog).max(1));
+        } else {
+            self.set_last_grant(more);
         }
     }
 
-    fn sizing(&self, round_trip_ms: u64) -> Sizing {
+    pub(super) fn set_last_grant(&mut self, amount: Amount) {
+        self.last_grant = amount;
+        self.current().handle.balance.set_low_watermark(amount / 2);
+    }
+
+    pub(super) fn sizing(&self, round_trip_ms: u64) -> Sizing {
         let balance = &self.current().handle.balance;
         Sizing {
             round_trip_ms,
@@ -289,67 +314,6 @@ impl AllotmentState {
             backlog: self.backlog,
             avail: balance.lease.avail(),
         }
-    }
-
-    /// The request to send for the current window. `None` if the balance is sufficient or nothing is available.
-    pub(super) fn lease_request(&self, now: NodeTime, round_trip_ms: u64) -> Option<LeaseRequest> {
-        let terms = self.allotment.terms();
-        if terms.allowance() == MAX_AMOUNT {
-            return None; // A shadow budget needs no grants.
-        }
-        let tracked = self.current();
-        let sizing = self.sizing(round_trip_ms);
-        let first = tracked.id().is_none();
-        // The balance of a lease whose window has ended is unusable.
-        let avail = if now < tracked.handle.balance.until() { sizing.avail } else { 0 };
-        let head = self.first_waiting();
-        let need = head.saturating_sub(avail);
-        if terms.refill == Refill::Paced {
-            return (need > 0 && now >= self.retry_at).then_some(LeaseRequest {
-                want: need,
-                need,
-                amount: head,
-            });
-        } else if self.is_sharing() {
-            // Take what is free in this window, but recall nothing: the next window's share arrives sooner.
-            let may_ask =
-                !self.is_refilling() && tracked.handle.balance.is_open_at(now) && now >= self.quiet_until;
-            return (need > 0 && may_ask).then_some(LeaseRequest {
-                want: self.backlog,
-                need: 0,
-                amount: head,
-            });
-        }
-        let want = self.demand.want(Sizing { avail, ..sizing });
-        let is_distant = tracked.handle.shared.cluster_time(now).is_some();
-        if need > 0 && now >= self.retry_at {
-            let want = if first { first_want(self.backlog, terms.limit, is_distant) } else { want };
-            let want = if tracked.recalled { need } else { want.max(need) };
-            return Some(LeaseRequest { want, need, amount: head });
-        }
-        let amount = sizing.typical.max(1);
-        if tracked.recalled || now < self.quiet_until || self.allotment.has_denials(now) {
-            return None;
-        }
-        if first {
-            let has_spend = tracked.handle.balance.allowance.spent() > 0 || tracked.taken() > 0;
-            let want = first_want(want, terms.limit, is_distant);
-            return has_spend.then_some(LeaseRequest { want, need: 0, amount });
-        }
-        // Where a lease is far away, even a rare caller's next request should find one.
-        let lacking = if is_distant { amount.saturating_sub(avail) } else { 0 };
-        let (want, is_low) = (want.max(lacking), lacking > 0 || avail < self.last_grant.div_ceil(2));
-        (is_low && want > 0 && self.is_used(now, round_trip_ms)).then_some(LeaseRequest {
-            want,
-            need: 0,
-            amount,
-        })
-    }
-
-    /// The amount to request for the next window.
-    pub(super) fn want_next(&self, round_trip_ms: u64) -> Amount {
-        let sizing = Sizing { avail: 0, backlog: 0, ..self.sizing(round_trip_ms) };
-        self.demand.want(sizing).max(sizing.typical)
     }
 
     /// Whether something was spent without a lease, which the ledger must be told about.
@@ -486,7 +450,8 @@ impl AllotmentState {
         let owed = self.owed_at.filter(|_| self.has_unleased_spend());
         let ends = tracked.window.map(|_| tracked.handle.balance.until()).filter(|until| *until > now);
         let surplus = (now < self.recalled_until).then(|| now.plus(SURPLUS_CHECK_MS));
-        [rollover, idle, retry, prefetch, owed, ends, surplus, self.shares_due_at(now)]
+        let shrink = self.shrink_check_at(now, round_trip_ms);
+        [rollover, idle, retry, prefetch, owed, ends, surplus, shrink, self.shares_due_at(now)]
             .into_iter()
             .flatten()
             .min()

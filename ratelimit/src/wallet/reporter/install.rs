@@ -199,7 +199,7 @@ impl AllotmentState {
     }
 
     fn on_grant(&mut self, context: ItemContext, more: Amount, now: NodeTime) {
-        self.granted(more);
+        self.granted(more, context.request.map_or(0, |request| request.want));
         let Some(request) = context.request else { return };
         if more > 0 {
             self.allotment.granted(request.need, now);

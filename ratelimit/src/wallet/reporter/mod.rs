@@ -4,6 +4,7 @@
 mod allotment_state;
 mod install;
 mod lease_share;
+mod lease_size;
 mod receive;
 mod send;
 mod sharing;

@@ -242,6 +242,7 @@ impl AllotmentState {
         self.start_sharing(now);
         self.maintain_shares(now);
         self.give_back_recalled(now);
+        self.shrink(now, round_trip_ms);
         let draining = self.current().handle.shared.is_draining();
         let request = if draining { None } else { self.lease_request(now, round_trip_ms) };
         let request_size = self.request_size();

@@ -34,7 +34,7 @@ impl Reporter {
         let is_idle = entry.is_idle(now, round_trip_ms);
         let is_owed = entry.has_unleased_spend() && entry.owed_at.is_some_and(|at| at <= now);
         let mut is_urgent = entry.maintain_shares(now) || has_switched_lease || entry.has_surplus(now);
-        let mut can_wait = false;
+        let mut can_wait = entry.check_for_unneeded(now, round_trip_ms);
         if is_owed {
             entry.owed_at = None; // Set again when the spend is reported.
             is_urgent = true;

@@ -94,6 +94,11 @@ impl TrackedLease {
         lease.saturating_add(allowance)
     }
 
+    /// The total spent, within the lease and beyond it.
+    pub(super) fn spent(&self) -> Amount {
+        self.handle.balance.lease.spent().saturating_add(self.handle.balance.overrun())
+    }
+
     /// The size of this balance's allowance, excluding what was restored after the ledger covered it.
     pub(super) fn allowance_size(&self) -> Amount {
         let parts = self.handle.balance.allowance.parts();

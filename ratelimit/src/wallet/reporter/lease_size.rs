@@ -1,0 +1,199 @@
+//! Decides how much an allotment asks the ledger for, and how much of its lease it returns unasked.
+//!
+//! A lease is what a lost machine costs. If the bucket refills within a minute, that loss passes quickly, and the lease
+//! follows what requests *reserve*. If it refills slowly, the loss stays. The unreserved part of the lease then follows
+//! what requests *spend*, which is often a thousandth of what they reserve.
+
+use std::mem;
+
+use super::allotment_state::{AllotmentState, LeaseRequest, MINOR_DIVISOR};
+use crate::time::NodeTime;
+use crate::unit::{Amount, MAX_AMOUNT};
+use crate::wallet::demand::Sizing;
+use crate::window::Refill;
+
+/// Without a measured rate, a node asks for at most this many requests in advance.
+const REQUESTS_IN_ADVANCE: u64 = 100;
+/// What a node takes as a precaution is at most the limit divided by this, so that other nodes rarely have to recall it.
+const PRECAUTION_DIVISOR: u64 = 20;
+/// A lease of a slow bucket covers this much of the node's spending, so that an election delays no request.
+const COVERED_SPEND_MS: u64 = 10_000;
+/// An amount is returned after no request has needed it for this long, plus `SHRINK_ROUND_TRIPS`.
+const SHRINK_AFTER_MS: u64 = 2_000;
+/// The longer a new lease takes, the longer an unused amount is kept.
+const SHRINK_ROUND_TRIPS: u64 = 20;
+/// A lease shrinks to this multiple of its target, so that it is not restocked right afterwards.
+const KEPT_TARGETS: u64 = 2;
+/// A lease that shrinks keeps the cost of this many requests, for occasional callers.
+const KEPT_REQUESTS: u64 = 4;
+
+/// The periodic check for a part of the lease that no request needs.
+#[derive(Clone, Copy, Debug, Default)]
+pub(super) struct Shrinking {
+    checked_at: NodeTime,
+    /// The last check found such a part, and the next batch returns it.
+    is_due: bool,
+}
+
+impl AllotmentState {
+    /// The request to send for the current window. `None` if the balance is sufficient or nothing is available.
+    pub(super) fn lease_request(&self, now: NodeTime, round_trip_ms: u64) -> Option<LeaseRequest> {
+        let terms = self.allotment.terms();
+        if terms.allowance() == MAX_AMOUNT {
+            return None; // A shadow budget needs no grants.
+        }
+        let tracked = self.current();
+        let mut sizing = self.sizing(round_trip_ms);
+        if now >= tracked.handle.balance.until() {
+            sizing.avail = 0; // The balance of a lease whose window has ended is unusable.
+        }
+        let amount = self.first_waiting();
+        let need = amount.saturating_sub(sizing.avail);
+        let is_need_due = need > 0 && now >= self.retry_at;
+        if terms.refill == Refill::Paced {
+            return is_need_due.then_some(LeaseRequest { want: need, need, amount });
+        }
+        if self.is_sharing() {
+            // Take what is free in this window, but recall nothing: the next window's share arrives sooner.
+            let may_ask =
+                !self.is_refilling() && tracked.handle.balance.is_open_at(now) && now >= self.quiet_until;
+            return (need > 0 && may_ask).then_some(LeaseRequest { want: self.backlog, need: 0, amount });
+        }
+        if is_need_due {
+            let want = if tracked.recalled { need } else { self.want(sizing).max(need) };
+            return Some(LeaseRequest { want, need, amount });
+        }
+        self.restock_request(sizing, now)
+    }
+
+    /// The request for more, made before any request has to wait.
+    fn restock_request(&self, sizing: Sizing, now: NodeTime) -> Option<LeaseRequest> {
+        let tracked = self.current();
+        if tracked.recalled || now < self.quiet_until || self.allotment.has_denials(now) {
+            return None;
+        }
+        let amount = sizing.typical.max(1);
+        let want = self.want(sizing);
+        if tracked.id().is_none() {
+            let has_spend = tracked.handle.balance.allowance.spent() > 0 || tracked.taken() > 0;
+            return has_spend.then_some(LeaseRequest { want: want.max(1), need: 0, amount });
+        }
+        let lacking = self.distant_floor(now).saturating_sub(sizing.avail);
+        let want = want.max(lacking);
+        // Spending may have risen since the last grant. After a partial grant, asking sooner would not help.
+        let is_outgrown =
+            self.last_shortfall == 0 && want > sizing.avail && self.allotment.refill().is_slow();
+        let is_low = lacking > 0 || is_outgrown || sizing.avail < self.last_grant.div_ceil(2);
+        let should_ask = is_low && want > 0 && self.is_used(now, sizing.round_trip_ms);
+        should_ask.then_some(LeaseRequest { want, need: 0, amount })
+    }
+
+    /// The amount to add to the lease.
+    fn want(&self, sizing: Sizing) -> Amount {
+        if self.allotment.refill().is_slow() {
+            let level = self.target_balance(sizing).saturating_add(sizing.backlog);
+            return level.min(MAX_AMOUNT).saturating_sub(sizing.avail);
+        }
+        if self.current().id().is_some() {
+            return self.demand.want(sizing);
+        }
+        let need = if sizing.backlog > 0 { sizing.backlog } else { self.demand.want(sizing) };
+        let in_advance = need.max(sizing.typical).saturating_mul(REQUESTS_IN_ADVANCE);
+        in_advance.min(self.allotment.limit() / PRECAUTION_DIVISOR).max(need)
+    }
+
+    /// The amount to request for the next window.
+    pub(super) fn want_next(&self, round_trip_ms: u64) -> Amount {
+        let sizing = Sizing { avail: 0, backlog: 0, ..self.sizing(round_trip_ms) };
+        if self.allotment.refill().is_slow() {
+            let one_request = sizing.typical.min(self.cost_of_kept_requests());
+            return self.target_balance(sizing).max(one_request).max(1);
+        }
+        self.demand.want(sizing).max(sizing.typical)
+    }
+
+    /// The unreserved balance that a lease of a slow bucket should have.
+    fn target_balance(&self, sizing: Sizing) -> Amount {
+        let recent_spend = self.spend.expected_in_ms(COVERED_SPEND_MS);
+        let for_election = recent_spend.min(self.allotment.limit() / PRECAUTION_DIVISOR);
+
+        // Where many requests run at once, their number fluctuates. A single request gives no reason to expect another.
+        let held = self.current().handle.balance.lease.parts().held().unwrap_or(0);
+        let for_concurrency = held.saturating_sub(sizing.typical) / 2;
+        let expected = self.demand.want(Sizing { avail: 0, backlog: 0, ..sizing });
+        let for_reservations = expected.min(recent_spend.max(for_concurrency));
+
+        self.min_target_balance().max(for_election).max(for_reservations)
+    }
+
+    /// The target without a measured rate: the next requests, as far as their loss would be negligible.
+    fn min_target_balance(&self) -> Amount {
+        let in_advance = self.current().handle.balance.typical().saturating_mul(REQUESTS_IN_ADVANCE);
+        in_advance.min(self.allotment.limit() / MINOR_DIVISOR)
+    }
+
+    /// Where the ledger is in another region, even a rare caller's next request should find a lease.
+    fn distant_floor(&self, now: NodeTime) -> Amount {
+        let handle = &self.current().handle;
+        let is_distant = handle.shared.cluster_time(now).is_some();
+        if is_distant { handle.balance.typical().max(1) } else { 0 }
+    }
+
+    /// The balance below which a lease never shrinks.
+    fn min_kept(&self, now: NodeTime) -> Amount {
+        let for_target = self.min_target_balance().saturating_mul(KEPT_TARGETS);
+        self.cost_of_kept_requests().max(for_target).saturating_add(self.distant_floor(now))
+    }
+
+    fn cost_of_kept_requests(&self) -> Amount {
+        self.current().handle.usage.last_cost().saturating_mul(KEPT_REQUESTS)
+    }
+
+    /// The amount that no request has needed since the last check, and that is not expected to be needed.
+    fn unneeded(&self, now: NodeTime, round_trip_ms: u64) -> Amount {
+        if !self.waiting.is_empty() {
+            return 0;
+        }
+        let sizing = self.sizing(round_trip_ms);
+        let kept = self.target_balance(sizing).saturating_mul(KEPT_TARGETS).max(self.min_kept(now));
+        let untouched = self.current().handle.usage.lowest_balance().min(sizing.avail);
+        untouched.saturating_sub(kept)
+    }
+
+    /// When to look for an unneeded amount. `None` if the lease cannot shrink.
+    pub(super) fn shrink_check_at(&self, now: NodeTime, round_trip_ms: u64) -> Option<NodeTime> {
+        let parts = self.current().handle.balance.lease.parts();
+        let unspent = parts.avail.saturating_add(parts.held().unwrap_or(0));
+        if !self.allotment.refill().is_slow() || unspent <= self.min_kept(now) {
+            return None;
+        }
+        Some(self.shrinking.checked_at.plus(SHRINK_AFTER_MS + SHRINK_ROUND_TRIPS * round_trip_ms))
+    }
+
+    /// Looks for an unneeded amount if it is time to. Returns whether there is one to report.
+    pub(super) fn check_for_unneeded(&mut self, now: NodeTime, round_trip_ms: u64) -> bool {
+        if self.shrink_check_at(now, round_trip_ms).is_none_or(|at| at > now) {
+            return false;
+        }
+        self.shrinking = Shrinking { checked_at: now, is_due: self.unneeded(now, round_trip_ms) > 0 };
+        if !self.shrinking.is_due {
+            let handle = &self.current().handle;
+            handle.usage.begin_period(handle.balance.lease.avail());
+        }
+        self.shrinking.is_due
+    }
+
+    /// Withdraws the unneeded amount. This waits for a batch that can report it, so that a node whose batch is stuck
+    /// keeps its lease.
+    pub(super) fn shrink(&mut self, now: NodeTime, round_trip_ms: u64) {
+        if !mem::take(&mut self.shrinking.is_due) {
+            return;
+        }
+        let handle = &self.current().handle;
+        handle.balance.lease.withdraw(self.unneeded(now, round_trip_ms));
+        let avail = handle.balance.lease.avail();
+        handle.usage.begin_period(avail);
+        self.shrinking.checked_at = now;
+        self.set_last_grant(self.last_grant.min(avail).max(1));
+    }
+}
