@@ -150,6 +150,12 @@ async fn a_stream_with_budget_left_outlasts_a_stall() {
 }
 
 #[tokio::test]
+async fn a_stream_outlasts_a_stall_that_is_longer_than_its_reservation() {
+    let (response, generated) = stream_through_a_stall(100_000, 10_000, Duration::from_secs(11)).await;
+    assert!(response.text().contains(r#""finish_reason":"stop""#), "cut after {generated} tokens");
+}
+
+#[tokio::test]
 async fn a_stream_that_a_long_stall_truncates_names_the_cluster() {
     let (response, generated) = stream_through_a_stall(20_000, 15_000, Duration::from_secs(6)).await;
     assert!(

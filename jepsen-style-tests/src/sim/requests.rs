@@ -151,6 +151,7 @@ impl World {
         self.nodes[node]
             .running
             .insert(number, Running { reservation, parts, request, reserved: bound, sent, stream });
+        self.expect_growth(node, number);
     }
 
     /// The row in which a user's request is recorded now.

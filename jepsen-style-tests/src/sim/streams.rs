@@ -1,9 +1,11 @@
 //! Streamed responses of unknown length. As in the gateway, the reservation grows with the response, and the request is
 //! cancelled when no more can be reserved. The provider keeps generating until the cancellation reaches it.
 
-use tollgate_ratelimit::response::{Growth, GrowthAction, ModelProfile, StreamProgress};
+use tollgate_ratelimit::response::{Growth, GrowthAction, ModelProfile, StreamProgress, leased_ahead_tokens};
 use tollgate_ratelimit::unit::Amount;
-use tollgate_ratelimit::wallet::{Enqueued, Part, Refused, ReservedPart, Ticket, WalletReservation};
+use tollgate_ratelimit::wallet::{
+    Enqueued, ExpectedGrowth, Part, Refused, ReservedPart, Ticket, WalletReservation,
+};
 
 use super::ground_truth::FinishedStream;
 use super::plan::{OutputLimit, StreamProfile};
@@ -26,6 +28,8 @@ pub struct ResponseStream {
     /// The node's estimate of the rate, in tokens per second.
     rate: u64,
     was_suspended: bool,
+    /// Keeps the leases ahead of the reservation.
+    expected: Option<ExpectedGrowth>,
 }
 
 /// A pending reservation extension.
@@ -56,7 +60,16 @@ impl ResponseStream {
             OutputLimit::Unset => Growth::new(reserved, max_tokens, rate),
             OutputLimit::Ignored => Growth::with_output_limit(reserved, rate),
         };
-        Self { profile, growth, started_ms: now_ms, chunks: 0, extension: None, rate, was_suspended: false }
+        Self {
+            profile,
+            growth,
+            started_ms: now_ms,
+            chunks: 0,
+            extension: None,
+            rate,
+            was_suspended: false,
+            expected: None,
+        }
     }
 
     /// The tokens received so far of a response with `length` tokens in total.
@@ -67,6 +80,20 @@ impl ResponseStream {
 }
 
 impl World {
+    /// Announces a new stream's growth to the wallet.
+    pub(super) fn expect_growth(&mut self, node: usize, number: u64) {
+        let now = self.nodes[node].clock(self.now_ms);
+        let Some(running) = self.nodes[node].running.get_mut(&number) else { return };
+        let Some(mut stream) = running.stream.take() else { return };
+        let amounts = running.shortfall(running.reserved + leased_ahead_tokens(stream.rate));
+        let parts =
+            running.parts.iter().zip(amounts).map(|((allotment, _), amount)| Part { allotment, amount });
+        let expected = ExpectedGrowth::new(parts);
+        expected.request_leases(now);
+        stream.expected = Some(expected);
+        running.stream = Some(stream);
+    }
+
     /// Receives the next chunk, or all chunks that arrived while the node was suspended.
     pub(super) fn receive_chunk(&mut self, node: usize, number: u64) {
         let now_ms = self.now_ms;

@@ -33,6 +33,15 @@ pub const fn lead_tokens(tokens_per_second: u64) -> u64 {
     tokens_per_second.saturating_mul(MAX_LEAD_MS) / 1_000
 }
 
+/// How far beyond its reservation a response's output is leased, if no other node needs the amount. A lease takes three
+/// flushes in a row, and a busy disk can need seconds for each.
+const LEASED_AHEAD_MS: u64 = 15_000;
+
+/// The tokens that the node's lease should cover beyond a response's reservation.
+pub const fn leased_ahead_tokens(tokens_per_second: u64) -> u64 {
+    tokens_per_second.saturating_mul(LEASED_AHEAD_MS) / 1_000
+}
+
 /// Delay before a refused extension is retried.
 const RETRY_MS: u64 = 50;
 

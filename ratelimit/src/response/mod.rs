@@ -13,7 +13,7 @@ mod growth;
 mod length_cache;
 mod model_profile;
 
-pub use growth::{Growth, GrowthAction, StreamProgress, lead_tokens, tokens_in_flight};
+pub use growth::{Growth, GrowthAction, StreamProgress, lead_tokens, leased_ahead_tokens, tokens_in_flight};
 pub use length_cache::LengthCache;
 pub use model_profile::ModelProfile;
 

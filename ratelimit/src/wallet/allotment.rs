@@ -5,6 +5,7 @@ use std::sync::{Arc, Mutex, OnceLock, Weak};
 
 use super::balance::{Balance, Paid, Taken, Usable};
 use super::denial::{DenialQuery, Denials, Denied};
+use super::expected_growth::StreamDemand;
 use super::lease_use::LeaseUse;
 use super::refused::RefusalReason;
 use super::shared::SharedState;
@@ -103,6 +104,7 @@ pub struct Allotment {
     is_denied: AtomicBool,
     /// The total amount that requests are waiting for.
     wanted: AtomicU64,
+    pub(super) streams: StreamDemand,
 }
 
 impl Allotment {
@@ -126,6 +128,7 @@ impl Allotment {
                 denials: Mutex::default(),
                 is_denied: AtomicBool::new(false),
                 wanted: AtomicU64::new(0),
+                streams: StreamDemand::new(),
             }
         })
     }
@@ -247,8 +250,7 @@ impl Allotment {
 
     fn refuse(&self, handle: &LeaseHandle, amount: Amount, now: NodeTime) -> RefusalReason {
         let budget = self.name.budget;
-        let valid_until = handle.shared.valid_until();
-        if valid_until != NodeTime(0) && now >= valid_until {
+        if handle.shared.has_expired(now) {
             return RefusalReason::Unreachable;
         }
         let available = if handle.is_usable(now) { handle.balance.lease.avail() } else { 0 };

@@ -1,6 +1,7 @@
 //! The size of a lease, which is what the loss of its node costs.
 
 use super::pair_test::{Pair, budget, minute, row};
+use super::{ExpectedGrowth, Part};
 use crate::budget::Enforcement;
 use crate::unit::Amount;
 use crate::window::{Rolling, Window};
@@ -75,4 +76,45 @@ fn a_busy_node_holds_seconds_of_its_spending_and_outlasts_an_election() {
         let avail = pair.allotments[0].avail(pair.now());
         assert!(step < 1_000 || avail >= 3 * PER_SECOND, "step {step}: {avail}");
     }
+}
+
+/// Announces a stream at the first node, and waits until it may start.
+fn expect_stream(pair: &mut Pair, amount: Amount) -> ExpectedGrowth {
+    let growth = ExpectedGrowth::new([Part { allotment: &pair.allotments[0], amount }]);
+    for _ in 0..3 {
+        if growth.request_leases(pair.now()) {
+            return growth;
+        }
+        pair.advance(10);
+    }
+    panic!("the stream still waits after two round trips")
+}
+
+#[test]
+fn a_stream_grows_without_the_ledger_and_its_lease_goes_back_afterwards() {
+    let mut pair = lifetime();
+    let growth = expect_stream(&mut pair, 1_500_000);
+    let mut stream = pair.acquire(0, 100_000).unwrap();
+    for _ in 0..30 {
+        stream.extend(&[100_000], pair.now()).expect("the lease is restocked in time");
+        pass(&mut pair, 1_000);
+    }
+    for _ in 0..11 {
+        pair.now += 1_000;
+        stream.extend(&[100_000], pair.now()).expect("the lease outlasts a stall");
+    }
+    stream.release();
+    drop(growth);
+    pass(&mut pair, 7_000);
+    assert!(at_risk(&pair) <= 20_000, "{}", at_risk(&pair));
+}
+
+#[test]
+fn what_is_leased_for_a_stream_goes_to_a_node_that_needs_it() {
+    let mut pair = Pair::new(&budget(60_000, Window::Lifetime, Enforcement::Strict), 2);
+    let _first = expect_stream(&mut pair, 50_000);
+    assert_eq!(at_risk(&pair), 10_000);
+    let _everything = pair.acquire(1, 60_000).expect("the lease is recalled");
+    let _second = expect_stream(&mut pair, 50_000);
+    assert_eq!(pair.allotments[0].avail(pair.now()), 0);
 }

@@ -77,6 +77,7 @@ mod allotment;
 pub mod balance;
 mod demand;
 mod denial;
+mod expected_growth;
 mod lease_use;
 mod refused;
 mod reporter;
@@ -88,6 +89,7 @@ use std::sync::{Arc, Mutex};
 
 pub use allotment::{Allotment, Part, Terms};
 pub use balance::Paid;
+pub use expected_growth::ExpectedGrowth;
 pub use refused::{RefusalReason, Refused};
 pub use reporter::{Enqueued, Stats, Ticket, WaitResult};
 pub use reservation::{PaidPart, PendingSettlement, ReservedPart, WalletReservation};

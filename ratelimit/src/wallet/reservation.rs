@@ -185,6 +185,9 @@ impl WalletReservation {
                 }
             }
         }
+        for allotment in added.iter().filter_map(|portion| portion.handle.allotment.upgrade()) {
+            allotment.restock_for_streams(now);
+        }
         self.join(added);
         Ok(())
     }

@@ -187,6 +187,12 @@ impl SharedState {
         self.node_count.load(Ordering::Relaxed)
     }
 
+    /// Whether the ledger has responded before, but too long ago for leases to be spent.
+    pub(super) fn has_expired(&self, now: NodeTime) -> bool {
+        let valid_until = self.valid_until();
+        valid_until != NodeTime(0) && now >= valid_until
+    }
+
     pub(super) fn take_low(&self) -> Vec<u32> {
         mem::take(&mut *lock(&self.low))
     }

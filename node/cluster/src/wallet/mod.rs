@@ -33,8 +33,8 @@ use tollgate_ratelimit::budget::BucketName;
 use tollgate_ratelimit::journal::Intent;
 use tollgate_ratelimit::unit::Amount;
 use tollgate_ratelimit::wallet::{
-    Allotment, Enqueued, Part, RefusalReason, Refused, Stats, Terms, Ticket, WaitResult, Wallet, WalletFull,
-    WalletReservation,
+    Allotment, Enqueued, ExpectedGrowth, Part, RefusalReason, Refused, Stats, Terms, Ticket, WaitResult,
+    Wallet, WalletFull, WalletReservation,
 };
 
 pub use self::batcher::{Batcher, BatcherStats};
@@ -171,6 +171,13 @@ impl NodeWallet {
                 Err(refused)
             }
         }
+    }
+
+    /// Asks for the leases that a stream is expected to need. Returns whether the stream should start now.
+    pub fn request_leases(&self, growth: &ExpectedGrowth) -> bool {
+        let may_start = growth.request_leases(clock::now());
+        self.shared.wake_if_urgent();
+        may_start
     }
 
     /// Reserves an amount that has no ledger row and no journal record. After a crash, it counts as spent or as unspent.

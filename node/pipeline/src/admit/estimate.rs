@@ -19,6 +19,7 @@ use super::decision::{
     ReservationSizes, longest_affordable,
 };
 use super::prompt::Prompt;
+use super::stream_lease;
 use crate::billing::account::account;
 use crate::billing::active::{ActiveReservation, Features};
 use crate::billing::bill::RuleCandidate;
@@ -342,6 +343,11 @@ impl<'a> CostEstimate<'a> {
         is_large || large.has_recent(self.enforced())
     }
 
+    /// Whether other requests have reserved far more than they use, for another reason than a slow cluster.
+    pub(super) fn has_large_competitors(&self) -> bool {
+        self.routed.gateway.can_grow_reservations() && self.has_large_reservations()
+    }
+
     /// Whether no other request on this node has reserved or is waiting for the same budgets.
     pub(super) fn is_alone(&self) -> bool {
         !self.account.shares.iter().any(|share| share.allotment.is_held() || share.allotment.wanted() > 0)
@@ -452,6 +458,7 @@ impl<'a> CostEstimate<'a> {
         let growing = match control {
             OutputControl::Growing => {
                 let mut growing = ReservationGrowth::new(member, reserved, max_length, &account.usage_stats);
+                growing.expected = stream_lease::expect_growth(self, length);
                 growing.exhausted_budget = cap.and_then(|_| self.scarcest());
                 Some(growing)
             }

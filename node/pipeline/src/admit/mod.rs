@@ -12,6 +12,7 @@ mod estimate;
 pub(crate) mod preview;
 mod prompt;
 pub(crate) mod reserve;
+mod stream_lease;
 
 use std::time::Instant;
 

@@ -20,6 +20,7 @@ use tollgate_ratelimit::window::Window;
 
 use super::decision::{OutputControl, ReservationSize, ReservationSizes};
 use super::estimate::{CostEstimate, QUANTILES, Stage};
+use super::stream_lease::{self, StreamLease};
 use crate::billing::account::account;
 use crate::billing::active::ActiveReservation;
 use crate::call::plan::Routed;
@@ -196,6 +197,9 @@ impl PendingReservation<'_> {
         self.estimate.update_bound();
         let mut may_start_small = !self.estimate.has_large_reservations();
         let mut sizes = self.estimate.decide(Stage::Counted { max_length: u64::MAX });
+        if may_start_small && self.wait_for_stream_lease(&mut sizes).await == StreamLease::Arrived {
+            deadline = Instant::now() + self.routed.gateway.admission_wait();
+        }
         let (mut last_denial, mut outdated_reads): (Option<Denial>, _) = (None, 0..MAX_OUTDATED_READS);
         while !sizes.is_empty() {
             let (size, now) = (sizes.remove(0), Instant::now());
@@ -209,7 +213,7 @@ impl PendingReservation<'_> {
                 // Other requests made large reservations while this request waited. They could take the quota that it
                 // needs to grow, so choose the size again.
                 Ok(active)
-                    if may_start_small && active.is_growing() && self.estimate.has_large_reservations() =>
+                    if may_start_small && active.is_growing() && self.estimate.has_large_competitors() =>
                 {
                     drop(active);
                     (may_start_small, sizes) =
@@ -244,6 +248,19 @@ impl PendingReservation<'_> {
         } else {
             last_denial
         }))
+    }
+
+    /// If the reservation will grow, waits for the lease that it needs, and updates `sizes` to the new balances.
+    async fn wait_for_stream_lease(&self, sizes: &mut ReservationSizes) -> StreamLease {
+        let is_growing = |size: &ReservationSize| size.control == OutputControl::Growing;
+        let Some(first) = sizes.first().copied().filter(is_growing) else { return StreamLease::Present };
+        let lease =
+            stream_lease::wait_for(self.routed, &self.estimate, first.length, self.final_deadline).await;
+        // If the cluster has become slow, a new decision would choose a cap and wait for a second, larger lease.
+        if lease == StreamLease::Arrived && self.routed.gateway.can_grow_reservations() {
+            *sizes = self.estimate.decide(Stage::Counted { max_length: u64::MAX });
+        }
+        lease
     }
 
     /// Whether `size` leaves the request unchanged, the next one would lower its cap, and only other nodes can hold the quota.

@@ -13,7 +13,7 @@ use tollgate_ratelimit::Usage;
 use tollgate_ratelimit::response::{Growth, GrowthAction, StreamProgress};
 use tollgate_ratelimit::time::NodeTime;
 use tollgate_ratelimit::unit::Amount;
-use tollgate_ratelimit::wallet::{RefusalReason, Refused};
+use tollgate_ratelimit::wallet::{ExpectedGrowth, RefusalReason, Refused};
 
 use super::active::ActiveReservation;
 use super::bill::{self, Bill};
@@ -47,6 +47,8 @@ pub(crate) struct ReservationGrowth {
     /// Set once the reservation cannot grow any more. The response is truncated when this timer expires.
     grace: Option<Pin<Box<Sleep>>>,
     member: Arc<Member>,
+    /// Keeps the leases ahead of the reservation while the response runs.
+    pub(crate) expected: Option<ExpectedGrowth>,
     /// The index of the exhausted budget among those that cover the request.
     pub(crate) exhausted_budget: Option<usize>,
     /// Whether the last extension failed because the cluster did not respond.
@@ -93,6 +95,7 @@ impl ReservationGrowth {
             pending: None,
             grace: None,
             member,
+            expected: None,
             exhausted_budget: None,
             has_timed_out: false,
         }

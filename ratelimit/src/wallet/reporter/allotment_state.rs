@@ -92,7 +92,7 @@ pub(super) struct AllotmentState {
     /// When the ledger last responded to a need.
     pub(super) responded_at: NodeTime,
     /// Until this time, other nodes are short of this bucket.
-    recalled_until: NodeTime,
+    pub(super) recalled_until: NodeTime,
     pub(super) used_at: NodeTime,
     /// The total taken from the current lease when demand was last sampled.
     taken_before: Amount,
@@ -166,6 +166,7 @@ impl AllotmentState {
         self.next = NextLease::NotBefore(NodeTime(0));
         // The backoff was for the previous lease, so reset it.
         (self.quiet_until, self.recalled_until) = (NodeTime(0), NodeTime(0));
+        self.allotment.streams.set_obtainable(Amount::MAX);
         self.adjust_allowances();
     }
 
@@ -272,7 +273,7 @@ impl AllotmentState {
     pub(super) fn sample_demand(&mut self, now: NodeTime) {
         self.clear_dirty();
         let taken = self.current().taken();
-        if taken != self.taken_before || !self.waiting.is_empty() {
+        if taken != self.taken_before || !self.waiting.is_empty() || self.allotment.wanted_for_streams() > 0 {
             self.taken_before = taken;
             self.used_at = now;
         }
@@ -283,6 +284,7 @@ impl AllotmentState {
     /// Records a grant of `more`, in response to a request for `want`.
     pub(super) fn granted(&mut self, more: Amount, want: Amount) {
         self.keep_for_first(more);
+        self.allotment.streams.record_grant(more, want);
         if want > 0 {
             self.last_shortfall = want.saturating_sub(more);
         }
@@ -328,6 +330,7 @@ impl AllotmentState {
             return;
         }
         if self.current().recalled {
+            self.allotment.streams.set_obtainable(0);
             (self.quiet_until, self.recalled_until) =
                 (now.plus(RECALL_COOLDOWN_MS), now.plus(RECALL_COOLDOWN_MS));
         }

@@ -60,7 +60,7 @@ impl AllotmentState {
             return (need > 0 && may_ask).then_some(LeaseRequest { want: self.backlog, need: 0, amount });
         }
         if is_need_due {
-            let want = if tracked.recalled { need } else { self.want(sizing).max(need) };
+            let want = if tracked.recalled { need } else { self.want(sizing, now).max(need) };
             return Some(LeaseRequest { want, need, amount });
         }
         self.restock_request(sizing, now)
@@ -73,7 +73,10 @@ impl AllotmentState {
             return None;
         }
         let amount = sizing.typical.max(1);
-        let want = self.want(sizing);
+        let want = self.want(sizing, now);
+        if self.allotment.is_short_for_streams(now) {
+            return Some(LeaseRequest { want: want.max(1), need: 0, amount });
+        }
         if tracked.id().is_none() {
             let has_spend = tracked.handle.balance.allowance.spent() > 0 || tracked.taken() > 0;
             return has_spend.then_some(LeaseRequest { want: want.max(1), need: 0, amount });
@@ -89,7 +92,18 @@ impl AllotmentState {
     }
 
     /// The amount to add to the lease.
-    fn want(&self, sizing: Sizing) -> Amount {
+    fn want(&self, sizing: Sizing, now: NodeTime) -> Amount {
+        let for_requests = self.want_for_requests(sizing);
+        let is_contended = now < self.recalled_until || self.allotment.has_denials(now);
+        if is_contended {
+            return for_requests;
+        }
+        let level = self.allotment.wanted_for_streams().saturating_add(sizing.backlog);
+        for_requests.max(level.min(MAX_AMOUNT).saturating_sub(sizing.avail))
+    }
+
+    /// The amount to add for the requests that are waiting or expected.
+    fn want_for_requests(&self, sizing: Sizing) -> Amount {
         if self.allotment.refill().is_slow() {
             let level = self.target_balance(sizing).saturating_add(sizing.backlog);
             return level.min(MAX_AMOUNT).saturating_sub(sizing.avail);
@@ -109,7 +123,7 @@ impl AllotmentState {
             let one_request = sizing.typical.min(self.cost_of_kept_requests());
             return self.target_balance(sizing).max(one_request).max(1);
         }
-        self.demand.want(sizing).max(sizing.typical)
+        self.demand.want(sizing).max(sizing.typical).max(self.allotment.wanted_for_streams())
     }
 
     /// The unreserved balance that a lease of a slow bucket should have.
@@ -157,7 +171,7 @@ impl AllotmentState {
         let sizing = self.sizing(round_trip_ms);
         let kept = self.target_balance(sizing).saturating_mul(KEPT_TARGETS).max(self.min_kept(now));
         let untouched = self.current().handle.usage.lowest_balance().min(sizing.avail);
-        untouched.saturating_sub(kept)
+        untouched.saturating_sub(kept).saturating_sub(self.allotment.wanted_for_streams())
     }
 
     /// When to look for an unneeded amount. `None` if the lease cannot shrink.

@@ -102,6 +102,7 @@ impl Reporter {
 
     /// See `Wallet::amend`. The added items report nothing, so the journal needs no record of them.
     pub(in crate::wallet) fn amend(&mut self, now: NodeTime) -> Option<Batch> {
+        self.collect_low();
         let flight = self.in_flight.as_mut().filter(|_| !self.urgent.is_empty())?;
         let mut draft =
             Draft { items: mem::take(&mut flight.batch.items), contexts: mem::take(&mut flight.contexts) };
@@ -124,9 +125,7 @@ impl Reporter {
     /// Collects the allotments that requests have marked: those with a low balance immediately, and those with new
     /// spend when a report is due.
     fn collect_changes(&mut self, now: NodeTime) {
-        for index in self.shared.take_low() {
-            self.make_urgent(index);
-        }
+        self.collect_low();
         let draining = self.shared.is_draining();
         if now >= self.report_soon_at || draining {
             self.report_soon_at = now.plus(self.settings.report_soon_ms);
@@ -148,6 +147,12 @@ impl Reporter {
         {
             self.rows_at = now;
             self.shared.collect(&mut self.rows);
+        }
+    }
+
+    fn collect_low(&mut self) {
+        for index in self.shared.take_low() {
+            self.make_urgent(index);
         }
     }
 
@@ -238,6 +243,7 @@ impl AllotmentState {
 
     fn add_items(&mut self, draft: &mut Draft, now: NodeTime, round_trip_ms: u64) {
         let index = self.allotment.index;
+        self.allotment.streams.clear_reported();
         self.sample_demand(now);
         self.start_sharing(now);
         self.maintain_shares(now);

@@ -1,0 +1,140 @@
+//! What running streams will add to their reservations, so that the lease has it before they ask.
+//!
+//! A provider keeps generating while the cluster stalls, so a stream cannot wait for a lease. The amount is leased but
+//! not reserved: other requests may use it, and the ledger recalls it if another node needs it.
+
+use std::sync::Arc;
+// These values never decide whether an amount may be spent, so the model checker need not track them.
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
+
+use super::allotment::{Allotment, Part};
+use crate::budget::Enforcement;
+use crate::time::NodeTime;
+use crate::unit::Amount;
+use crate::window::Refill;
+
+/// A node leases at most the limit divided by this for its streams. Three nodes then leave half of it free.
+const LIMIT_DIVISOR: u64 = 6;
+/// The lease is restocked when the part that is missing exceeds the streams' amount divided by this.
+const MISSING_DIVISOR: u64 = 4;
+
+/// The amounts that one stream is expected to reserve soon. They count towards the lease size until this is dropped.
+#[must_use = "dropping it withdraws the expectation"]
+#[derive(Debug)]
+pub struct ExpectedGrowth {
+    parts: Vec<ExpectedPart>,
+}
+
+#[derive(Debug)]
+struct ExpectedPart {
+    allotment: Arc<Allotment>,
+    amount: Amount,
+}
+
+impl ExpectedGrowth {
+    /// Announces the amounts to their allotments.
+    pub fn new<'a>(parts: impl IntoIterator<Item = Part<'a>>) -> Self {
+        let mut expected = Vec::new();
+        for Part { allotment, amount } in parts {
+            let amount = amount.min(allotment.max_for_streams());
+            if amount > 0 {
+                allotment.streams.expected.fetch_add(amount, Ordering::Relaxed);
+                expected.push(ExpectedPart { allotment: Arc::clone(allotment), amount });
+            }
+        }
+        Self { parts: expected }
+    }
+
+    /// Asks for the leases that are missing. Returns whether the stream should start now, because the strict budgets'
+    /// leases cover all streams as far as the ledger can spare it.
+    pub fn request_leases(&self, now: NodeTime) -> bool {
+        let mut may_start = true;
+        for ExpectedPart { allotment, .. } in &self.parts {
+            if allotment.restock_for_streams(now) && allotment.terms().enforcement == Enforcement::Strict {
+                may_start = false;
+            }
+        }
+        may_start
+    }
+}
+
+impl Drop for ExpectedGrowth {
+    fn drop(&mut self) {
+        for ExpectedPart { allotment, amount } in &self.parts {
+            allotment.streams.expected.fetch_sub(*amount, Ordering::Relaxed);
+        }
+    }
+}
+
+/// The expected growth of all streams of one allotment.
+#[derive(Debug)]
+pub(super) struct StreamDemand {
+    expected: AtomicU64,
+    /// How much the ledger can spare, judging by its last grant or recall.
+    obtainable: AtomicU64,
+    /// The reporter has been told that the lease is short, and has not looked at it yet.
+    is_reported: AtomicBool,
+}
+
+impl StreamDemand {
+    pub(super) const fn new() -> Self {
+        Self {
+            expected: AtomicU64::new(0),
+            obtainable: AtomicU64::new(Amount::MAX),
+            is_reported: AtomicBool::new(false),
+        }
+    }
+
+    pub(super) fn set_obtainable(&self, amount: Amount) {
+        self.obtainable.store(amount, Ordering::Relaxed);
+    }
+
+    /// Records that the ledger granted `more` in response to a request for `want`.
+    pub(super) fn record_grant(&self, more: Amount, want: Amount) {
+        if more < want {
+            self.set_obtainable(more);
+        } else {
+            self.obtainable.fetch_max(more.saturating_mul(2), Ordering::Relaxed);
+        }
+    }
+
+    /// Records that the reporter is looking at the lease.
+    pub(super) fn clear_reported(&self) {
+        self.is_reported.store(false, Ordering::Relaxed);
+    }
+}
+
+impl Allotment {
+    /// The unreserved balance that the lease should have for streams.
+    pub(super) fn wanted_for_streams(&self) -> Amount {
+        match self.streams.expected.load(Ordering::Relaxed) {
+            0 => 0,
+            expected => expected.min(self.max_for_streams()),
+        }
+    }
+
+    fn max_for_streams(&self) -> Amount {
+        let terms = self.terms();
+        // An idle lease would keep a fast bucket from refilling.
+        let is_fast = terms.refill == Refill::Paced || terms.refill.fast_fill_ms().is_some();
+        if is_fast || terms.enforcement == Enforcement::Shadow { 0 } else { terms.limit / LIMIT_DIVISOR }
+    }
+
+    /// Whether the lease has too little for the streams, and the ledger is likely to grant more.
+    pub(super) fn is_short_for_streams(&self, now: NodeTime) -> bool {
+        let target = self.wanted_for_streams().min(self.streams.obtainable.load(Ordering::Relaxed));
+        target > 0 && self.avail(now) < target - target / MISSING_DIVISOR && !self.has_denials(now)
+    }
+
+    /// Notifies the reporter if the lease is short. Returns whether more is on its way.
+    pub(super) fn restock_for_streams(&self, now: NodeTime) -> bool {
+        let shared = &self.current.load().shared;
+        if shared.is_draining() || shared.has_expired(now) || !self.is_short_for_streams(now) {
+            return false;
+        }
+        if !self.streams.is_reported.swap(true, Ordering::Relaxed) {
+            shared.mark_low(self.index);
+        }
+        true
+    }
+}
