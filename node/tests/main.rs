@@ -67,6 +67,7 @@ mod nodes;
 mod objects;
 mod output_caps;
 mod packages;
+mod paired;
 mod partitions;
 mod peers_burst;
 mod policies;

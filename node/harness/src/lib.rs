@@ -42,6 +42,7 @@ pub mod schemas;
 pub mod simulator;
 pub mod skip;
 pub mod slow_disk;
+pub mod slow_link;
 pub mod strict_upstream;
 pub mod stub;
 pub mod tls;

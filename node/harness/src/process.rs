@@ -131,6 +131,11 @@ impl Process {
         assert!(set.unwrap().success());
     }
 
+    /// Whether the process has exited.
+    pub fn has_exited(&mut self) -> bool {
+        self.child.try_wait().unwrap().is_some()
+    }
+
     /// Waits until the process has exited and all of its output has been read.
     pub async fn exited(&mut self) -> ExitStatus {
         let status = until("the process to exit", async || self.child.try_wait().unwrap()).await;
