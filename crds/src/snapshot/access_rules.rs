@@ -29,6 +29,8 @@ pub(crate) struct AccessRule {
 pub(crate) struct TokenCondition {
     /// As in `Issuer::name`.
     pub(crate) issuer: String,
+    /// All issuers of the rule's policy.
+    pub(crate) policy_issuers: Vec<String>,
     pub(crate) scopes: Vec<String>,
     pub(crate) claims: Vec<McpClaim>,
 }
@@ -72,10 +74,9 @@ impl AccessRule {
             && (self.networks.is_empty()
                 || self.networks.iter().any(|network| network.contains(request.address)))
             && self.headers.iter().all(|(name, values)| self.matches_header(name, values, request))
-            && self
-                .token
-                .as_ref()
-                .is_none_or(|condition| request.token.is_some_and(|token| condition.matches(token)))
+            && self.token.as_ref().is_none_or(|condition| {
+                request.token.is_some_and(|token| condition.matches(token, self.verdict))
+            })
     }
 
     /// By repeating a header, a client can neither meet a rule that allows nor avoid one that denies.
@@ -91,9 +92,45 @@ impl AccessRule {
 }
 
 impl TokenCondition {
-    fn matches(&self, (issuer, claims): (&str, &Value)) -> bool {
-        issuer == self.issuer
+    fn matches(&self, (issuer, claims): (&str, &Value), verdict: Verdict) -> bool {
+        // A route can inherit the rules and replace their issuers. That must not switch off a rule that denies.
+        let is_replaced = !self.policy_issuers.iter().any(|known| known == issuer);
+        (issuer == self.issuer || (is_replaced && verdict == Verdict::Deny))
             && self.scopes.iter().all(|scope| scopes(claims).contains(&scope.as_str()))
             && self.claims.iter().all(|claim| claim.matches(claims))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use serde_json::json;
+
+    use super::*;
+
+    #[test]
+    fn an_inherited_rule_denies_but_never_allows_a_token_of_the_routes_issuer() {
+        let condition = TokenCondition {
+            issuer: "gateway/staff".to_owned(),
+            policy_issuers: vec!["gateway/staff".to_owned(), "gateway/guests".to_owned()],
+            scopes: vec!["trial".to_owned()],
+            claims: Vec::new(),
+        };
+        #[rustfmt::skip]
+        let rows = [
+            // issuer          scope    verdict         matches
+            ("gateway/staff",  "trial", Verdict::Allow, true),
+            ("gateway/guests", "trial", Verdict::Deny,  false),
+            ("route/own",      "trial", Verdict::Deny,  true),
+            ("route/own",      "paid",  Verdict::Deny,  false),
+            ("route/own",      "trial", Verdict::Allow, false),
+        ];
+        for (issuer, scope, verdict, matches) in rows {
+            let claims = json!({"scope": scope});
+            assert_eq!(
+                condition.matches((issuer, &claims), verdict),
+                matches,
+                "{issuer} {scope} {verdict:?}"
+            );
+        }
     }
 }

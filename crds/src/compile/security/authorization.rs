@@ -41,8 +41,11 @@ fn rule(
     let header = |HeaderPrincipal { name, values }: &HeaderPrincipal| {
         (name.parse().expect("the schema allows only valid header names"), values.clone())
     };
+    let issuer_name = |provider: &str| format!("{}/{provider}", loaded.name);
+    let all_providers = || spec.jwt.iter().flat_map(|jwt| &jwt.providers);
     let token = |JwtPrincipal { provider, claims, scopes }: &JwtPrincipal| TokenCondition {
-        issuer: format!("{}/{provider}", loaded.name),
+        issuer: issuer_name(provider),
+        policy_issuers: all_providers().map(|known| issuer_name(&known.name)).collect(),
         scopes: scopes.clone().unwrap_or_default(),
         claims: claims.iter().flatten().map(|claim| McpClaim::new(&claim.name, &claim.values)).collect(),
     };
