@@ -275,3 +275,21 @@ async fn early_header_changes_keep_a_forged_header_from_the_service() {
         );
     }
 }
+
+#[tokio::test]
+async fn a_misspelled_client_validation_serves_no_client_without_a_certificate() {
+    let simulator = Simulator::start(&[]).await;
+    let service = Mock::start(http_service).await;
+    let base = manifest(&simulator, &service, "http: {AUTH}");
+    #[rustfmt::skip]
+    let rows = [
+        ("tls: {clientValidaton: {caCertificateRefs: [{name: ca}]}}", false),
+        ("clientValidation: {caCertificateRefs: [{name: ca}]}",       false),
+        ("tls: {minVersion: '1.2'}",                                  true),
+    ];
+    for (settings, is_served) in rows {
+        let text = base.clone() + &policy("ClientTrafficPolicy", "Gateway tollgate", settings);
+        let response = Gateway::start(&text).await.send(&request(PATHS[0], "good")).await;
+        assert_eq!(response.status == 200, is_served, "{settings}: {response:?}");
+    }
+}

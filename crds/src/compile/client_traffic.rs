@@ -125,6 +125,11 @@ fn read(
     } = spec;
     let path = "spec.tls.clientValidation".to_owned();
     let validation = tls.as_ref().and_then(|tls| tls.client_validation.as_ref());
+    if validation.is_none() && RejectedPolicy::names_client_ca(&loaded.json()["spec"]) {
+        let expected = "this field around caCertificateRefs (without it, the targets are disabled)";
+        problems.push(loaded.problem(&path, "none", expected));
+        return None;
+    }
     let validation =
         validation.map(|spec| Reader { index, loaded, path, problems }.read_policy(spec)).transpose().ok()?;
     let address_detection = match client_ip_detection {

@@ -33,6 +33,7 @@ impl RejectedPolicy {
             // Without its `clientIPDetection`, an address check would see the proxy instead of the client.
             "ClientTrafficPolicy"
                 if !object["spec"]["tls"]["clientValidation"].is_null()
+                    || Self::names_client_ca(&object["spec"])
                     || !object["spec"]["clientIPDetection"].is_null() =>
             {
                 Protection::Access
@@ -49,6 +50,12 @@ impl RejectedPolicy {
             .map(|target| (text(target, "kind"), text(target, "name")))
             .collect();
         Some(Self { kind, targets })
+    }
+
+    /// Whether a ClientTrafficPolicy has `caCertificateRefs` anywhere, even below a misspelled or misplaced field.
+    pub(crate) fn names_client_ca(spec: &Value) -> bool {
+        let mut fields = spec.as_object().into_iter().flatten();
+        fields.any(|(name, value)| name == "caCertificateRefs" || Self::names_client_ca(value))
     }
 }
 
