@@ -77,3 +77,21 @@ async fn a_rate_limit_reaches_the_client_and_the_paused_primary_still_serves() {
 async fn a_primary_with_an_open_breaker_is_the_last_resort() {
     check("503*7,ok", &[503, 503, 503, 200]).await;
 }
+
+#[tokio::test]
+async fn a_fallback_without_a_price_does_not_hide_the_primarys_exhausted_budget() {
+    let simulator = Simulator::start(&[]).await;
+    let backends = "{name: primary}, {name: fallback, priority: 1, modelNameOverride: unpriced}";
+    let manifest = [
+        GATEWAY,
+        BUDGET,
+        &openai("primary", &simulator.address()),
+        &openai("fallback", &simulator.address()),
+        &route("all", "", &rule("gpt-4.1", backends, "")),
+        "---\nkind: Budget\nmetadata: {name: once}\nspec: {match: {backends: [primary]}, unit: requests, limit: 1, \
+         window: {lifetime: true}, onExhausted: NextPriority}\n",
+    ];
+    let gateway = Gateway::start(&manifest.concat()).await;
+    gateway.send(&TestRequest::chat("gpt-4.1")).await.expect(200);
+    gateway.send(&TestRequest::chat("gpt-4.1")).await.expect(429);
+}

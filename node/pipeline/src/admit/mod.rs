@@ -112,7 +112,16 @@ async fn reserve_any(
             .inspect_err(|denial| denial.record(gateway))
         {
             Ok(active) => return Ok((candidate, active)),
-            Err(denial) if denial.on_exhausted == OnExhausted::Refuse => return Err(denial.refusal),
+            Err(denial) if denial.on_exhausted == OnExhausted::Refuse => {
+                // A fallback must not take away the first candidate's wait, or replace its 429 with a missing price.
+                let prefers_first = first_denial
+                    .as_ref()
+                    .is_some_and(|(_, first)| first.is_temporary() || denial.share.is_none());
+                if prefers_first {
+                    break;
+                }
+                return Err(denial.refusal);
+            }
             Err(denial) => {
                 denial.refusal.record_failover(candidate, context);
                 skip_equivalent(routed, candidate, &denial, skipped);
