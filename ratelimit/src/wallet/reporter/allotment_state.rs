@@ -61,6 +61,14 @@ pub(super) enum NextLease {
     Done,
 }
 
+/// How a node fared when the ledger last told all denied nodes that an amount had become free.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum Race {
+    NotEntered,
+    Entered,
+    Won,
+}
+
 /// The reporter's state for one allotment.
 #[derive(Debug)]
 pub(super) struct AllotmentState {
@@ -85,6 +93,7 @@ pub(super) struct AllotmentState {
     pub(super) quiet_until: NodeTime,
     /// A need is not requested again before this time, because the ledger is recalling from other nodes.
     pub(super) retry_at: NodeTime,
+    last_race: Race,
     /// When to report unleased spend again, in case the ledger had no window for it.
     pub(super) owed_at: Option<NodeTime>,
     /// When spend was last reported.
@@ -123,6 +132,7 @@ impl AllotmentState {
             last_shortfall: 0,
             quiet_until: NodeTime(0),
             retry_at: NodeTime(0),
+            last_race: Race::NotEntered,
             owed_at: None,
             reported_at: None,
             responded_at: NodeTime(0),
@@ -294,6 +304,9 @@ impl AllotmentState {
             return;
         }
         self.recalled_until = NodeTime(0); // This grant came after the recall, for a waiter.
+        if self.last_race == Race::Entered {
+            self.last_race = Race::Won;
+        }
         if more >= want && self.allotment.refill().is_slow() {
             // The balance has reached its target, however much or little was missing.
             let avail = self.current().handle.balance.lease.avail();
@@ -301,6 +314,17 @@ impl AllotmentState {
         } else {
             self.set_last_grant(more);
         }
+    }
+
+    /// Schedules another request, because an amount has become free. The winner of the last such race lets the others go
+    /// first. Otherwise the nodes nearest to the ledger would get every one of a slow bucket's last units.
+    pub(super) fn enter_race(&mut self, now: NodeTime, round_trip_ms: u64) {
+        let yields =
+            self.last_race == Race::Won && !self.waiting.is_empty() && self.allotment.refill().is_slow();
+        self.last_race = Race::Entered;
+        self.allotment.clear_denials();
+        self.retry_at = if yields { now.plus(round_trip_ms) } else { now };
+        self.quiet_until = self.retry_at;
     }
 
     pub(super) fn set_last_grant(&mut self, amount: Amount) {

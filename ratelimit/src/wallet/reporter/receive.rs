@@ -225,6 +225,7 @@ impl Reporter {
             self.changed.insert(notification.lease);
         }
         let Some(index) = self.leases.get(&notification.lease).copied() else { return };
+        let round_trip_ms = self.round_trip_ms;
         let Some(entry) = self.entry(index) else { return };
         let Some(tracked) = entry.find(notification.lease) else { return };
         match notification.reason {
@@ -232,11 +233,7 @@ impl Reporter {
             NotificationReason::Changed if entry.leases[tracked].is_share() => {
                 entry.leases[tracked].recalled = true;
             }
-            NotificationReason::Changed => {
-                entry.allotment.clear_denials();
-                entry.retry_at = now;
-                entry.quiet_until = now;
-            }
+            NotificationReason::Changed => entry.enter_race(now, round_trip_ms),
         }
         self.make_urgent(index);
     }
