@@ -52,6 +52,14 @@ fn what_a_large_reservation_did_not_spend_is_returned_within_seconds() {
 }
 
 #[test]
+fn a_caller_with_an_output_cap_finds_a_lease_after_a_pause() {
+    let mut pair = lifetime();
+    pair.acquire(0, 41_000).unwrap().settle(&[500], row());
+    pass(&mut pair, 20_000);
+    assert!(pair.reserve(0, 41_000).is_ok());
+}
+
+#[test]
 fn a_lease_shrinks_after_a_burst_to_what_the_remaining_traffic_needs() {
     let mut pair = lifetime();
     let burst: Vec<_> = (0..20).map(|_| pair.acquire(0, 1_000_000).unwrap()).collect();

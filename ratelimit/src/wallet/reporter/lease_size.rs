@@ -26,6 +26,8 @@ const SHRINK_ROUND_TRIPS: u64 = 20;
 const KEPT_TARGETS: u64 = 2;
 /// A lease that shrinks keeps the cost of this many requests, for occasional callers.
 const KEPT_REQUESTS: u64 = 4;
+/// It also keeps one reservation of at most the limit divided by this, so that such a caller is served without a quorum.
+const KEPT_RESERVATION_DIVISOR: u64 = 1_250;
 
 /// The periodic check for a part of the lease that no request needs.
 #[derive(Clone, Copy, Debug, Default)]
@@ -133,7 +135,7 @@ impl AllotmentState {
 
         // Where many requests run at once, their number fluctuates. A single request gives no reason to expect another.
         let held = self.current().handle.balance.lease.parts().held().unwrap_or(0);
-        let for_concurrency = held.saturating_sub(sizing.typical) / 2;
+        let for_concurrency = held.saturating_sub(sizing.typical) / 4;
         let expected = self.demand.want(Sizing { avail: 0, backlog: 0, ..sizing });
         let for_reservations = expected.min(recent_spend.max(for_concurrency));
 
@@ -156,7 +158,13 @@ impl AllotmentState {
     /// The balance below which a lease never shrinks.
     fn min_kept(&self, now: NodeTime) -> Amount {
         let for_target = self.min_target_balance().saturating_mul(KEPT_TARGETS);
-        self.cost_of_kept_requests().max(for_target).saturating_add(self.distant_floor(now))
+        let reservation = self.current().handle.balance.typical();
+        let is_affordable = reservation <= self.allotment.limit() / KEPT_RESERVATION_DIVISOR;
+        let for_reservation = if is_affordable { reservation + self.min_target_balance() } else { 0 };
+        self.cost_of_kept_requests()
+            .max(for_target)
+            .max(for_reservation)
+            .saturating_add(self.distant_floor(now))
     }
 
     fn cost_of_kept_requests(&self) -> Amount {
