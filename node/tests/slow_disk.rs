@@ -117,6 +117,26 @@ async fn a_node_whose_disk_stalls_spends_its_leases_and_is_not_ready() {
     assert_eq!((row["requests"].as_u64(), row["usage"]["output"].as_u64()), (Some(served), Some(served)));
 }
 
+#[tokio::test]
+async fn a_late_lease_does_not_cap_a_response() {
+    let simulator = Simulator::start(&[]).await;
+    let (cluster, disks) = start(&simulator, 10_000_000).await;
+    let node = cluster.running().next().unwrap();
+    // With an unknown field, the reservation cannot grow. Short responses make a short cap look safe.
+    let request = chat("a").with("unknown_field", true);
+    for _ in 0..10 {
+        node.send(&request.clone().with("max_tokens", 50).simulate("tokens=1")).await.expect(200);
+    }
+    cluster.running().for_each(|node| disks.delay(node, STALLED));
+    let recovery = async {
+        sleep(Duration::from_millis(1_500)).await;
+        cluster.running().for_each(|node| disks.delay(node, Duration::ZERO));
+    };
+    let long = request.simulate("tokens=3000");
+    let (response, ()) = tokio::join!(node.send(&long), recovery);
+    assert_eq!(response.expect(200).json()["usage"]["completion_tokens"], 3_000);
+}
+
 /// Streams at 1,000 tokens a second, and stalls all disks at its start. Returns the response and the provider's total.
 async fn stream_through_a_stall(limit: u64, tokens: u64, stall: Duration) -> (TestResponse, u64) {
     let simulator = Simulator::start(&["--rate", "1000", "--chunk-tokens", "4"]).await;

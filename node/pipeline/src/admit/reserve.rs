@@ -209,7 +209,14 @@ impl PendingReservation<'_> {
             if self.keeps_own_cap(size, &sizes) {
                 (until, deadline) = (until + RECALL_WAIT, deadline + RECALL_WAIT);
             }
-            let denial = match self.reserve(size, until).await? {
+            let mut result = self.reserve(size, until).await?;
+            if until < deadline && self.would_cap_in_vain(result.as_ref().err(), &sizes) {
+                result = self.reserve(size, deadline).await?;
+            }
+            if self.would_cap_in_vain(result.as_ref().err(), &sizes) {
+                sizes.clear();
+            }
+            let denial = match result {
                 // Other requests made large reservations while this request waited. They could take the quota that it
                 // needs to grow, so choose the size again.
                 Ok(active)
@@ -261,6 +268,19 @@ impl PendingReservation<'_> {
             *sizes = self.estimate.decide(Stage::Counted { max_length: u64::MAX });
         }
         lease
+    }
+
+    /// Whether the next size would cap the response only because a lease is late. A partitioned region is the exception,
+    /// because what it holds is all that it will get.
+    fn would_cap_in_vain(&self, denial: Option<&Denial>, next: &[ReservationSize]) -> bool {
+        let (Some(denial), Some(next)) = (denial, next.first()) else { return false };
+        let member = &self.routed.gateway.member;
+        let is_regional = !member.wallet.is_global(&member.wallet.current());
+        if next.control != OutputControl::Capped || (is_regional && member.partition_reason().is_some()) {
+            return false;
+        }
+        let is_ample = || !self.estimate.decide(Stage::UpperBound).is_empty();
+        denial.is_inconclusive() || (denial.is_temporary() && is_ample())
     }
 
     /// Whether `size` leaves the request unchanged, the next one would lower its cap, and only other nodes can hold the quota.
