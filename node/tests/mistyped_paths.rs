@@ -47,6 +47,9 @@ async fn a_restart_with_a_wrong_path_keeps_serving_anonymous_clients() {
     let work = folder.path();
     fs::write(work.join("latin1.yaml"), b"a: M\xFCll\n").unwrap();
     fs::write(work.join("broken.yaml"), "rules: [}\n").unwrap();
+    fs::write(work.join("empty.yaml"), "").unwrap();
+    fs::write(work.join("app.yaml"), "{apiVersion: apps/v1, kind: Deployment, metadata: {name: app}}")
+        .unwrap();
     symlink("nowhere", work.join("link.yaml")).unwrap();
     #[rustfmt::skip]
     let restarts = [
@@ -56,6 +59,8 @@ async fn a_restart_with_a_wrong_path_keeps_serving_anonymous_clients() {
         ("other",            "a mistyped directory that exists"),
         ("latin1.yaml",      "an unreadable file"),
         ("broken.yaml",      "a file that cannot be parsed"),
+        ("empty.yaml",       "an empty file"),
+        ("app.yaml",         "another application's manifests"),
         ("link.yaml",        "a dangling link"),
         ("conf",             "the corrected path"),
     ];

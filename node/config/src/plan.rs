@@ -25,6 +25,9 @@ const UNREADABLE_PLACEHOLDER: &str = "unread";
 /// many, so each reload stores at most this number.
 const MAX_MOVED: usize = 1_000;
 
+/// The Kubernetes kinds that any application's manifests may have.
+const CORE_KINDS: [&str; 6] = ["ConfigMap", "EndpointSlice", "Namespace", "Pod", "Secret", "Service"];
+
 /// How many resources a message names.
 const MAX_NAMED: usize = 5;
 
@@ -286,7 +289,10 @@ impl DesiredState {
         let unknown_path = files.texts.iter().find(|file| file.text.is_err() && !has_loaded(file));
         let is_partly_parsed =
             |file: &FileText| file.text.is_ok() && self.unreadable_files.contains(&file.name);
-        if unknown_path.is_none() && !files.texts.iter().any(is_partly_parsed) {
+        // An empty file, or the manifests of a Deployment, are more likely a wrong path than a wish to delete everything.
+        let is_unrelated =
+            !files.texts.is_empty() && self.resources.keys().all(|key| CORE_KINDS.contains(&&*key.kind));
+        if unknown_path.is_none() && !is_unrelated && !files.texts.iter().any(is_partly_parsed) {
             return;
         }
         let missing = from_files().filter(|(key, _)| !self.resources.contains_key(*key));
