@@ -289,9 +289,9 @@ impl DesiredState {
         let unknown_path = files.texts.iter().find(|file| file.text.is_err() && !has_loaded(file));
         let is_partly_parsed =
             |file: &FileText| file.text.is_ok() && self.unreadable_files.contains(&file.name);
+        let are_all_read = !files.texts.is_empty() && files.texts.iter().all(|file| file.text.is_ok());
         // An empty file, or the manifests of a Deployment, are more likely a wrong path than a wish to delete everything.
-        let is_unrelated =
-            !files.texts.is_empty() && self.resources.keys().all(|key| CORE_KINDS.contains(&&*key.kind));
+        let is_unrelated = are_all_read && self.resources.keys().all(|key| CORE_KINDS.contains(&&*key.kind));
         if unknown_path.is_none() && !is_unrelated && !files.texts.iter().any(is_partly_parsed) {
             return;
         }
