@@ -183,7 +183,8 @@ fn compare<'a>(
     let is_valid = rejected(&desired.problems).is_empty();
     let stored: HashSet<&Problem> = next.problems.iter().collect();
     desired.problems.retain(|problem| !stored.contains(problem));
-    Plan { is_complete: is_valid && desired.problems.is_empty(), problems: desired.problems, after, ..plan }
+    let is_complete = is_valid && desired.problems.is_empty() && desired.unreadable_files.is_empty();
+    Plan { is_complete, problems: desired.problems, after, ..plan }
 }
 
 fn known_documents(resources: &ResourceMap) -> KnownDocuments<'_> {
